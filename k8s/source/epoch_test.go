@@ -177,9 +177,11 @@ func TestRestoredServerIsReadAgain(t *testing.T) {
 			until(map[Key]string{mac(11): "4000", mac(12): "4900", mac(14): "1100", ip("10.0.0.1"): "4800", ip("10.0.0.2"): "4801"})
 			api.become(tt.version, tt.expired, base([]string{entry(1500, 11, "n3"), entry(1600, 13, "n2"), entry(1100, 14, "n2")}, []string{address(1700, "10.0.0.1", 13)}))
 			until(map[Key]string{mac(11): "1500", mac(13): "1600", mac(14): "1100", ip("10.0.0.1"): "1700"})
+			mu.Lock()
 			if restored == 0 {
 				t.Error("Restored was not called")
 			}
+			mu.Unlock()
 			if b, _, _ := s.Stored(mac(11)); b.Node != "n3" {
 				t.Errorf("the entry is at %q", b.Node)
 			}

@@ -37,6 +37,31 @@ func (p *projection) notifyStored(k Key, old, now *binding.Binding, first bool) 
 	}
 }
 
+// reportAll reports a possible restore, and then every binding. While the watch was broken a write of
+// this node may have been stored and undone. No list shows that, and the writer would wait for ever.
+func (s *Source) reportAll() {
+	if s.opts.Restored == nil || s.opts.Stored == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.opts.Restored()
+	for network, rows := range s.p.fdb.networks {
+		for mac, r := range rows {
+			if r.binds {
+				s.opts.Stored(fdbKey(network, mac), *r.value.Binding(), false)
+			}
+		}
+	}
+	for network, rows := range s.p.neighbors.networks {
+		for ip, r := range rows {
+			if holds(r) {
+				s.opts.Stored(neighborKey(network, ip), *r.value.Binding(), false)
+			}
+		}
+	}
+}
+
 // KeyOf returns the key of a binding's object.
 func KeyOf(k binding.Key) Key {
 	if k.IsNeighbor() {
