@@ -13,23 +13,14 @@ import (
 	"picot.dev/picot/internal/binding"
 	"picot.dev/picot/internal/desired"
 	"picot.dev/picot/k8s/api/v1alpha1"
-	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/source"
 	"picot.dev/picot/k8s/writer"
 )
 
-// objectOf is where a key's object is stored.
-func objectOf(k source.Key) (client.Resource, string) {
-	if k.Kind == v1alpha1.KindFDBEntry {
-		return client.Resource{Name: v1alpha1.ResourceFDBEntries}, v1alpha1.FDBName(k.Network, k.MAC)
-	}
-	return client.Resource{Name: v1alpha1.ResourceNeighbors}, v1alpha1.NeighborName(k.Network, k.IP)
-}
-
 // op is the write of the API server that carries w out.
 func (l *Learned) op(w *pendingWrite) writer.Op {
 	var op writer.Op
-	op.Resource, op.Name = objectOf(w.object)
+	op.Resource, op.Name = resource(w.object)
 	op.UID, op.Version = w.From.UID, w.From.ResourceVersion
 	switch w.Op {
 	case binding.OpCreate:
@@ -116,7 +107,7 @@ func router(r binding.Router) *bool {
 
 // get asks the API server for a binding.
 func get(ctx context.Context, api API, k source.Key) (b binding.Binding, binds bool, err error) {
-	r, name := objectOf(k)
+	r, name := resource(k)
 	if k.Kind == v1alpha1.KindFDBEntry {
 		var o v1alpha1.FDBEntry
 		if err := api.Get(ctx, r, name, &o); err != nil {

@@ -3,77 +3,155 @@
 package bindings
 
 import (
-	"context"
+	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
-
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/rest"
 
 	"picot.dev/picot/internal/binding"
 	"picot.dev/picot/k8s/api/v1alpha1"
-	"picot.dev/picot/k8s/apitest"
-	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/apisim"
 	"picot.dev/picot/k8s/source"
-	"picot.dev/picot/k8s/writer"
 )
 
-// decide returns what a planner of node n1 writes of a key.
-func decide(t *testing.T, s map[string][]any, k source.Key, closed bool) writer.Op {
-	t.Helper()
-	api, err := client.New(&rest.Config{Host: "http://api.test", Transport: apitest.Lists{Objects: s}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	from, err := source.New(source.Options{Client: api, Node: "n1"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan struct{})
-	go func() { defer close(ended); from.Run(ctx) }()
-	defer func() { cancel(); <-ended }()
-	time.Sleep(time.Second)
-	if !from.Ready() {
-		t.Fatal("the source is not in sync:", from.WatchErrors(0))
-	}
-	return NewStatic(StaticOptions{Source: from, Node: "n1", Enqueue: func(source.Key) {}, Closed: func(binding.EndpointKey) bool { return closed }}).Decide(k)
+const endpoints = v1alpha1.ResourceNetworkEndpoints
+
+func (r *rig) portChanged(name string, change func()) {
+	r.locked(change)
+	r.static.Changed(source.Key{Kind: v1alpha1.KindNetworkEndpoint, Endpoint: binding.EndpointKey{Namespace: "default", Name: name}})
 }
 
-// An endpoint that goes keeps picot's finalizer until its port is closed and its
-// bindings are deleted; the finalizers of others stay.
+func TestBindingsFollowTheirEndpoint(t *testing.T) {
+	inRig(t, nil, func(r *rig) {
+		r.Put(pod("a", 1, "10.0.0.1", "10.0.1.1"))
+		r.want(5, "a:Programmed mac1=a 10.0.0.1/mac1=a 10.0.1.1/mac1=a")
+		r.patch(endpoints, "a", `{"spec":{"addresses":["10.0.0.2","10.0.1.1"],"segment":7}}`)
+		r.want(4, "a:Programmed mac1=a 10.0.0.2/mac1=a 10.0.1.1/mac1=a")
+		entry := apisim.All[*v1alpha1.FDBEntry](r.Server)[0]
+		if e := apisim.All[*v1alpha1.NetworkEndpoint](r.Server)[0]; entry.Status.Segment != 7 || e.Status.Port != "veth" {
+			r.t.Errorf("%+v, %+v", entry.Status, e.Status)
+		}
+		r.Delete(entry)
+		r.want(1, "a:Programmed mac1=a 10.0.0.2/mac1=a 10.0.1.1/mac1=a")
+		for _, damage := range []string{`"mac":"02:00:00:00:00:09"`, `"managingNode":"n2"`, `"endpoint":{"name":"b"}`, `"migrationTargetNode":"n2"`} {
+			r.patch(v1alpha1.ResourceNeighbors, apisim.All[*v1alpha1.Neighbor](r.Server)[0].Name, `{"status":{`+damage+`}}`)
+			r.want(1, "a:Programmed mac1=a 10.0.0.2/mac1=a 10.0.1.1/mac1=a")
+		}
+		r.reported("refused a", 0)
+		r.patch(v1alpha1.ResourceNetworks, "red", `{"spec":{"prefixes":["10.0.0.0/24"]}}`)
+		r.want(2, "a:Programmed:Outside mac1=a 10.0.0.2/mac1=a")
+		r.reported("refused a", 1)
+		r.Delete(pod("a", 1))
+		r.want(3, "")
+		r.Put(pod("a", 2))
+		r.want(3, "a:Programmed mac2=a")
+	})
+}
+
+func TestStatusWaitsForThePort(t *testing.T) {
+	inRig(t, nil, func(r *rig) {
+		r.locked(func() { r.why = "not yet" })
+		lost, invalid := pod("lost", 2), pod("wrong", 3, "no address")
+		lost.Spec.Network = "blue"
+		r.Put(pod("a", 1), lost, invalid)
+		r.want(4, "a lost:UnknownNetwork wrong:Invalid mac1=a")
+		r.portChanged("a", func() { r.why = "no such device" })
+		r.want(1, "a:NoPort lost:UnknownNetwork wrong:Invalid mac1=a")
+	})
+}
+
+// The finalizers of others stay.
 func TestFinalizerGoesAfterPortAndBindings(t *testing.T) {
-	now := metav1.NewTime(time.Unix(1e9, 0))
-	endpoint := &v1alpha1.NetworkEndpoint{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "a", UID: "uid-a", ResourceVersion: "4", DeletionTimestamp: &now,
-			Finalizers: []string{"example.com/other", v1alpha1.EndpointFinalizer}},
-		Spec: v1alpha1.NetworkEndpointSpec{Network: "red", NodeName: "n1", MAC: "02:00:00:00:00:0a"},
-	}
-	entry := &v1alpha1.FDBEntry{
-		ObjectMeta: metav1.ObjectMeta{Name: "red.02-00-00-00-00-0a", UID: "uid-f", ResourceVersion: "3", Labels: map[string]string{v1alpha1.NetworkLabel: "red"}},
-		Spec:       v1alpha1.FDBEntrySpec{Network: "red", MAC: "02:00:00:00:00:0a", Source: v1alpha1.SourceStatic},
-		Status:     &v1alpha1.FDBEntryStatus{ManagingNode: "n1", Endpoint: &v1alpha1.EndpointReference{Namespace: "default", Name: "a", UID: "uid-a"}},
-	}
-	key := source.Key{Kind: v1alpha1.KindNetworkEndpoint, Endpoint: binding.EndpointKey{Namespace: "default", Name: "a"}}
-	for _, c := range []struct {
-		name   string
-		closed bool
-		fdb    []any
-		want   string
-	}{
-		{"port open", false, nil, ""},
-		{"binding there", true, []any{entry}, ""},
-		{"both gone", true, nil, `"finalizers":["example.com/other"]`},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				op := decide(t, map[string][]any{"networkendpoints": {endpoint}, "fdbentries": c.fdb}, key, c.closed)
-				if (op.Verb == writer.Patch) != (c.want != "") || !strings.Contains(string(op.Patch), c.want) || op.Last {
-					t.Errorf("%v %s, last %t", op.Verb, op.Patch, op.Last)
-				}
-			})
+	for _, portFirst := range []bool{false, true} {
+		e := pod("a", 1)
+		e.Finalizers = []string{"example.com/other"}
+		inRig(t, []apisim.Object{e}, func(r *rig) {
+			r.want(3, "a:Programmed mac1=a")
+			if r.locked(func() { r.open = !portFirst }); portFirst {
+				r.link.Set(apisim.Faults{WatchLag: 700 * time.Millisecond}) // the binding stays in the cache
+			}
+			r.Delete(e)
+			r.want(1, "a:Programmed")
+			r.portChanged("a", func() { r.open = false })
+			r.want(1, "a:Programmed")
+			if got := apisim.All[*v1alpha1.NetworkEndpoint](r.Server)[0].Finalizers; !slices.Equal(got, e.Finalizers) {
+				r.t.Error(got)
+			}
 		})
 	}
+}
+
+func TestWhoMayTakeABinding(t *testing.T) {
+	const static, learned = v1alpha1.SourceStatic, v1alpha1.SourceLearned
+	for _, c := range []struct {
+		name, node string
+		source     v1alpha1.Source
+		claim      *v1alpha1.NetworkEndpoint
+		reserved   string // the address, for this endpoint
+		writes     int
+		want       string
+	}{
+		{"learned", "n2", learned, pod("a", 1, "10.0.0.1"), "", 4, "a:Programmed mac1=a 10.0.0.1/mac1=a"},
+		{"learned address", "n1", learned, pod("a", 2, "10.0.0.1"), "", 4, "a:Programmed mac1~x mac2=a 10.0.0.1/mac2=a"},
+		{"static MAC", "n2", static, pod("a", 1, "10.0.0.2"), "", 2, "a:Duplicate:Duplicate mac1=x 10.0.0.1/mac1=x"},
+		{"static address", "n2", static, pod("a", 2, "10.0.0.1", "10.0.0.2"), "", 4, "a:Programmed:Duplicate mac1=x mac2=a 10.0.0.1/mac1=x 10.0.0.2/mac2=a"},
+		{"left over here", "n1", static, pod("a", 2), "", 5, "a:Programmed mac2=a"},
+		{"reserved for it", "n2", static, pod("a", 2, "10.0.0.1"), "a", 4, "a:Programmed mac1=x mac2=a 10.0.0.1/mac2=a"},
+		{"reserved for another", "n2", static, pod("a", 2, "10.0.0.1"), "b", 3, "a:Programmed:Duplicate mac1=x mac2=a 10.0.0.1/mac=b"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			entry, neighbor := others(c.node, c.source)
+			if c.reserved != "" {
+				neighbor.Status.MAC, neighbor.Status.Endpoint = "", &v1alpha1.EndpointReference{Namespace: "default", Name: c.reserved}
+			}
+			inRig(t, []apisim.Object{entry, neighbor, c.claim}, func(r *rig) { r.want(c.writes, c.want) })
+		})
+	}
+}
+
+func TestOldestClaimFollowsTheHolder(t *testing.T) {
+	inRig(t, []apisim.Object{pod("c", 3, "10.0.0.1")}, func(r *rig) {
+		r.want(4, "c:Programmed mac3=c 10.0.0.1/mac3=c")
+		r.Put(pod("b", 2, "10.0.0.1"))
+		time.Sleep(2 * time.Second)
+		r.Put(pod("a", 1, "10.0.0.1"))
+		r.want(6, "a:Programmed:Duplicate b:Programmed:Duplicate c:Programmed mac1=a mac2=b mac3=c 10.0.0.1/mac3=c")
+		r.Delete(pod("c", 3))
+		r.want(5, "a:Programmed:Duplicate b:Programmed mac1=a mac2=b 10.0.0.1/mac2=b")
+	})
+}
+
+func TestMigrationTargetWaitsForItsWorkload(t *testing.T) {
+	entry, neighbor := others("n2", v1alpha1.SourceStatic)
+	entry.Status.MigrationTargetNode, neighbor.Status.MigrationTargetNode = "n1", "n1"
+	e := pod("a", 1, "10.0.0.1")
+	inRig(t, []apisim.Object{entry, neighbor, e}, func(r *rig) {
+		key := binding.EndpointKey{Namespace: "default", Name: "a"}
+		r.static.Migrated(binding.EndpointRef{EndpointKey: key, UID: "of an earlier endpoint"})
+		r.want(2, "a:Standby mac1=x 10.0.0.1/mac1=x")
+		r.static.Migrated(binding.EndpointRef{EndpointKey: key, UID: string(e.UID)})
+		r.want(3, "a:Programmed mac1=a 10.0.0.1/mac1=a")
+		r.Put(entry.DeepCopy()) // it left, and is to come back
+		r.want(1, "a:Standby mac1=x 10.0.0.1/mac1=a")
+	})
+}
+
+func TestWrongBindingHasACondition(t *testing.T) {
+	_, neighbor := others("n1", v1alpha1.SourceLearned)
+	neighbor.Status.MAC = "01:00:00:00:00:01"
+	inRig(t, []apisim.Object{neighbor}, func(r *rig) {
+		conditions := func(want int) {
+			r.want(1, "10.0.0.1/mac1~x")
+			n := apisim.All[*v1alpha1.Neighbor](r.Server)[0]
+			if c := n.Status.Conditions; len(c) != want || want > 0 && (c[0].ObservedGeneration != n.Generation || !strings.HasPrefix(c[0].Message, "status.mac")) {
+				r.t.Errorf("generation %d: %+v", n.Generation, c)
+			}
+		}
+		conditions(1)
+		r.patch(v1alpha1.ResourceNeighbors, neighbor.Name, `{"status":{"moves":1}}`)
+		conditions(1)
+		r.patch(v1alpha1.ResourceNeighbors, neighbor.Name, `{"status":{"mac":"02:00:00:00:00:01"}}`)
+		conditions(0)
+		r.reported("refused "+neighbor.Name, 2)
+	})
 }

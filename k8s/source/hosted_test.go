@@ -6,13 +6,10 @@ import (
 	"context"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"k8s.io/client-go/rest"
-
 	"picot.dev/picot/internal/binding"
-	"picot.dev/picot/k8s/apitest"
+	"picot.dev/picot/k8s/apisim"
 	"picot.dev/picot/k8s/client"
 )
 
@@ -20,7 +17,9 @@ import (
 // take a while.
 func followed(t *testing.T, list time.Duration) (s *Source, end func()) {
 	t.Helper()
-	api, err := client.New(&rest.Config{Host: "http://api.test", Transport: apitest.Lists{Delay: list}})
+	link := apisim.New().Link()
+	link.Set(apisim.Faults{Delay: list})
+	api, err := client.New(link.Config())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +50,7 @@ func (s *Source) host(network string, mac int, there bool) {
 // a list takes 2 s: each network is in sync no later than two generations of
 // lists after it came.
 func TestNewNetworksDoNotKeepOthersFromSync(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	apisim.Test(t, func(t *testing.T) {
 		const list, every = 2 * time.Second, 700 * time.Millisecond
 		s, end := followed(t, list)
 		defer end()
@@ -73,7 +72,7 @@ func TestNewNetworksDoNotKeepOthersFromSync(t *testing.T) {
 // The bindings of a network stay in sync for five minutes after its last endpoint
 // here went: a pod that restarts finds them.
 func TestNetworkOutlivesItsLastEndpoint(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	apisim.Test(t, func(t *testing.T) {
 		s, end := followed(t, 10*time.Second)
 		defer end()
 		s.host("red", 1, true)

@@ -1,0 +1,236 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package apisim
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/client-go/rest"
+
+	"picot.dev/picot/k8s/api/v1alpha1"
+)
+
+// Faults are those of one client's connection.
+type Faults struct {
+	Cut      bool          // watches break, and requests are refused
+	Delay    time.Duration // of each request, beyond a millisecond
+	WatchLag time.Duration // of each event
+	// Loss is the share of the requests that fail: with 429, with 500, or after they took effect.
+	Loss float64
+}
+
+// Cause is a kind of request. The verbs are Kubernetes' own, and "refresh" for a patch of
+// lastObserved alone. Leases are told apart by their namespace: leases/picot-nodes.
+type Cause struct{ Verb, Resource string }
+
+// Cost counts the requests that the server served, and the bytes of JSON in both directions.
+type Cost struct{ Requests, Events, Bytes int }
+
+// Link is the connection of one client. The Server's lock guards it.
+type Link struct {
+	server *Server
+	faults Faults
+	costs  map[Cause]Cost
+}
+
+// Link returns a new connection.
+func (s *Server) Link() *Link { return &Link{server: s, costs: map[Cause]Cost{}} }
+
+// Config returns the configuration of a client that uses l.
+func (l *Link) Config() *rest.Config {
+	return &rest.Config{Host: "http://api.test", Transport: l, ContentConfig: rest.ContentConfig{ContentType: "application/json"}}
+}
+
+// Set replaces the faults.
+func (l *Link) Set(f Faults) {
+	l.server.mu.Lock()
+	defer l.server.mu.Unlock()
+	if l.faults = f; f.Cut {
+		l.server.endWatches(l)
+	}
+}
+
+// TakeCosts returns the costs since the last call.
+func (l *Link) TakeCosts() map[Cause]Cost {
+	l.server.mu.Lock()
+	defer l.server.mu.Unlock()
+	defer clear(l.costs)
+	return maps.Clone(l.costs)
+}
+
+// Watches returns the number of open watches.
+func (l *Link) Watches() int {
+	l.server.mu.Lock()
+	defer l.server.mu.Unlock()
+	return len(l.server.watchesOf(l))
+}
+
+// Plus returns the sum of two costs.
+func (c Cost) Plus(d Cost) Cost {
+	return Cost{c.Requests + d.Requests, c.Events + d.Events, c.Bytes + d.Bytes}
+}
+
+func (l *Link) count(cause Cause, c Cost) { l.costs[cause] = l.costs[cause].Plus(c) }
+
+// target is what the path of a request names.
+type target struct{ namespace, resource, name, subresource string }
+
+func targetOf(path string) (t target) {
+	_, path, _ = strings.Cut(path, "/v1")
+	parts := append(strings.Split(path, "/")[1:], "", "")
+	if parts[0] == "namespaces" {
+		t.namespace, parts = parts[1], parts[2:]
+	}
+	t.resource, t.name, t.subresource = parts[0], parts[1], parts[2]
+	return t
+}
+
+func (t target) cause(verb string) Cause {
+	if t.resource == "leases" {
+		return Cause{verb, "leases/" + t.namespace}
+	}
+	return Cause{verb, t.resource}
+}
+
+// RoundTrip implements http.RoundTripper.
+func (l *Link) RoundTrip(r *http.Request) (*http.Response, error) {
+	s := l.server
+	s.mu.Lock()
+	delay := time.Millisecond + l.faults.Delay
+	s.mu.Unlock()
+	select {
+	case <-time.After(delay):
+	case <-r.Context().Done():
+		return nil, r.Context().Err()
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var body io.ReadCloser
+	var err error
+	switch luck := rand.Float64(); {
+	case s.down || l.faults.Cut:
+		return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
+	case luck < l.faults.Loss/3:
+		err = apierrors.NewTooManyRequests("simulated", 1)
+	case luck < l.faults.Loss*2/3:
+		err = errors.New("simulated")
+	case luck < l.faults.Loss:
+		if r.Method != http.MethodGet {
+			_, _ = l.serve(r)
+		}
+		return nil, &net.OpError{Op: "read", Err: syscall.ECONNRESET}
+	default:
+		body, err = l.serve(r)
+	}
+	answer := &http.Response{StatusCode: http.StatusOK, Header: http.Header{"Content-Type": {"application/json"}}, Body: body, Request: r}
+	if err != nil {
+		status := statusOf(err)
+		answer.StatusCode, answer.Body = int(status.Code), io.NopCloser(bytes.NewReader(encode(status)))
+	}
+	return answer, nil
+}
+
+func statusOf(err error) metav1.Status {
+	known := apierrors.NewInternalError(err)
+	errors.As(err, &known)
+	known.ErrStatus.TypeMeta = metav1.TypeMeta{APIVersion: "v1", Kind: "Status"}
+	return known.ErrStatus
+}
+
+var (
+	verbs   = map[string]string{"GET": "get", "POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
+	refresh = regexp.MustCompile(`"status":{"lastObserved":"[^"]*"}`)
+)
+
+func (l *Link) serve(r *http.Request) (_ io.ReadCloser, err error) {
+	at, query, verb := targetOf(r.URL.Path), r.URL.Query(), verbs[r.Method]
+	c := l.server.collections[at.resource]
+	var in, out []byte
+	defer func() { l.count(at.cause(verb), Cost{Requests: 1, Bytes: len(in) + len(out)}) }()
+	if r.Body != nil {
+		in, _ = io.ReadAll(r.Body) // from memory
+	}
+	if verb == "patch" && refresh.Match(in) {
+		verb = "refresh"
+	}
+	selected, err := selector(at.namespace, query)
+	switch {
+	case err != nil:
+		return nil, err
+	case query.Has("watch"):
+		verb = "watch"
+		return c.watch(r.Context(), l, at.cause(verb), selected, query), nil
+	case verb == "get" && at.name == "":
+		verb, out = "list", c.page(selected, query)
+	default:
+		o, err := c.request(r.Method, at, in)
+		if err != nil {
+			return nil, err
+		}
+		out = o.json
+	}
+	return io.NopCloser(bytes.NewReader(out)), nil
+}
+
+// selector takes all label selectors, and a field selector of the object's node.
+func selector(namespace string, query url.Values) (func(*stored) bool, error) {
+	byLabel, err := labels.Parse(query.Get("labelSelector"))
+	field, node, _ := strings.Cut(query.Get("fieldSelector"), "=")
+	if field != "" && field != "spec.nodeName" && field != "status.managingNode" {
+		return nil, apierrors.NewBadRequest("apisim cannot select by " + field)
+	}
+	return func(o *stored) bool {
+		return o != nil && (field == "" || nodeOf(o.Object) == node) && (namespace == "" || o.GetNamespace() == namespace) &&
+			byLabel.Matches(labels.Set(o.GetLabels()))
+	}, err
+}
+
+func nodeOf(o Object) string {
+	switch o := o.(type) {
+	case *v1alpha1.NetworkEndpoint:
+		return o.Spec.NodeName
+	case *v1alpha1.FDBEntry:
+		return cmp.Or(o.Status, &v1alpha1.FDBEntryStatus{}).ManagingNode
+	case *v1alpha1.Neighbor:
+		return cmp.Or(o.Status, &v1alpha1.NeighborStatus{}).ManagingNode
+	}
+	return ""
+}
+
+// page returns a list, or its next part.
+func (c *collection) page(selected func(*stored) bool, query url.Values) []byte {
+	s := c.server
+	var list []*stored
+	if token, err := strconv.Atoi(query.Get("continue")); err == nil {
+		list = s.pages[token]
+	} else {
+		list = c.list(selected)
+	}
+	meta := metav1.ListMeta{ResourceVersion: s.version()}
+	if limit, _ := strconv.Atoi(query.Get("limit")); limit > 0 && limit < len(list) {
+		meta.Continue = strconv.Itoa(len(s.pages))
+		list, s.pages = list[:limit], append(s.pages, list[limit:])
+	}
+	var items [][]byte
+	for _, o := range list {
+		items = append(items, o.json)
+	}
+	return fmt.Appendf(nil, `{"apiVersion":%q,"kind":"%sList","metadata":%s,"items":[%s]}`, c.kind.APIVersion, c.kind.Kind, encode(meta), bytes.Join(items, []byte(",")))
+}

@@ -1,0 +1,285 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package apisim is a model of the Kubernetes API server for tests in simulated time
+// (testing/synctest), where the real one cannot run. Only tests import it.
+//
+// It has versions, preconditions, finalizers, selectors, pages and watches. It validates nothing,
+// sets no defaults and checks no permissions. TestAnswersAsTheRealServer compares the two. All
+// methods are safe for concurrent use.
+package apisim
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"path"
+	"reflect"
+	"slices"
+	"strconv"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	jsonpatch "gopkg.in/evanphx/json-patch.v4"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
+	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
+
+	"picot.dev/picot/k8s/api/v1alpha1"
+)
+
+// Object is an object of one of the kinds that agents use.
+type Object interface {
+	runtime.Object
+	metav1.Object
+}
+
+// stored is one version of an object. It never changes.
+type stored struct {
+	Object
+	json []byte
+}
+
+// collection has the objects of one resource. The Server's lock guards it.
+type collection struct {
+	server  *Server
+	kind    metav1.TypeMeta
+	empty   Object
+	objects map[string]*stored // by namespace/name
+	history []change           // since the server's start
+	watches map[*watch]bool
+}
+
+// change is a write; before or after is nil if the object did not exist.
+type change struct {
+	revision      uint64
+	before, after *stored
+}
+
+// Server is the API server with its database.
+type Server struct {
+	mu          sync.Mutex
+	collections map[string]*collection
+	revision    uint64
+	started     uint64 // no watch continues from before this revision
+	down        bool
+	pages       [][]*stored // the rests of lists; a continue token is an index
+}
+
+// Test is [synctest.Test] for code that uses client-go. t must not be parallel.
+func Test(t *testing.T, test func(*testing.T)) {
+	// After an error client-go sleeps until 1 ms after the last one, which may be decades ahead of the bubble.
+	defer func(old []utilruntime.ErrorHandler) { utilruntime.ErrorHandlers = old }(utilruntime.ErrorHandlers)
+	utilruntime.ErrorHandlers = nil
+	synctest.Test(t, test)
+}
+
+// New returns an empty server.
+func New() *Server {
+	s := &Server{collections: map[string]*collection{}, revision: 1}
+	add := func(resource, version, kind string, empty Object) {
+		s.collections[resource] = &collection{server: s, kind: metav1.TypeMeta{APIVersion: version, Kind: kind}, empty: empty,
+			objects: map[string]*stored{}, watches: map[*watch]bool{}}
+	}
+	add(v1alpha1.ResourceNetworks, v1alpha1.APIVersion, v1alpha1.KindNetwork, &v1alpha1.Network{})
+	add(v1alpha1.ResourceNetworkEndpoints, v1alpha1.APIVersion, v1alpha1.KindNetworkEndpoint, &v1alpha1.NetworkEndpoint{})
+	add(v1alpha1.ResourceFDBEntries, v1alpha1.APIVersion, v1alpha1.KindFDBEntry, &v1alpha1.FDBEntry{})
+	add(v1alpha1.ResourceNeighbors, v1alpha1.APIVersion, v1alpha1.KindNeighbor, &v1alpha1.Neighbor{})
+	add(v1alpha1.ResourceSRv6Nodes, v1alpha1.APIVersion, v1alpha1.KindSRv6Node, &v1alpha1.SRv6Node{})
+	add("leases", "coordination.k8s.io/v1", "Lease", &coordinationv1.Lease{})
+	add("nodes", "v1", "Node", &corev1.Node{})
+	add("events", "v1", "Event", &corev1.Event{})
+	return s
+}
+
+func (s *Server) collectionOf(o Object) *collection {
+	for _, c := range s.collections {
+		if reflect.TypeOf(c.empty) == reflect.TypeOf(o) {
+			return c
+		}
+	}
+	panic(fmt.Sprintf("apisim does not have %T", o))
+}
+
+// Put creates or replaces objects, and sets their versions. The caller must not change them afterwards.
+func (s *Server) Put(objects ...Object) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, o := range objects {
+		s.collectionOf(o).put(o)
+	}
+}
+
+// Delete deletes the object of o's name, if there is one. An object with finalizers is only marked.
+func (s *Server) Delete(o Object) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c := s.collectionOf(o); c.objects[keyOf(o)] != nil {
+		c.delete(c.objects[keyOf(o)])
+	}
+}
+
+// All returns the objects of a kind in the order of their names. The caller must not change them.
+func All[T Object](s *Server) (all []T) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var kind T
+	for _, o := range s.collectionOf(kind).list(func(*stored) bool { return true }) {
+		all = append(all, o.Object.(T))
+	}
+	return all
+}
+
+// Stop breaks all watches and refuses connections until start is called. Then the history is gone.
+func (s *Server) Stop() (start func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.down = true
+	s.endWatches(nil)
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.down, s.started = false, s.revision
+		for _, c := range s.collections {
+			c.history = nil
+		}
+	}
+}
+
+// Backup copies the database. restore restarts the server with that copy and a higher revision, as
+// after etcdutl snapshot restore --bump-revision --mark-compacted.
+func (s *Server) Backup() (restore func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	copies := map[*collection]map[string]*stored{}
+	for _, c := range s.collections {
+		copies[c] = maps.Clone(c.objects)
+	}
+	return func() {
+		defer s.Stop()()
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.revision++
+		for c, objects := range copies {
+			c.objects = objects
+		}
+	}
+}
+
+func keyOf(o Object) string { return path.Join(o.GetNamespace(), o.GetName()) }
+
+func (s *Server) version() string { return strconv.FormatUint(s.revision, 10) }
+
+func encode(v any) []byte {
+	text, err := json.Marshal(v)
+	if err != nil {
+		panic(err) // API types always encode
+	}
+	return text
+}
+
+func (c *collection) decode(text []byte) (Object, error) {
+	o := c.empty.DeepCopyObject().(Object)
+	return o, json.Unmarshal(text, o)
+}
+
+func (c *collection) list(selected func(*stored) bool) (list []*stored) {
+	var keys []string
+	for key, o := range c.objects {
+		if selected(o) {
+			keys = append(keys, key)
+		}
+	}
+	slices.Sort(keys)
+	for _, key := range keys {
+		list = append(list, c.objects[key])
+	}
+	return list
+}
+
+// put stores o, or removes it if it is deleted and has no finalizer.
+func (c *collection) put(o Object) *stored {
+	c.server.revision++
+	o.GetObjectKind().SetGroupVersionKind(c.kind.GroupVersionKind())
+	o.SetResourceVersion(c.server.version())
+	if o.GetUID() == "" {
+		o.SetUID(types.UID(fmt.Sprintf("%036d", c.server.revision)))
+		o.SetCreationTimestamp(metav1.Now())
+		o.SetGeneration(1)
+	}
+	key, result := keyOf(o), &stored{o, encode(o)}
+	x := change{c.server.revision, c.objects[key], result}
+	if c.objects[key] = result; o.GetDeletionTimestamp() != nil && len(o.GetFinalizers()) == 0 {
+		delete(c.objects, key)
+		x.after = nil
+	}
+	c.history = append(c.history, x)
+	for w := range c.watches {
+		w.tell(x)
+	}
+	return result
+}
+
+func (c *collection) delete(old *stored) *stored {
+	if old.GetDeletionTimestamp() != nil {
+		return old
+	}
+	o := old.DeepCopyObject().(Object)
+	o.SetDeletionTimestamp(new(metav1.Now()))
+	o.SetGeneration(o.GetGeneration() + 1)
+	return c.put(o)
+}
+
+// request serves a request for one object. A patch is a JSON merge patch.
+func (c *collection) request(method string, at target, body []byte) (_ *stored, err error) {
+	resource := schema.GroupResource{Resource: at.resource}
+	conflict := apierrors.NewConflict(resource, at.name, errors.New("the object has been modified"))
+	old := c.objects[path.Join(at.namespace, at.name)]
+	switch {
+	case method == http.MethodPost:
+	case old == nil:
+		return nil, apierrors.NewNotFound(resource, at.name)
+	case method == http.MethodGet:
+		return old, nil
+	case method == http.MethodDelete:
+		o := metav1.DeleteOptions{Preconditions: &metav1.Preconditions{UID: new(old.GetUID()), ResourceVersion: new(old.GetResourceVersion())}}
+		if json.Unmarshal(body, &o) != nil || *o.Preconditions.UID != old.GetUID() || *o.Preconditions.ResourceVersion != old.GetResourceVersion() {
+			return nil, conflict
+		}
+		return c.delete(old), nil
+	case method == http.MethodPatch:
+		if body, err = jsonpatch.MergePatch(old.json, body); err != nil {
+			return nil, err
+		}
+	}
+	o, err := c.decode(body)
+	switch {
+	case err != nil:
+		return nil, err
+	case method == http.MethodPost && c.objects[keyOf(o)] != nil:
+		return nil, apierrors.NewAlreadyExists(resource, o.GetName())
+	case method == http.MethodPost:
+	case o.GetResourceVersion() != old.GetResourceVersion():
+		return nil, conflict
+	case method == http.MethodPut: // of a Lease, which has no generation
+	case bytes.Equal(encode(o), old.json):
+		return old, nil
+	case at.subresource == "" && !bytes.Equal(content(encode(o)), content(old.json)):
+		o.SetGeneration(old.GetGeneration() + 1)
+	}
+	return c.put(o), nil
+}
+
+// content is what follows the metadata of an object.
+func content(object []byte) []byte {
+	_, rest, _ := bytes.Cut(object, []byte(`"spec":`))
+	return rest
+}

@@ -1,0 +1,147 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package apisim
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"net/url"
+	"slices"
+	"strconv"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// watch is the body of the answer to a watch request. The Server's lock guards it.
+type watch struct {
+	of       *collection
+	link     *Link
+	cause    Cause
+	selected func(*stored) bool
+	events   []event
+	more     chan struct{} // holds a token after an event was added
+	ended    <-chan struct{}
+	end      context.CancelFunc
+}
+
+type event struct {
+	due  time.Time
+	line []byte
+}
+
+func (c *collection) watch(ctx context.Context, l *Link, cause Cause, selected func(*stored) bool, query url.Values) *watch {
+	seconds, _ := strconv.Atoi(query.Get("timeoutSeconds"))
+	ctx, end := context.WithTimeout(ctx, time.Duration(cmp.Or(seconds, 3600))*time.Second)
+	w := &watch{of: c, link: l, cause: cause, selected: selected, more: make(chan struct{}, 1), ended: ctx.Done(), end: end}
+	from, _ := strconv.ParseUint(query.Get("resourceVersion"), 10, 64)
+	switch {
+	case query.Has("sendInitialEvents") || from == 0:
+		for _, o := range c.list(selected) {
+			w.add("ADDED", o.json)
+		}
+		w.add("BOOKMARK", encode(metav1.PartialObjectMetadata{TypeMeta: c.kind, ObjectMeta: metav1.ObjectMeta{
+			ResourceVersion: c.server.version(), Annotations: map[string]string{metav1.InitialEventsAnnotationKey: "true"}}}))
+	case from < c.server.started:
+		w.add("ERROR", encode(statusOf(apierrors.NewResourceExpired("too old resource version"))))
+		return w
+	default:
+		for _, x := range c.history {
+			if x.revision > from {
+				w.tell(x)
+			}
+		}
+	}
+	c.watches[w] = true
+	return w
+}
+
+func (w *watch) tell(x change) {
+	switch was, is := w.selected(x.before), w.selected(x.after); {
+	case was && is:
+		w.add("MODIFIED", x.after.json)
+	case is:
+		w.add("ADDED", x.after.json)
+	case was: // the last state that was selected, with the new version
+		o := x.before.DeepCopyObject().(Object)
+		o.SetResourceVersion(strconv.FormatUint(x.revision, 10))
+		w.add("DELETED", encode(o))
+	}
+}
+
+func (w *watch) add(kind string, object []byte) {
+	line := slices.Concat([]byte(`{"type":"`+kind+`","object":`), object, []byte("}\n"))
+	w.events = append(w.events, event{time.Now().Add(w.link.faults.WatchLag), line})
+	w.link.count(w.cause, Cost{Events: 1, Bytes: len(line)})
+	select {
+	case w.more <- struct{}{}:
+	default:
+	}
+}
+
+// Read implements io.Reader.
+func (w *watch) Read(b []byte) (int, error) {
+	for {
+		n, due := w.next(b)
+		if n > 0 {
+			return n, nil
+		}
+		select {
+		case <-w.more:
+		case <-due:
+		case <-w.ended:
+			return 0, io.EOF
+		}
+	}
+}
+
+// next copies from the first event, or returns when that is due.
+func (w *watch) next(b []byte) (n int, due <-chan time.Time) {
+	w.of.server.mu.Lock()
+	defer w.of.server.mu.Unlock()
+	if len(w.events) == 0 {
+		return 0, nil
+	}
+	e := &w.events[0]
+	if wait := time.Until(e.due); wait > 0 {
+		return 0, time.After(wait)
+	}
+	n = copy(b, e.line)
+	if e.line = e.line[n:]; len(e.line) == 0 {
+		w.events = w.events[1:]
+	}
+	return n, nil
+}
+
+// Close implements io.Closer.
+func (w *watch) Close() error {
+	w.of.server.mu.Lock()
+	defer w.of.server.mu.Unlock()
+	w.close()
+	return nil
+}
+
+func (w *watch) close() {
+	delete(w.of.watches, w)
+	w.end()
+}
+
+// watchesOf returns the watches of a link, or all for nil.
+func (s *Server) watchesOf(l *Link) (all []*watch) {
+	for _, c := range s.collections {
+		for w := range c.watches {
+			if l == nil || w.link == l {
+				all = append(all, w)
+			}
+		}
+	}
+	return all
+}
+
+func (s *Server) endWatches(l *Link) {
+	for _, w := range s.watchesOf(l) {
+		w.close()
+	}
+}

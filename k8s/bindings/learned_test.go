@@ -1,0 +1,143 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package bindings
+
+import (
+	"fmt"
+	"net/netip"
+	"testing"
+	"time"
+
+	"picot.dev/picot/internal/binding"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/apisim"
+	"picot.dev/picot/k8s/source"
+	"picot.dev/picot/k8s/writer"
+)
+
+// forBothKinds runs a test with a learned binding of each kind, which is not stored yet.
+func forBothKinds(t *testing.T, test func(*rig, binding.Key, binding.Binding)) {
+	entry := binding.Binding{Node: "n1", Endpoint: binding.EndpointRef{EndpointKey: binding.EndpointKey{Namespace: "default", Name: "vm"}, UID: "uid-vm"},
+		LastObserved: 1e15, Moves: 6, MovesSince: 2e15, FrozenUntil: 3e15}
+	neighbor := entry
+	entry.Segment, neighbor.MAC, neighbor.Router = 7, mac(1), binding.RouterYes
+	for k, b := range map[binding.Key]binding.Binding{binding.FDB("red", mac(1)): entry, binding.Neighbor("red", packet.IPFromAddr(netip.MustParseAddr("10.0.0.1"))): neighbor} {
+		vm := pod("vm", 0)
+		vm.Spec.MAC = ""
+		inRig(t, []apisim.Object{vm}, func(r *rig) {
+			r.want(2, "vm:Programmed")
+			test(r, k, b)
+		})
+	}
+}
+
+// write returns the one result of a write of b, whose version is the precondition.
+func (r *rig) write(op binding.Op, k binding.Key, b binding.Binding) binding.Result {
+	r.t.Helper()
+	r.learned.Write(binding.Write{Seq: 1, Op: op, Key: k, New: b, From: b.Version})
+	time.Sleep(time.Second)
+	var results []binding.Result
+	r.locked(func() { results, r.results = r.results, nil })
+	if len(results) != 1 || r.learned.Pending() != 0 {
+		r.t.Fatalf("%v: results %+v, %d pending", op, results, r.learned.Pending())
+	}
+	return results[0]
+}
+
+func TestLearnedBindingIsStoredAsWritten(t *testing.T) {
+	forBothKinds(t, func(r *rig, k binding.Key, b binding.Binding) {
+		stores := func(op binding.Op, written binding.Binding) {
+			b.Version = r.write(op, k, written).Version
+			if got, binds, err := get(r.t.Context(), r.api, source.KeyOf(k)); got != b || !binds {
+				r.t.Fatalf("%v: %+v, %v, want %+v", op, got, err, b)
+			}
+		}
+		stores(binding.OpCreate, b)
+		b.LastObserved++
+		stores(binding.OpRefresh, binding.Binding{LastObserved: b.LastObserved, Version: b.Version})
+		for i, router := range []binding.Router{binding.RouterUnknown, binding.RouterNo} {
+			b.Moves, b.MovesSince, b.FrozenUntil, b.Endpoint.Name, b.Node = i, int64(i), 0, "other", fmt.Sprint("n", 2-i)
+			if k.IsNeighbor() {
+				b.MAC, b.Router = mac(2), router
+			} else {
+				b.Segment++
+			}
+			stores(binding.OpTakeOver, b)
+		}
+		r.want(4, map[bool]string{false: "vm:Programmed mac1~other", true: "vm:Programmed 10.0.0.1/mac2~other"}[k.IsNeighbor()])
+		r.reported("took", 3)
+		r.reported("set n1", 3)
+		r.reported(fmt.Sprint("class ", writer.Refresh), 1)
+		r.patch(v1alpha1.ResourceNetworks, "red", `{"spec":{"mtu":1400}}`) // the watches of bindings are behind now
+		r.Stop()()
+		time.Sleep(time.Minute)
+		r.reported("restored", 2) // after the new list of each kind
+		r.reported("set n1", 5)
+		for range 2 {
+			if x := r.write(binding.OpDelete, k, b); x != (binding.Result{}) {
+				r.t.Errorf("delete: %+v", x)
+			}
+		}
+		r.want(2, "vm:Programmed")
+		r.reported("gone", 1)
+		r.reported("set n1", 5)
+	})
+}
+
+// A write that the cache shows to be overtaken is not sent. Otherwise the server is asked what it has.
+func TestConflictTellsWhatThereIs(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		op       binding.Op
+		status   string // another client's patch; empty: it deletes
+		lag      time.Duration
+		holder   string
+		requests int
+	}{
+		{"taken", binding.OpUpdate, `{"managingNode":"n2"}`, 0, "n2", 0},
+		{"taken, seen during the write", binding.OpUpdate, `{"managingNode":"n2"}`, time.Second + 500*time.Microsecond, "n2", 1},
+		{"taken unseen", binding.OpDelete, `{"managingNode":"n2"}`, time.Minute, "n2", 2},
+		{"exists", binding.OpCreate, `{"managingNode":"n2"}`, 0, "n2", 0},
+		{"without an owner", binding.OpUpdate, "null", 0, "", 0},
+		{"without an owner, unseen", binding.OpUpdate, "null", time.Minute, "", 2},
+		{"deleted", binding.OpUpdate, "", 0, "", 2},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			forBothKinds(t, func(r *rig, k binding.Key, b binding.Binding) {
+				b.Version = r.write(binding.OpCreate, k, b).Version
+				r.link.Set(apisim.Faults{WatchLag: c.lag})
+				if at, name := resource(source.KeyOf(k)); c.status == "" {
+					testnet.Must(r.t, r.api.Delete(r.t.Context(), at, name, "", ""))
+				} else {
+					r.patch(at.Name, name, `{"status":`+c.status+`}`)
+				}
+				time.Sleep(time.Second)
+				r.link.TakeCosts()
+				x, requests := r.write(c.op, k, b), 0
+				for _, cost := range r.link.TakeCosts() {
+					requests += cost.Requests
+				}
+				if x.Outcome != binding.Conflict || !x.Known || (x.Current == nil) != (c.holder == "") || x.Current != nil && x.Current.Node != c.holder || requests != c.requests {
+					r.t.Errorf("%+v, %+v after %d requests", x, x.Current, requests)
+				}
+				if c.holder == "" && c.lag == 0 && r.write(binding.OpCreate, k, b).Outcome != binding.Stored {
+					r.t.Error("a free key cannot be created")
+				}
+			})
+		})
+	}
+}
+
+func TestWriteFailsWithoutRoomOrServer(t *testing.T) {
+	forBothKinds(t, func(r *rig, k binding.Key, b binding.Binding) {
+		for _, r.full = range []bool{true, false} {
+			r.link.Set(apisim.Faults{Cut: !r.full})
+			if x := r.write(binding.OpCreate, k, b); x.Outcome != binding.Failed {
+				r.t.Errorf("%+v", x)
+			}
+		}
+		r.reported("took", 0)
+	})
+}

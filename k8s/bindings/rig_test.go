@@ -1,0 +1,179 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package bindings
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/binding"
+	"picot.dev/picot/internal/desired"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/apisim"
+	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/source"
+	"picot.dev/picot/k8s/writer"
+)
+
+// rig is the API side of node n1 on a simulated server that has the network red.
+type rig struct {
+	*apisim.Server
+	t       *testing.T
+	link    *apisim.Link
+	api     *client.Client // of others
+	static  *Static
+	learned *Learned
+
+	mu      sync.Mutex
+	why     string // the port is missing
+	open    bool   // the port of a deleted endpoint
+	full    bool   // the queue of learned writes
+	reports []string
+	results []binding.Result
+}
+
+func inRig(t *testing.T, before []apisim.Object, test func(*rig)) {
+	apisim.Test(t, func(t *testing.T) {
+		r := &rig{t: t, Server: apisim.New()}
+		r.Put(&v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red", UID: "uid-red"}, Spec: v1alpha1.NetworkSpec{ID: 1, Prefixes: []v1alpha1.Prefix{"10.0.0.0/24", "10.0.1.0/24"}}})
+		r.Put(before...)
+		r.link = r.Link()
+		api, err := client.New(r.link.Config())
+		testnet.Must(t, err)
+		r.api, err = client.New(r.Link().Config())
+		testnet.Must(t, err)
+		from, err := source.New(source.Options{Client: api, Node: "n1", Changed: func(k source.Key) { r.static.Changed(k) },
+			Stored: func(k source.Key, b binding.Binding, gone bool) { r.learned.Stored(k, b, gone) }, Restored: func() { r.learned.Restored() }})
+		testnet.Must(t, err)
+		var w *writer.Writer[source.Key]
+		r.static = NewStatic(StaticOptions{Source: from, Node: "n1", Port: r.port,
+			Enqueue: func(k source.Key) { w.Enqueue(k, writer.Static) }, Touch: func(k source.Key) { w.Touch(k) },
+			Closed:  func(binding.EndpointKey) (closed bool) { r.locked(func() { closed = !r.open }); return closed },
+			Refused: func(ref desired.Ref, _ []desired.Problem) { r.report("refused", ref.Name) }})
+		r.learned, err = NewLearned(LearnedOptions{API: api, Source: from, Core: r, Took: func(float64) { r.report("took") },
+			Enqueue: func(k source.Key, c writer.Class) bool { r.report("class", c); return !r.full && w.Enqueue(k, c) }})
+		testnet.Must(t, err)
+		w, err = writer.New(Decider{r.static, r.learned}, writer.Options{API: api})
+		testnet.Must(t, err)
+		var group sync.WaitGroup
+		t.Cleanup(group.Wait)
+		group.Go(func() { from.Run(t.Context()) })
+		time.Sleep(time.Second)
+		r.static.Resync()
+		group.Go(func() { w.Run(t.Context()) })
+		test(r)
+	})
+}
+
+func (r *rig) locked(f func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	f()
+}
+
+func (r *rig) report(words ...any) {
+	r.locked(func() { r.reports = append(r.reports, strings.TrimSpace(fmt.Sprintln(words...))) })
+}
+
+// reported checks how often something was reported.
+func (r *rig) reported(text string, want int) {
+	r.t.Helper()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(slices.DeleteFunc(slices.Clone(r.reports), func(s string) bool { return s != text })) != want {
+		r.t.Errorf("want %q %d times: %q", text, want, r.reports)
+	}
+}
+
+func (r *rig) port(binding.EndpointKey) (port, why string, settled bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.why == "" {
+		return "veth", "", true
+	}
+	return "", r.why, r.why != "not yet"
+}
+
+func (r *rig) Set(_ binding.Key, b binding.Binding) { r.report("set", b.Node) }
+func (r *rig) Gone(binding.Key, string)             { r.report("gone") }
+func (r *rig) Restored()                            { r.report("restored") }
+func (r *rig) Done(_ binding.Key, _ uint64, x binding.Result) {
+	r.locked(func() { r.results = append(r.results, x) })
+}
+
+func (r *rig) patch(resource, name, patch string) {
+	r.t.Helper()
+	at := client.Resource{Name: resource}
+	if resource == v1alpha1.ResourceNetworkEndpoints {
+		at.Namespace = "default"
+	}
+	testnet.Must(r.t, r.api.Patch(r.t.Context(), at, name, "", []byte(patch), &v1alpha1.Network{}))
+}
+
+// want waits a second, and checks the writes since the last call and what the server has: the reasons of
+// each endpoint's conditions, then MACs and addresses with their endpoints. Learned ones have a "~".
+func (r *rig) want(writes int, want string) {
+	r.t.Helper()
+	time.Sleep(time.Second)
+	var got []string
+	for _, e := range apisim.All[*v1alpha1.NetworkEndpoint](r.Server) {
+		text := e.Name
+		for _, c := range e.Status.Conditions {
+			good := c.Reason == "Programmed" || c.Reason == "Standby" || c.Reason == "NoConflict"
+			if text += ":" + c.Reason; (c.Status == metav1.ConditionTrue) != (good == (c.Type == v1alpha1.ConditionReady)) ||
+				c.Message == "" || c.ObservedGeneration != e.Generation && e.DeletionTimestamp == nil {
+				r.t.Errorf("%s, generation %d: %+v", e.Name, e.Generation, c)
+			}
+		}
+		got = append(got, strings.TrimSuffix(text, ":NoConflict"))
+	}
+	add := func(o metav1.Object, key string, s v1alpha1.Source, e *v1alpha1.EndpointReference) {
+		got = append(got, key+map[v1alpha1.Source]string{v1alpha1.SourceStatic: "=", v1alpha1.SourceLearned: "~"}[s]+e.Name)
+		if refs := o.GetOwnerReferences(); len(refs) != 1 || refs[0].UID != "uid-red" {
+			r.t.Errorf("%s has the owners %v", o.GetName(), refs)
+		}
+	}
+	for _, b := range apisim.All[*v1alpha1.FDBEntry](r.Server) {
+		add(b, "mac"+string(b.Spec.MAC[16:]), b.Spec.Source, b.Status.Endpoint)
+	}
+	for _, b := range apisim.All[*v1alpha1.Neighbor](r.Server) {
+		add(b, string(b.Spec.IP)+"/mac"+string(b.Status.MAC[min(16, len(b.Status.MAC)):]), b.Spec.Source, b.Status.Endpoint)
+	}
+	made := 0
+	for cause, cost := range r.link.TakeCosts() {
+		if !slices.Contains([]string{"get", "list", "watch"}, cause.Verb) {
+			made += cost.Requests
+		}
+	}
+	if text := strings.Join(got, " "); text != want || made != writes {
+		r.t.Fatalf("got  %d writes: %s\nwant %d writes: %s", made, text, writes, want)
+	}
+}
+
+func mac(n byte) packet.MAC { return packet.MAC{2, 5: n} }
+
+func pod(name string, n byte, addresses ...v1alpha1.IPAddress) *v1alpha1.NetworkEndpoint {
+	return &v1alpha1.NetworkEndpoint{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name},
+		Spec: v1alpha1.NetworkEndpointSpec{Network: "red", NodeName: "n1", MAC: v1alpha1.MACAddress(mac(n).String()), Addresses: addresses}}
+}
+
+// others returns bindings of MAC 1 and 10.0.0.1 to the endpoint x.
+func others(node string, s v1alpha1.Source) (*v1alpha1.FDBEntry, *v1alpha1.Neighbor) {
+	meta := func(name string) metav1.ObjectMeta {
+		return metav1.ObjectMeta{Name: name, Labels: map[string]string{v1alpha1.NetworkLabel: "red"}, OwnerReferences: []metav1.OwnerReference{{UID: "uid-red"}}}
+	}
+	ref := v1alpha1.EndpointReference{Namespace: "default", Name: "x", UID: "uid-x"}
+	return &v1alpha1.FDBEntry{ObjectMeta: meta(v1alpha1.FDBName("red", mac(1))), Spec: v1alpha1.FDBEntrySpec{Network: "red", MAC: "02:00:00:00:00:01", Source: s},
+			Status: &v1alpha1.FDBEntryStatus{ManagingNode: node, Endpoint: new(ref)}},
+		&v1alpha1.Neighbor{ObjectMeta: meta(v1alpha1.NeighborName("red", netip.MustParseAddr("10.0.0.1"))), Spec: v1alpha1.NeighborSpec{Network: "red", IP: "10.0.0.1", Source: s},
+			Status: &v1alpha1.NeighborStatus{ManagingNode: node, Endpoint: new(ref), MAC: "02:00:00:00:00:01"}}
+}
