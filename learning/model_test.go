@@ -624,7 +624,10 @@ func TestModel(t *testing.T) {
 		seeds = min(seeds, 200)
 	}
 	moves, frozen := 0, 0
-	for seed := range seeds {
+	for seed := range seeds + 1 {
+		if seed == seeds {
+			seed = 3510 // it failed once
+		}
 		w := newWalk(t, uint64(seed))
 		for range 150 {
 			w.step()

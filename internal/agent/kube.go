@@ -10,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"k8s.io/client-go/rest"
+
 	"picot.dev/picot/internal/agent/learner"
 	"picot.dev/picot/internal/agent/reconcile"
 	"picot.dev/picot/internal/binding"
@@ -65,6 +67,10 @@ func newKube(c *Config, took timings) (*kube, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--kubeconfig %s: %w", c.Kubeconfig, err)
 	}
+	return connect(config, c, took)
+}
+
+func connect(config *rest.Config, c *Config, took timings) (*kube, error) {
 	api, err := client.New(config)
 	if err != nil {
 		return nil, fmt.Errorf("API server: %w", err)

@@ -21,7 +21,6 @@ import (
 	"time"
 
 	"picot.dev/picot/arpnd"
-	"picot.dev/picot/fastpath"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/binding"
 	"picot.dev/picot/internal/desired"
@@ -37,14 +36,25 @@ type Sink interface {
 	Migrated(binding.EndpointRef)
 }
 
+// Observations are the methods of [fastpath.Observations].
+type Observations interface {
+	Drain(most int, f func(learning.Observation)) int
+	Wait() <-chan struct{}
+	Now() int64
+	Counts() (reported, full uint64)
+}
+
 // Learner drives the learning core.
 type Learner struct {
+	// Wall is the clock of the timestamps in bindings. A test may replace it before Start.
+	Wall func() time.Time
+
 	log    *slog.Logger
 	node   string
 	times  Config
 	sink   Sink
 	start  time.Time
-	source fastpath.Observations
+	source Observations
 	skew   int64 // from the engine's clock to the core's
 	wake   chan struct{}
 
@@ -94,7 +104,7 @@ func New(node string, c Config, s Sink, log *slog.Logger) (*Learner, error) {
 		return nil, err
 	}
 	return &Learner{
-		log: log.With("part", "learning"), node: node, times: c, sink: s, core: core,
+		log: log.With("part", "learning"), node: node, times: c, sink: s, core: core, Wall: time.Now,
 		start: time.Now().Add(-time.Second), // 0 is no time to the core
 		wake:  make(chan struct{}, 1), requests: make(chan struct{}, 1),
 		networks: map[string]desired.Network{}, hosted: map[string]bool{}, nodes: map[string]bool{},
@@ -129,7 +139,7 @@ func poke(c chan struct{}) {
 }
 
 // Start starts the learner's goroutine, and returns how to wait for its end after ctx.
-func (l *Learner) Start(ctx context.Context, from fastpath.Observations) (wait func()) {
+func (l *Learner) Start(ctx context.Context, from Observations) (wait func()) {
 	l.source = from
 	l.skew = l.mono() - l.source.Now()
 	done := make(chan struct{})
@@ -143,7 +153,7 @@ func (l *Learner) Start(ctx context.Context, from fastpath.Observations) (wait f
 func (l *Learner) mono() int64 { return int64(time.Since(l.start)) }
 
 func (l *Learner) tick() {
-	l.now = learning.Now{Mono: l.mono(), Wall: time.Now().UnixMicro()}
+	l.now = learning.Now{Mono: l.mono(), Wall: l.Wall().UnixMicro()}
 }
 
 func (l *Learner) run(ctx context.Context) {

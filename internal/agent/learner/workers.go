@@ -16,6 +16,14 @@ import (
 
 // The loop's part of learning: it alone talks to the workers.
 
+// Workers are the methods of a [fastpath.Engine] that learning needs.
+type Workers interface {
+	Observe(table.PortID, learning.SuppressorOptions) error
+	LastSeen([]fastpath.Sighting)
+	Limited() map[table.PortID]uint64
+	Send(port int, frame []byte) error
+}
+
 // Requests gets a token when the learner needs the workers: call RunRequests then. That of a nil
 // Learner never does.
 func (l *Learner) Requests() <-chan struct{} {
@@ -26,7 +34,7 @@ func (l *Learner) Requests() <-chan struct{} {
 }
 
 // RunRequests has the workers do what the learner asked for.
-func (l *Learner) RunRequests(e *fastpath.Engine) {
+func (l *Learner) RunRequests(e Workers) {
 	l.mu.Lock()
 	asks, probes, counts := l.asks, l.probes, l.counts
 	l.asks, l.probes, l.counts = nil, nil, false
@@ -41,7 +49,7 @@ func (l *Learner) RunRequests(e *fastpath.Engine) {
 }
 
 // lastSeen asks when claims were last seen.
-func (l *Learner) lastSeen(e *fastpath.Engine, asks []learning.Ask) {
+func (l *Learner) lastSeen(e Workers, asks []learning.Ask) {
 	if len(asks) == 0 {
 		return
 	}
@@ -59,7 +67,7 @@ func (l *Learner) lastSeen(e *fastpath.Engine, asks []learning.Ask) {
 
 // probe asks a silent host whether it lives, out of its own port only. If the port
 // cannot take the frame, a later probe follows anyway.
-func (l *Learner) probe(e *fastpath.Engine, p learning.Probe) {
+func (l *Learner) probe(e Workers, p learning.Probe) {
 	gateway, ok := l.gateways[p.Port]
 	if !ok {
 		return
@@ -80,7 +88,7 @@ func (l *Learner) probe(e *fastpath.Engine, p learning.Probe) {
 
 // ObservePorts has the workers observe the ports, and passes them to the learner. all means that
 // s is in sync with its source. The loop calls it after each new snapshot.
-func (l *Learner) ObservePorts(e *fastpath.Engine, ports map[table.PortID]learning.Port, s *desired.State, all bool) {
+func (l *Learner) ObservePorts(e Workers, ports map[table.PortID]learning.Port, s *desired.State, all bool) {
 	l.gateways = make(map[table.PortID]desired.Gateway, len(ports))
 	for id, p := range ports {
 		n := s.Networks[s.Endpoints[p.Endpoint].Network]

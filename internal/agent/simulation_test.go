@@ -1,0 +1,304 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package agent
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/apisim"
+)
+
+var (
+	firstSeed = flag.Int("seed", 0, "seed of the first cluster of TestSimulation")
+	clusters  = flag.Int("clusters", 1, "number of clusters of TestSimulation")
+)
+
+const (
+	simNodes, simNetworks = 50, 10
+	schedulesPerCluster   = 50
+
+	// The bounds of docs/scale.md.
+	settlesWithin  = 3 * time.Minute
+	writesPerEvent = 25
+)
+
+// simulation draws events and faults for a cluster.
+type simulation struct {
+	*simCluster
+	random *rand.Rand
+	pods   int // ever created
+	story  []string
+}
+
+// simTotals are the figures of all schedules.
+type simTotals struct {
+	schedules, events, writes int
+	mostWrites                float64 // per event, in one schedule
+	slowest, simulated        time.Duration
+}
+
+// Fifty agents come to one owner for each binding, soon and with few writes, and lose no silent
+// host. The seed decides on the events and their times, but not on the agents' jitter.
+func TestSimulation(t *testing.T) {
+	var sum simTotals
+	for seed := *firstSeed; seed < *firstSeed+*clusters; seed++ {
+		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
+			simulate(t, seed, simNodes, func(s *simulation) {
+				for range schedulesPerCluster {
+					s.schedule(&sum)
+				}
+				sum.simulated += time.Since(s.began)
+			})
+		})
+	}
+	t.Logf("%d schedules in %v: %d events, %d writes, at most %.1f per event; settled after at most %v",
+		sum.schedules, sum.simulated.Round(time.Minute), sum.events, sum.writes, sum.mostWrites, sum.slowest)
+}
+
+// simulate runs a test on a cluster at rest that has one silent host on each node.
+func simulate(t *testing.T, seed, nodes int, test func(*simulation)) {
+	apisim.Test(t, func(t *testing.T) {
+		s := &simulation{simCluster: newSimCluster(t, simNetworks), random: rand.New(rand.NewPCG(uint64(seed), 0))}
+		defer s.close()
+		defer func() {
+			if t.Failed() {
+				t.Log("the last events:\n" + strings.Join(s.story[max(0, len(s.story)-25):], "\n"))
+			}
+		}()
+		for i := range nodes {
+			n := s.addNode(simNetwork(i % simNetworks))
+			s.locked(func() {
+				s.hosts = append(s.hosts, &simHost{mac: simMAC(1000 + i), ip: simIP(1000 + i), node: n, talks: true})
+			})
+		}
+		s.settle()
+		s.takeWrites()
+		test(s)
+	})
+}
+
+func (c *simCluster) locked(f func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	f()
+}
+
+func (s *simulation) note(words ...any) {
+	s.story = append(s.story, fmt.Sprint(time.Since(s.began).Round(time.Millisecond), " ", words))
+}
+
+// pass lets time pass, while hosts talk.
+func (c *simCluster) pass(d time.Duration) {
+	for ; d > 0; d -= time.Second {
+		c.locked(func() {
+			for _, h := range c.hosts {
+				if h.talks {
+					h.speak()
+				}
+			}
+		})
+		time.Sleep(min(d, time.Second))
+	}
+}
+
+// duration is mostly short, so that events race, and sometimes longer than a Lease or a binding lives.
+func (s *simulation) duration() time.Duration {
+	most := 10 * time.Millisecond
+	switch x := s.random.IntN(1000); {
+	case x < 1:
+		most = 10 * time.Minute
+	case x < 12:
+		most = 2 * time.Minute
+	case x < 400:
+		most = 3 * time.Second
+	}
+	return time.Duration(s.random.Int64N(int64(most)))
+}
+
+// schedule has events and faults overlap on the nodes of one network, ends the faults, and checks.
+func (s *simulation) schedule(sum *simTotals) {
+	network, events := s.random.IntN(simNetworks), 3+s.random.IntN(5)
+	broken := map[string]bool{}
+	var undos []func()
+	for range events {
+		n := s.nodes[network+simNetworks*s.random.IntN(simNodes/simNetworks)]
+		if all := s.faults(n); s.random.IntN(5) >= 2 {
+			s.event(n)
+		} else if f := s.weighted(all); !broken[f.of] {
+			s.note(f.name, f.of)
+			broken[f.of] = true
+			undo := f.do()
+			undos = append(undos, func() { s.note("end of", f.name, f.of); undo() })
+		}
+		s.pass(s.duration())
+	}
+	for _, i := range rand.New(rand.NewPCG(s.random.Uint64(), 0)).Perm(len(undos)) {
+		undos[i]()
+	}
+	took, writes := s.settle(), s.takeWrites()
+	if writes > writesPerEvent*events {
+		s.t.Fatalf("%d writes for %d events", writes, events)
+	}
+	sum.schedules, sum.events, sum.writes = sum.schedules+1, sum.events+events, sum.writes+writes
+	sum.slowest, sum.mostWrites = max(sum.slowest, took), max(sum.mostWrites, float64(writes)/float64(events))
+}
+
+// event is what workloads do. Pods have few MACs and addresses, so that they often claim the same.
+func (s *simulation) event(n *simNode) {
+	what, which := s.random.IntN(7), s.random.IntN(1<<20)
+	switch {
+	case what < 2:
+		s.addPod(n, n.network, which%4, which/4%3)
+	case what < 3: // the node has to follow another network
+		s.addPod(n, simNetwork(which/12%simNetworks), which%4, which/4%3)
+	case what < 5:
+		for _, e := range apisim.All[*v1alpha1.NetworkEndpoint](s.server) {
+			if e.Spec.NodeName == n.name && e.Name != n.name {
+				s.note("delete", e.Name)
+				s.server.Delete(e)
+			}
+		}
+	default:
+		hosts := slices.DeleteFunc(slices.Clone(s.hosts), func(h *simHost) bool { return h.node.network != n.network })
+		if h := hosts[which%len(hosts)]; h.mayMove() {
+			s.move(h, n)
+		}
+	}
+}
+
+// mayMove keeps a host below the moves that freeze its bindings: two in any window.
+func (h *simHost) mayMove() bool {
+	return len(h.moves) < 2 || time.Since(h.moves[len(h.moves)-2]) > 4*time.Minute
+}
+
+func (s *simulation) move(h *simHost, to *simNode) {
+	s.note("move", h.mac, h.ip, "from", h.node.name, "to", to.name)
+	s.locked(func() { h.node, h.talks, h.moves = to, true, append(h.moves, time.Now()) })
+}
+
+func (s *simulation) addPod(n *simNode, network string, mac, ip int) *v1alpha1.NetworkEndpoint {
+	s.pods++
+	e := simEndpoint(fmt.Sprint("pod", s.pods), n.name, network)
+	e.Spec.MAC, e.Spec.Addresses = v1alpha1.MACAddress(simMAC(mac).String()), []v1alpha1.IPAddress{v1alpha1.IPAddress(simIP(ip).String())}
+	s.note("create", e.Name, n.name, network, e.Spec.MAC, e.Spec.Addresses)
+	s.server.Put(e)
+	return e
+}
+
+type simFault struct {
+	weight   int
+	name, of string // two faults of the same thing do not overlap
+	do       func() (undo func())
+}
+
+func (s *simulation) weighted(all []simFault) simFault {
+	for {
+		if f := all[s.random.IntN(len(all))]; s.random.IntN(20) < f.weight {
+			return f
+		}
+	}
+}
+
+func (s *simulation) faults(n *simNode) []simFault {
+	var leader *simNode
+	s.locked(func() { leader = cmp.Or(cmp.Or(s.leaders...), n) })
+	link := func(n *simNode, f apisim.Faults) func() func() {
+		return func() func() {
+			n.link.Set(f)
+			return func() { n.link.Set(apisim.Faults{}) }
+		}
+	}
+	share := s.random.Float64()
+	lag, step := time.Duration(share*share*float64(20*time.Second)), int64((2*share-1)*float64(48*time.Hour))
+	return []simFault{
+		{20, "kill", n.name, func() func() { n.kill(); return n.start }},
+		{10, "stop", n.name, func() func() { n.stop(); return n.start }},
+		{20, "partition", n.name, link(n, apisim.Faults{Cut: true})},
+		{20, "loss", n.name, link(n, apisim.Faults{Loss: share})},
+		{20, "slow requests", n.name, link(n, apisim.Faults{Delay: lag / 4})},
+		{20, "lagging watches", n.name, link(n, apisim.Faults{WatchLag: lag})},
+		{10, "step", "clock of " + n.name, func() func() { n.skew.Store(step); return func() { n.skew.Store(0) } }},
+		{4, "kill of the leader", leader.name, func() func() { leader.kill(); return leader.start }},
+		{4, "partition of the leader", leader.name, link(leader, apisim.Faults{Cut: true})},
+		{1, "restart", "API server", s.server.Stop},
+		{1, "backup and restore", "API server", func() func() {
+			restore := s.server.Backup()
+			return func() { s.locked(func() { s.restored = time.Now() }); restore() }
+		}},
+	}
+}
+
+// takeWrites counts the writes of picot's kinds since the last call, with conflicts, without refreshes.
+func (s *simulation) takeWrites() (writes int) {
+	for _, n := range s.nodes {
+		for cause, cost := range n.link.TakeCosts() {
+			if slices.Contains([]string{"create", "patch", "delete"}, cause.Verb) && cause.Resource != "events" {
+				writes += cost.Requests
+			}
+		}
+	}
+	return writes
+}
+
+// settle waits until the oracle is content twice in a row. Then all hosts fall silent.
+func (s *simulation) settle() time.Duration {
+	began := time.Now()
+	for good := 0; good < 2; {
+		s.pass(time.Second)
+		good++
+		if err := s.check(); err != nil {
+			if good = 0; time.Since(began) > settlesWithin {
+				s.t.Fatalf("not settled after %v: %v", settlesWithin, err)
+			}
+		}
+	}
+	s.note("settled")
+	s.locked(func() {
+		for _, h := range s.hosts {
+			h.talks = false
+		}
+	})
+	return time.Since(began)
+}
+
+// Each time the holder goes, one of the other claims takes its place and the rest report the conflict.
+func TestThreeStaticClaims(t *testing.T) {
+	for _, c := range []struct {
+		name        string
+		nodes, macs int
+	}{{"one MAC on one node", 1, 1}, {"one MAC on three nodes", 3, 1}, {"one address on one node", 1, 3}, {"one address on two nodes", 2, 3}, {"one address on three nodes", 3, 3}} {
+		t.Run(c.name, func(t *testing.T) {
+			simulate(t, 0, 3, func(s *simulation) {
+				for i := range 3 {
+					s.addPod(s.nodes[i%c.nodes], "net0", i%c.macs, 0)
+				}
+				for range 3 {
+					s.settle()
+					s.server.Delete(simEndpoint(s.owners()[simKey{"net0", simIP(0).String()}].endpoint, "", ""))
+				}
+				s.settle()
+			})
+		})
+	}
+}
+
+// A write is repeated if a restore undid it before any watch showed it.
+func TestWriteUndoneUnseen(t *testing.T) {
+	simulate(t, 0, simNetworks+1, func(s *simulation) {
+		to, restore := s.nodes[simNetworks], s.server.Backup()
+		to.link.Set(apisim.Faults{WatchLag: time.Minute})
+		s.move(s.hosts[0], to)
+		s.pass(time.Second)
+		restore()
+		to.link.Set(apisim.Faults{})
+		s.settle()
+	})
+}
