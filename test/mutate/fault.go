@@ -32,13 +32,9 @@ func (f fault) key() string { return fmt.Sprintf("%s: %s  =>  %s", f.file, f.bef
 
 // faults returns every fault that can be planted in a, in the order of the source.
 func faults(a area) ([]fault, error) {
-	var files []string
-	for _, name := range strings.Fields(a.files) {
-		found, err := filepath.Glob(filepath.Join(a.dir, name+".go"))
-		if err != nil || len(found) == 0 {
-			return nil, fmt.Errorf("find %s.go in %s: no such file", name, a.dir)
-		}
-		files = append(files, found...)
+	files, err := filepath.Glob(filepath.Join(a.dir, "*.go"))
+	if err != nil || len(files) == 0 {
+		return nil, fmt.Errorf("find Go files in %s: there are none", a.dir)
 	}
 	var all []fault
 	for _, path := range files {

@@ -25,7 +25,7 @@ func f(a, b int) (n int) {
 	if err := os.WriteFile(filepath.Join(dir, "f.go"), []byte(source), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	all, err := faults(area{"p", dir, "*"})
+	all, err := faults(area{dir: dir})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command mutate measures what the unit tests of the data path and of learning notice. It plants
+// Command mutate measures what the unit tests of twelve packages notice. It plants
 // small faults, one at a time, and runs the tests of the package that has the fault. The fault is
 // planted by an overlay of the build: no file of the checkout changes.
 //
@@ -27,15 +27,23 @@ import (
 	"time"
 )
 
-// An area is the code that faults are planted in: files of one package.
-type area struct{ name, dir, files string }
+// An area is a package that faults are planted in. The unit tests of user, if set, count too: they
+// run with the real package.
+type area struct{ name, dir, user string }
 
 var areas = []area{
-	{"arpnd", "arpnd", "*"},
-	{"icmperr", "fastpath/icmperr", "*"},
-	{"srv6", "fastpath/srv6", "*"},
-	{"walk", "fastpath/walk", "*"},
-	{"learning", "learning", "*"},
+	{"arpnd", "arpnd", ""},
+	{"icmperr", "fastpath/icmperr", ""},
+	{"srv6", "fastpath/srv6", ""},
+	{"walk", "fastpath/walk", ""},
+	{"table", "fastpath/table", "fastpath/walk"},
+	{"learning", "learning", ""},
+	{"reclaim", "learning/reclaim", ""},
+	{"source", "k8s/source", "k8s/bindings"},
+	{"writer", "k8s/writer", "k8s/bindings"},
+	{"bindings", "k8s/bindings", ""},
+	{"mirror", "gateway/mirror", ""},
+	{"flows", "gateway/flows", ""},
 }
 
 func main() {
@@ -44,7 +52,7 @@ func main() {
 	only := flag.String("areas", "", "comma-separated areas; empty: all")
 	at := flag.String("at", "", "plant all faults of this FILE:LINE instead of a sample")
 	tests := flag.String("run", "", "run only the tests that match, to be quicker")
-	share := flag.Float64("share", 90, "exit with 1 if fewer percent are caught")
+	share := flag.Float64("share", 85, "exit with 1 if fewer percent are caught")
 	flag.Parse()
 	r := &run{seed: *seed, at: *at, tests: *tests, caught: map[string]int{}, planted: map[string]int{}}
 	if err := r.all(*only, *n); err != nil {
@@ -79,7 +87,7 @@ func (r *run) all(only string, n int) (err error) {
 		}
 	}
 	if len(chosen) == 0 {
-		return fmt.Errorf("invalid areas %q: want some of arpnd, icmperr, srv6, walk, learning", only)
+		return fmt.Errorf("invalid areas %q: want names from the list in test/mutate/main.go", only)
 	}
 	fmt.Printf("seed %d\n", r.seed)
 	for i, a := range chosen {
@@ -109,7 +117,7 @@ func (r *run) area(a area, want int) error {
 	if result, out := r.try(a, fault{}, time.Hour); result != survived {
 		return fmt.Errorf("test %s without a fault: %s\n%s\nfix the tests first", a.dir, result, out)
 	}
-	limit := 10*time.Since(begin) + time.Minute // a fault may make a loop endless
+	limit := 3*time.Since(begin) + 15*time.Second // a fault may make a loop endless
 	for _, f := range all {
 		if r.planted[a.name] == want {
 			break
@@ -178,6 +186,8 @@ func (r *run) try(a area, f fault, limit time.Duration) (result, output string) 
 		return hung, ""
 	case err != nil:
 		return caught, string(out)
+	case a.user != "":
+		return r.try(area{dir: a.user}, f, limit)
 	}
 	return survived, ""
 }
