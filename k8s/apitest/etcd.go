@@ -59,7 +59,7 @@ func (s *Server) Disarm(t testing.TB) {
 // Backup keeps a copy of etcd's data for Restore. The server must not run.
 func (s *Server) Backup(t testing.TB) {
 	t.Helper()
-	testnet.Must(t, os.CopyFS(filepath.Join(s.dir, "backup"), os.DirFS(filepath.Join(s.dir, "data"))))
+	testnet.Must(t, exec.Command("cp", "-a", filepath.Join(s.dir, "data"), filepath.Join(s.dir, "backup")).Run()) // a killed server leaves sockets
 }
 
 // Restore returns etcd's data to the state that Backup kept, with its revision. The

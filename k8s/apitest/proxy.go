@@ -3,15 +3,23 @@
 package apitest
 
 import (
+	"cmp"
 	"context"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"net"
+	"net/http"
+	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 	"k8s.io/client-go/rest"
@@ -26,6 +34,10 @@ type Proxy struct {
 	server  string // host:port
 	address string // its own
 	group   sync.WaitGroup
+
+	failing *httptest.Server // gets the connections while status is not 0
+	status  atomic.Int64
+	delay   atomic.Int64 // nanoseconds
 
 	mu    sync.Mutex
 	in    net.Listener // nil: cut
@@ -46,6 +58,13 @@ func (s *Server) Proxy(t testing.TB) *Proxy {
 	testnet.Must(t, err)
 	p := &Proxy{t: t, server: strings.TrimPrefix(s.admin.Host, "https://"), conns: map[net.Conn]bool{},
 		address: fmt.Sprintf("127.0.0.1:%d", at.(*unix.SockaddrInet4).Port)}
+	p.failing = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Connection", "close")
+		w.WriteHeader(cmp.Or(int(p.status.Load()), http.StatusServiceUnavailable))
+	}))
+	p.failing.Config.ErrorLog = log.New(io.Discard, "", 0)
+	p.failing.StartTLS()
+	t.Cleanup(p.failing.Close)
 	p.Restore()
 	t.Cleanup(func() {
 		p.Cut()
@@ -59,8 +78,20 @@ func (s *Server) Proxy(t testing.TB) *Proxy {
 func (p *Proxy) Config(c *rest.Config) *rest.Config {
 	c = rest.CopyConfig(c)
 	c.Host = "https://" + p.address
+	testnet.Must(p.t, rest.LoadTLSFiles(c))
+	c.CAFile, c.CAData = "", slices.Concat(c.CAData, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: p.failing.Certificate().Raw}))
 	return c
 }
+
+// Fail breaks what is open, and answers each new request with an HTTP status. 0 ends that.
+func (p *Proxy) Fail(status int) {
+	p.Cut()
+	p.status.Store(int64(status))
+	p.Restore()
+}
+
+// Delay holds back what is read in either direction for d, so that requests are slow and watches lag.
+func (p *Proxy) Delay(d time.Duration) { p.delay.Store(int64(d)) }
 
 // Cut breaks what is open and refuses new connections, as a server that is down: a client
 // continues its watches after Restore, from where they were.
@@ -100,7 +131,11 @@ func (p *Proxy) accept(in net.Listener) {
 		if err != nil {
 			return
 		}
-		far, err := net.Dial("tcp", p.server)
+		server := p.server
+		if p.status.Load() != 0 {
+			server = p.failing.Listener.Addr().String()
+		}
+		far, err := net.Dial("tcp", server)
 		if err != nil || !p.keep(c, far) {
 			_ = c.Close()
 			if far != nil {
@@ -128,7 +163,13 @@ func (p *Proxy) keep(ends ...net.Conn) bool {
 
 // copy carries one direction; its end ends both.
 func (p *Proxy) copy(to, from net.Conn) {
-	_, _ = io.Copy(to, from)
+	for b := make([]byte, 32<<10); ; {
+		n, err := from.Read(b)
+		time.Sleep(time.Duration(p.delay.Load()))
+		if _, failed := to.Write(b[:n]); err != nil || failed != nil {
+			break
+		}
+	}
 	_, _ = to.Close(), from.Close()
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -8,14 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/cilium/ebpf"
-	"github.com/cilium/ebpf/asm"
-	"github.com/cilium/ebpf/link"
-	"github.com/vishvananda/netlink"
-
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
-	"picot.dev/picot/internal/netns"
 )
 
 // cleanup runs `picot cleanup` for node 1.
@@ -29,23 +23,7 @@ func plantForeign(t *testing.T, s *site, device string) {
 	t.Helper()
 	s.ip(s.n1.Netns(), "link add "+device+" type veth peer name "+device+"p")
 	s.ip(s.n1.Netns(), "link set "+device+" up")
-	p, err := ebpf.NewProgram(&ebpf.ProgramSpec{
-		Name: "foreign", Type: ebpf.XDP, License: "GPL",
-		Instructions: asm.Instructions{asm.Mov.Imm(asm.R0, 2), asm.Return()}, // XDP_PASS
-	})
-	s.must(err)
-	t.Cleanup(func() { p.Close() })
-	testnet.Must(t, netns.DoAt(s.n1.Netns(), func() error {
-		nl, err := netlink.LinkByName(device)
-		if err != nil {
-			return err
-		}
-		l, err := link.AttachXDP(link.XDPOptions{Program: p, Interface: nl.Attrs().Index})
-		if err == nil {
-			t.Cleanup(func() { l.Close() })
-		}
-		return err
-	}))
+	testnet.ForeignXDP(t, s.n1.Netns(), device)
 }
 
 // ours is what of picot's is in node 1's kernel, as iproute2 and bpffs show it.

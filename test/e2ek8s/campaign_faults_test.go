@@ -3,14 +3,22 @@
 package e2ek8s
 
 import (
+	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
+	"runtime"
+	"slices"
+	"strconv"
 	"strings"
+	"sync"
+	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 )
@@ -40,13 +48,18 @@ func (c *campaign) sh(where lab.Commander, script string) string {
 	return string(out)
 }
 
+// plug is the command that gives the pod a new device.
+func (p *witness) plug(device string) string {
+	return fmt.Sprintf("ip link add %s mtu 1446 type veth peer name eth0 netns %s address %s mtu 1446; nsenter --net=%s ip link set eth0 up",
+		device, filepath.Base(p.Netns()), p.MAC, p.Netns())
+}
+
 // churn is what happens to pods on a healthy node.
 func (c *campaign) churn(p *witness) []fault {
 	n, set := p.Node, "ip link set "+p.Device
 	inPod := "nsenter --net=" + p.Netns() + " ip link set eth0"
-	recreate := fmt.Sprintf("ip link add %s mtu 1446 type veth peer name eth0 netns %s address %s mtu 1446; %s up", p.Device, filepath.Base(p.Netns()), p.MAC, inPod)
 	return []fault{
-		{"device deleted", p.Name, c.shell(n, "ip link del "+p.Device, recreate)},
+		{"device deleted", p.Name, c.shell(n, "ip link del "+p.Device, p.plug(p.Device))},
 		{"pod's device down", p.Name, c.shell(n, inPod+" down", inPod+" up")},
 		{"MTU of the port lowered", p.Name, c.shell(n, set+" mtu 1300", set+" mtu 1446")},
 		{"endpoint deleted", "API server", func() func() {
@@ -73,6 +86,10 @@ func (c *campaign) faults(p *witness) []fault {
 	if n == c.n1 {
 		other = c.n2
 	}
+	way := c.way[1+slices.Index(c.Nodes(), n)]
+	answers := func(status int) fault {
+		return fault{fmt.Sprint("API server answers ", status), "API server", func() func() { way.Fail(status); return func() { way.Fail(0) } }}
+	}
 	// What a routing daemon does.
 	routes := fmt.Sprintf("ip route replace 2001:db8:f::/48 via %s; ip route replace %s via %[1]s", n.Router, other.Locator)
 	router := "nsenter --net=" + c.UnderlayNetns() + " ip "
@@ -80,6 +97,7 @@ func (c *campaign) faults(p *witness) []fault {
 	return append(c.churn(p), []fault{
 		{"device renamed", p.Name, c.shell(n, set+" name x"+p.Name, "ip link set x"+p.Name+" name "+p.Device)},
 		{"device moved", p.Name, c.shell(n, set+" netns "+filepath.Base(c.UnderlayNetns()), router+"link set "+p.Device+" netns "+filepath.Base(n.Netns()))},
+		{"foreign XDP program", p.Name, func() func() { return c.foreignProgram(p) }},
 		{"pins deleted", p.Name, func() func() {
 			_ = os.RemoveAll(filepath.Join(c.BPFFS(), n.Name, p.Device)) // the agent restores them meanwhile
 			return func() {}
@@ -92,10 +110,9 @@ func (c *campaign) faults(p *witness) []fault {
 		{"picot's routes deleted", uplink, c.shell(n, "ip -6 route flush table all type unreachable || true", "")},
 		{"agent killed", agent, func() func() { testnet.Must(c.t, n.Kill()); return start }},
 		{"agent ended", agent, func() func() { testnet.Must(c.t, n.Stop(c.t.Context())); return start }},
-		{"agent stopped", agent, func() func() {
-			testnet.Must(c.t, unix.Kill(n.PID(), unix.SIGSTOP))
-			return func() { testnet.Must(c.t, unix.Kill(n.PID(), unix.SIGCONT)) }
-		}},
+		{"agent stopped", agent, func() func() { return c.freeze(n.PID()) }},
+		{"netlink overflows", agent, func() func() { return c.overflow(n) }},
+		{"ten more agents", agent, func() func() { return c.crowd(n) }},
 		{"agent upgraded", agent, func() func() {
 			done, ctx := make(chan error, 1), within(c.t, time.Minute)
 			go func() { done <- n.TakeOver(ctx) }()
@@ -104,9 +121,109 @@ func (c *campaign) faults(p *witness) []fault {
 		{"no file descriptors", agent, limit(unix.RLIMIT_NOFILE)},
 		{"log and checkpoint cannot grow", agent, limit(unix.RLIMIT_FSIZE)},
 		{"API server unreachable", "API server", func() func() { c.way.Cut(); return c.way.Restore }},
-		{"API server stopped", "API server", func() func() {
-			testnet.Must(c.t, unix.Kill(c.server.PID, unix.SIGSTOP))
-			return func() { testnet.Must(c.t, unix.Kill(c.server.PID, unix.SIGCONT)) }
-		}},
+		{"API server stopped", "API server", func() func() { return c.freeze(c.server.PID) }},
+		{"API server slow", "API server", func() func() { way.Delay(500 * time.Millisecond); return func() { way.Delay(0) } }},
+		answers(http.StatusGone), answers(http.StatusTooManyRequests), answers(http.StatusInternalServerError),
 	}...)
+}
+
+// rareFaults take long, or need ptrace or a cgroup. Every tenth schedule begins with one.
+func (c *campaign) rareFaults(p *witness) []fault {
+	n, agent := p.Node, "agent of "+p.Node.Name
+	offline := func(f func(testing.TB)) {
+		c.server.Kill(c.t)
+		f(c.t)
+		c.server.Restart(c.t)
+	}
+	return []fault{
+		{"agent stopped for 30 s", agent, func() func() {
+			thaw, over := c.freeze(n.PID()), time.After(30*time.Second)
+			return func() { <-over; thaw() }
+		}},
+		{"worker stalled", agent, func() func() { return c.stall(n) }},
+		{"memory limit", agent, func() func() { return c.limitMemory(n) }},
+		{"API server killed", "API server", func() func() { c.server.Kill(c.t); return func() { c.server.Restart(c.t) } }},
+		{"etcd restored", "API server", func() func() { offline(c.server.Backup); return func() { offline(c.server.Restore) } }},
+	}
+}
+
+func (c *campaign) freeze(pid int) (undo func()) {
+	testnet.Must(c.t, unix.Kill(pid, unix.SIGSTOP))
+	return func() { testnet.Must(c.t, unix.Kill(pid, unix.SIGCONT)) }
+}
+
+// overflow fills the netlink sockets of a stopped agent, so that it misses the faults that follow.
+func (c *campaign) overflow(n *lab.Node) (undo func()) {
+	undo = c.freeze(n.PID())
+	c.sh(n, `dropped() { awk '{ sum += $9 } END { print sum }' /proc/net/netlink; }
+		before=$(dropped)
+		for i in $(seq 2000); do echo "link set lo alias a$i"; done | ip -batch -
+		test "$(dropped)" -gt "$before"`)
+	return undo
+}
+
+// crowd starts further agents of the same node, which have to give up.
+func (c *campaign) crowd(n *lab.Node) (undo func()) {
+	var group sync.WaitGroup
+	ctx := within(c.t, time.Minute)
+	for range 10 {
+		group.Go(func() {
+			if out, err := n.Command(ctx, picot, n.Args()...).CombinedOutput(); err == nil || ctx.Err() != nil {
+				c.t.Errorf("a further agent was not refused: %v: %s", err, out)
+			}
+		})
+	}
+	return group.Wait
+}
+
+// foreignProgram replaces a pod's device by one with an XDP program, which the agent must leave there.
+func (c *campaign) foreignProgram(p *witness) (undo func()) {
+	c.sh(p.Node, "ip link del "+p.Device+"; "+p.plug("x"+p.Name))
+	attached := testnet.ForeignXDP(c.t, p.Node.Netns(), "x"+p.Name)
+	c.sh(p.Node, "ip link set x"+p.Name+" name "+p.Device)
+	return func() {
+		if info, err := attached.Info(); err != nil || info.XDP().Ifindex == 0 {
+			c.t.Errorf("the foreign program was detached: %v", err)
+		}
+		testnet.Must(c.t, attached.Close())
+	}
+}
+
+// stall stops the thread of one worker.
+func (c *campaign) stall(n *lab.Node) (undo func()) {
+	thread, err := strconv.Atoi(strings.Split(c.sh(n, fmt.Sprintf("cd /proc/%d/task; grep -l picot-w */comm", n.PID())), "/")[0])
+	testnet.Must(c.t, err)
+	runtime.LockOSThread() // the tracer is a thread
+	testnet.Must(c.t, errors.Join(unix.PtraceSeize(thread), unix.PtraceInterrupt(thread)))
+	_, err = unix.Wait4(thread, nil, unix.WALL, nil)
+	testnet.Must(c.t, err)
+	return func() {
+		defer runtime.UnlockOSThread()
+		testnet.Must(c.t, unix.PtraceDetach(thread))
+	}
+}
+
+// limitMemory moves the agent to a cgroup in which it can grow by 256 KiB. The kernel then fails
+// its allocations or kills it, and in that case it is started again.
+func (c *campaign) limitMemory(n *lab.Node) (undo func()) {
+	root, limit, line := "/sys/fs/cgroup/memory", "memory.limit_in_bytes", ".*:memory:"
+	if _, err := os.Stat(root); err != nil {
+		root, limit, line = "/sys/fs/cgroup", "memory.max", "0::" // version 2
+	}
+	home := root + strings.TrimSpace(c.sh(n, "sed -n 's/^"+line+"//p' /proc/self/cgroup"))
+	group, pid := filepath.Join(root, c.Tag()), n.PID()
+	c.sh(n, fmt.Sprintf("mkdir %s; cd %[1]s; echo 256K >%s; echo %d >cgroup.procs", group, limit, pid))
+	release := func() {
+		_ = os.WriteFile(home+"/cgroup.procs", []byte(strconv.Itoa(pid)), 0) // fails if it was killed
+		c.eventually(time.Minute, "the cgroup to be empty", func() error { return os.Remove(group) })
+	}
+	release = sync.OnceFunc(release)
+	c.t.Cleanup(release)
+	return func() {
+		release()
+		if _, err := n.WaitStatus(within(c.t, time.Minute), func(status.Status) error { return nil }); err != nil {
+			c.count["killed for its memory"]++
+			testnet.Must(c.t, n.Start(c.t.Context()))
+		}
+	}
 }

@@ -69,7 +69,7 @@ func (c *campaign) kernelOf(n *lab.Node) string {
 
 // schedule has two to four faults overlap, undoes them in another order, and waits for the oracle.
 // The seed decides on the faults and the pauses between them.
-func (c *campaign) schedule(seed int, choices func(*witness) []fault) {
+func (c *campaign) schedule(seed int, first, choices func(*witness) []fault) {
 	r := rand.New(rand.NewPCG(uint64(seed), 0))
 	pause := func() { time.Sleep(time.Duration(r.ExpFloat64() * float64(150*time.Millisecond))) }
 	var undos []func()
@@ -77,6 +77,9 @@ func (c *campaign) schedule(seed int, choices func(*witness) []fault) {
 	for want := 2 + r.IntN(3); len(undos) < want; {
 		p := c.pods[r.IntN(len(c.pods))]
 		all := choices(p)
+		if len(undos) == 0 {
+			all = first(p)
+		}
 		if f := all[r.IntN(len(all))]; !broken[f.of] {
 			c.t.Logf("seed %d: %s (%s on %s)", seed, f.name, p.Name, p.Node.Name)
 			broken[f.of] = true
@@ -169,8 +172,12 @@ func (c *campaign) report(schedules int) {
 func TestCampaign(t *testing.T) {
 	t.Parallel()
 	c := newCampaign(t)
-	for seed := range *schedules {
-		c.schedule(*firstSeed+seed, c.faults)
+	for seed := *firstSeed; seed < *firstSeed+*schedules; seed++ {
+		first := c.faults
+		if seed%10 == 9 {
+			first = c.rareFaults
+		}
+		c.schedule(seed, first, c.faults)
 	}
 	c.report(*schedules)
 }
@@ -198,7 +205,7 @@ func TestSoak(t *testing.T) {
 	seed := 0
 	run := func(d time.Duration) {
 		for end := time.Now().Add(d); time.Now().Before(end); seed++ {
-			c.schedule(seed, c.churn)
+			c.schedule(seed, c.churn, c.churn)
 		}
 	}
 	run(*soakFor / 10)

@@ -1,0 +1,34 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package testnet
+
+import (
+	"testing"
+
+	"github.com/cilium/ebpf"
+	"github.com/cilium/ebpf/asm"
+	"github.com/cilium/ebpf/link"
+	"github.com/vishvananda/netlink"
+
+	"picot.dev/picot/internal/netns"
+)
+
+// ForeignXDP attaches a program that is not picot's, and passes all frames, until the test ends.
+func ForeignXDP(t testing.TB, netnsPath, device string) (attached link.Link) {
+	t.Helper()
+	p, err := ebpf.NewProgram(&ebpf.ProgramSpec{
+		Name: "foreign", Type: ebpf.XDP, License: "GPL",
+		Instructions: asm.Instructions{asm.Mov.Imm(asm.R0, 2), asm.Return()}, // XDP_PASS
+	})
+	Must(t, err)
+	defer p.Close()
+	Must(t, netns.DoAt(netnsPath, func() error {
+		found, err := netlink.LinkByName(device)
+		if err == nil {
+			attached, err = link.AttachXDP(link.XDPOptions{Program: p, Interface: found.Attrs().Index})
+		}
+		return err
+	}))
+	t.Cleanup(func() { attached.Close() })
+	return attached
+}
