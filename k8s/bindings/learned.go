@@ -163,8 +163,10 @@ func overtaken(w *pendingWrite, b *binding.Binding, binds, there bool) (binding.
 func (l *Learned) done(w pendingWrite, r writer.Result, err error) {
 	switch {
 	case err == nil && w.Op != binding.OpDelete:
+		l.o.Source.Wrote(w.object, r.ResourceVersion, false)
 		l.finish(w, binding.Result{Version: binding.Version{UID: r.UID, ResourceVersion: r.ResourceVersion}})
 	case err == nil, w.Op == binding.OpDelete && apierrors.IsNotFound(err):
+		l.o.Source.Wrote(w.object, w.From.ResourceVersion, true)
 		l.finish(w, binding.Result{})
 	case apierrors.IsConflict(err), apierrors.IsAlreadyExists(err), apierrors.IsNotFound(err):
 		l.finish(w, l.reread(&w))

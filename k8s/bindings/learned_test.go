@@ -11,7 +11,6 @@ import (
 	"picot.dev/picot/internal/binding"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/packet"
-	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apisim"
 	"picot.dev/picot/k8s/source"
 	"picot.dev/picot/k8s/writer"
@@ -70,11 +69,6 @@ func TestLearnedBindingIsStoredAsWritten(t *testing.T) {
 		r.reported("took", 3)
 		r.reported("set n1", 3)
 		r.reported(fmt.Sprint("class ", writer.Refresh), 1)
-		r.patch(v1alpha1.ResourceNetworks, "red", `{"spec":{"mtu":1400}}`) // the watches of bindings are behind now
-		r.Stop()()
-		time.Sleep(time.Minute)
-		r.reported("restored", 2) // after the new list of each kind
-		r.reported("set n1", 5)
 		for range 2 {
 			if x := r.write(binding.OpDelete, k, b); x != (binding.Result{}) {
 				r.t.Errorf("delete: %+v", x)
@@ -82,7 +76,7 @@ func TestLearnedBindingIsStoredAsWritten(t *testing.T) {
 		}
 		r.want(2, "vm:Programmed")
 		r.reported("gone", 1)
-		r.reported("set n1", 5)
+		r.reported("set n1", 3)
 	})
 }
 
@@ -140,4 +134,27 @@ func TestWriteFailsWithoutRoomOrServer(t *testing.T) {
 		}
 		r.reported("took", 0)
 	})
+}
+
+// A restart of the server is no restore, even if it cuts off the event of a write.
+func TestRestoreOfAnUnseenWriteIsNoticed(t *testing.T) {
+	for _, op := range []binding.Op{binding.OpCreate, binding.OpUpdate, binding.OpDelete} {
+		for restores := range 2 {
+			t.Run(fmt.Sprint(op, " ", restores), func(t *testing.T) {
+				forBothKinds(t, func(r *rig, k binding.Key, b binding.Binding) {
+					if op != binding.OpCreate {
+						b.Version = r.write(binding.OpCreate, k, b).Version
+						b.Moves++
+					}
+					restart := []func(){func() { r.Stop()() }, r.Backup()}[restores]
+					r.link.Set(apisim.Faults{WatchLag: time.Hour})
+					r.write(op, k, b)
+					r.link.Set(apisim.Faults{})
+					restart()
+					time.Sleep(time.Minute)
+					r.reported("restored", restores)
+				})
+			})
+		}
+	}
 }

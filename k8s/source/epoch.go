@@ -55,6 +55,7 @@ func (s *Source) restored(e *epoch, resource, why string) {
 		"resource", resource, "reason", why)
 	s.epoch = &epoch{number: e.number + 1, over: make(chan struct{})}
 	s.p.epoch = s.epoch.number
+	clear(s.p.unseen)
 	close(e.over)
 	if s.opts.Restored != nil {
 		s.opts.Restored()

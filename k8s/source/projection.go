@@ -44,6 +44,8 @@ type projection struct {
 	locators locatorClaims
 	delta    desired.Delta
 	stored   func(Key, binding.Binding, bool) // Options.Stored; nil: no one is notified
+	// unseen are the writes that no watch has shown yet.
+	unseen map[Key]write
 }
 
 // parsed is an object right in itself, with its age.
@@ -72,6 +74,7 @@ func (a age) compare(b age) int {
 
 func newProjection(self string) *projection {
 	return &projection{
+		unseen:    map[Key]write{},
 		self:      self,
 		networks:  map[string]parsed[desired.Network]{},
 		nodes:     map[string]parsed[desired.Node]{},

@@ -291,6 +291,7 @@ func (s *Source) followFDB(ctx context.Context, v views, sel selector, synced fu
 				if p.fdbRegressed(list, p.version(rv)) {
 					return nil, false
 				}
+				defer s.checkWrites(v1alpha1.KindFDBEntry, v, rv)
 				return p.replaceFDB(list, v, p.version(rv)), true
 			},
 			synced: synced,
@@ -313,6 +314,7 @@ func (s *Source) followNeighbors(ctx context.Context, v views, sel selector, syn
 				if p.neighborsRegressed(list, p.version(rv)) {
 					return nil, false
 				}
+				defer s.checkWrites(v1alpha1.KindNeighbor, v, rv)
 				return p.replaceNeighbors(list, v, p.version(rv)), true
 			},
 			synced: synced,

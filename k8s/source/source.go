@@ -32,9 +32,8 @@ type Options struct {
 	// with the version that was last seen. It is called with the Source's lock
 	// held: it only stores its arguments, and calls nothing of the Source.
 	Stored func(k Key, b binding.Binding, gone bool)
-	// Restored, if set, is called when the API server may have returned to an older state, as after
-	// a restore of etcd from a backup. Stored then reports all that is stored, also versions lower
-	// than before. Called like Stored.
+	// Restored, if set, is called when the API server returned to an older state, as
+	// after a restore of etcd from a backup. Stored then reports all that is stored, versions lower than before included. Called like Stored.
 	Restored func()
 	Log      *slog.Logger // nil: none
 }
@@ -210,14 +209,4 @@ func (s *Source) opened(name string) {
 	poke(s.hosted)
 }
 
-// ownSynced returns what follows each list of this node's bindings of a kind.
-func (s *Source) ownSynced(kind string) func() {
-	again := false
-	return func() {
-		if again {
-			s.reportAll()
-		}
-		again = true
-		s.opened(kind + "/own")
-	}
-}
+func (s *Source) ownSynced(kind string) func() { return func() { s.opened(kind + "/own") } }

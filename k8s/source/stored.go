@@ -29,6 +29,9 @@ func (s *Source) Stored(k Key) (b binding.Binding, binds, ok bool) {
 // state in an epoch is passed even if it is the same: a writer may have written
 // since the backup.
 func (p *projection) notifyStored(k Key, old, now *binding.Binding, first bool) {
+	if now == nil || binding.Revision(now.Version.ResourceVersion) >= p.unseen[k].revision {
+		delete(p.unseen, k)
+	}
 	switch {
 	case now == nil:
 		p.stored(k, *old, true)
@@ -37,27 +40,44 @@ func (p *projection) notifyStored(k Key, old, now *binding.Binding, first bool) 
 	}
 }
 
-// reportAll reports a possible restore, and then every binding. While the watch was broken a write of
-// this node may have been stored and undone. No list shows that, and the writer would wait for ever.
-func (s *Source) reportAll() {
-	if s.opts.Restored == nil || s.opts.Stored == nil {
-		return
+// write is one of this node that the API server has stored.
+type write struct {
+	revision uint64 // the lowest that shows it
+	deleted  bool
+}
+
+// Wrote notes that the API server stored a learned binding of this node in a version, or deleted that
+// version. A restore can undo a write before a watch shows it, and then only this note reveals it.
+func (s *Source) Wrote(k Key, resourceVersion string, deleted bool) {
+	w := write{binding.Revision(resourceVersion), deleted}
+	if deleted {
+		w.revision++
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.opts.Restored()
-	for network, rows := range s.p.fdb.networks {
-		for mac, r := range rows {
-			if r.binds {
-				s.opts.Stored(fdbKey(network, mac), *r.value.Binding(), false)
-			}
-		}
+	if delete(s.p.unseen, k); !s.p.shows(k, w) {
+		s.p.unseen[k] = w
 	}
-	for network, rows := range s.p.neighbors.networks {
-		for ip, r := range rows {
-			if holds(r) {
-				s.opts.Stored(neighborKey(network, ip), *r.value.Binding(), false)
-			}
+}
+
+func (p *projection) shows(k Key, w write) bool {
+	var rv uint64
+	var in views
+	if r := p.fdb.get(k.Network, k.MAC); r != nil {
+		rv, in = r.rv, r.views
+	} else if r := p.neighbors.get(k.Network, k.IP); r != nil {
+		rv, in = r.rv, r.views
+	}
+	return rv >= p.epoch<<versionBits|w.revision || w.deleted && in&byNode == 0
+}
+
+// checkWrites ends the epoch if the list of view v that was just taken lacks an earlier write. If
+// another client undid that write, one list too many is the only harm. Called with the lock held.
+func (s *Source) checkWrites(kind string, v views, listed string) {
+	for k, w := range s.p.unseen {
+		if v == byNode && k.Kind == kind && w.revision <= binding.Revision(listed) && !s.p.shows(k, w) {
+			s.restored(s.epoch, kind, "a write of this node is missing")
+			return
 		}
 	}
 }
