@@ -52,8 +52,12 @@ var ErrHandover = errors.New("handover refused")
 // Geometry is what must be the same in both processes.
 func (c Config) Geometry() string {
 	c, _ = c.withDefaults()
-	return fmt.Sprintf("%d workers, %d ports, %d a shard of %d chunks, uplink queues %v",
+	text := fmt.Sprintf("%d workers, %d ports, %d a shard of %d chunks, uplink queues %v",
 		c.Workers, c.MaxPorts, c.PortsPerShard, c.ChunksPerShard, c.UplinkQueues)
+	if xsk.ChunkSize != 2048 {
+		text += fmt.Sprintf(", chunks of %d bytes", xsk.ChunkSize)
+	}
+	return text
 }
 
 // Offer lists the sockets and their descriptors, which stay the Engine's. It

@@ -4,10 +4,6 @@ package xsk
 
 import "golang.org/x/sys/unix"
 
-// ChunkSize is the size in bytes of a chunk, the unit of ownership. A frame
-// never crosses the end of its chunk.
-const ChunkSize = 2048
-
 // KernelHeadroom is how many bytes the kernel leaves free at the start of a
 // chunk before a received frame (XDP_PACKET_HEADROOM), besides
 // [Options.Headroom].

@@ -76,7 +76,7 @@ func openUplink(mem *xsk.Memory, o xsk.Options) (*xsk.Socket, error) {
 
 // gainsZeroCopy reports whether a device has zero-copy only for frames of one chunk, and needs no longer ones.
 // The node's own packets arrive in picot's chunks then, so it takes a driver that make test-kernels has
-// tried: igb accepts the socket and loses all long frames (docs/requirements.md).
+// tried: with small chunks igb accepts the socket and loses all long frames (docs/requirements.md).
 func gainsZeroCopy(ifindex int) bool {
 	l, err := find(ifindex)
 	if err != nil || l.Attrs().MTU > fastpath.ChunkMTU {
@@ -84,7 +84,7 @@ func gainsZeroCopy(ifindex int) bool {
 	}
 	x, _ := netdev.ReadXDP(ifindex)
 	driver, _ := ethtool.DriverName(l.Attrs().Name)
-	return x.ZeroCopyChunks == 1 && driver == "virtio_net"
+	return x.ZeroCopyChunks == 1 && (driver == "virtio_net" || driver == "igb" && xsk.MaxFrame >= 3072)
 }
 
 // open opens a socket for the longest frames that the kernel has, with zero-copy if the driver has it
