@@ -5,6 +5,7 @@ package mirror
 import (
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"testing"
 	"time"
@@ -489,4 +490,23 @@ func BenchmarkPlanUnchanged(b *testing.B) {
 			b.Fatal("not settled")
 		}
 	}
+}
+
+// No matter what the rows of the database hold, the mirror comes to rest and writes only valid rows.
+func FuzzRows(f *testing.F) {
+	f.Add("10.0.0.1", macA, "fd00::1", macB, t0.UnixMilli())
+	f.Add("fd00:0::1", macA, "FD00::1", "02:00:00:00:00:0B", int64(-1))
+	f.Fuzz(func(t *testing.T, ip1, mac1, ip2, mac2 string, stamp int64) {
+		m, db := New(time.Minute), newFake()
+		m.Load([]string{"f"}, nil)
+		settle(t, m, db, input(t0, one("f"), src(ip1, mac1, time.UnixMilli(stamp)), src(ip2, mac2, t0)))
+		seen := map[netip.Addr]bool{}
+		for _, r := range db.rows {
+			ip, err := netip.ParseAddr(r.IP)
+			if mac, _ := net.ParseMAC(r.MAC); err != nil || ip.Zone() != "" || len(mac) != 6 || seen[ip] {
+				t.Errorf("wrote %+v", db.rows)
+			}
+			seen[ip] = true
+		}
+	})
 }

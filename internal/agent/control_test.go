@@ -3,8 +3,10 @@
 package agent
 
 import (
+	"bufio"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"picot.dev/picot/internal/control/status"
@@ -22,4 +24,26 @@ func TestRowsAreTheTable(t *testing.T) {
 			t.Errorf("%d rows: %.300s\nwant %.300s", len(rows), got.Body, want.Body)
 		}
 	}
+}
+
+// No request at the control socket crashes the agent, or changes anything in the kernel.
+func FuzzControlSocket(f *testing.F) {
+	for _, line := range []string{"GET /status", "GET /fdb", "GET /neighbors", "GET /healthz", "GET /gateway/flows?bridge=b", "POST /capture/stop?id=1",
+		"POST /fdb/clear?network=red&key=10.0.0.11", "GET /trace?in=v1&dst=default/p4", "GET /trace?in=v1&dst=10.0.0.12&proto=tcp"} {
+		f.Add(line + " HTTP/1.0\r\n\r\n")
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		r, err := http.ReadRequest(bufio.NewReader(strings.NewReader(text)))
+		if err != nil || strings.Contains(r.URL.Path, "pprof") || r.URL.Path == "/capture" {
+			return // these run for long; FuzzParseQuery has the parameters of a capture
+		}
+		inWorld(t, func(w *world) {
+			w.started()
+			answer := httptest.NewRecorder()
+			if w.agent.handler(w.t.Context()).ServeHTTP(answer, r); answer.Code == http.StatusInternalServerError {
+				w.t.Error(answer.Body)
+			}
+			w.want("after the request")
+		})
+	})
 }

@@ -3,7 +3,10 @@
 package upgrade
 
 import (
+	"bytes"
 	"context"
+	"encoding/binary"
+	"encoding/gob"
 	"errors"
 	"log/slog"
 	"net"
@@ -101,7 +104,7 @@ func TestHomesThatDiffer(t *testing.T) {
 
 func atOnce(_ context.Context, f func()) error { f(); return nil }
 
-func testConfig(t *testing.T) *Config {
+func testConfig(t testing.TB) *Config {
 	t.Helper()
 	c := &Config{NodeName: "node1", RunDir: t.TempDir(), BPFFS: t.TempDir(), Log: slog.New(slog.DiscardHandler), Takeover: Always,
 		Instance: "this", Engine: fastpath.Config{Workers: 1, MaxPorts: 4, NUMANode: -1}}
@@ -319,4 +322,30 @@ func TestLocalUserCannotBlockTheStart(t *testing.T) {
 			})
 		})
 	}
+}
+
+// No bytes at the takeover socket crash an agent, or make it leave for another node.
+func FuzzTakeoverSocket(f *testing.F) {
+	for _, h := range []hello{{Node: "node1", Leave: true}, {Format: takeoverFormat, Node: "node1", Geometry: "other", Home: environment{Boot: "b"}}} {
+		var b bytes.Buffer
+		_ = gob.NewEncoder(&b).Encode(h)
+		f.Add(append(binary.BigEndian.AppendUint32(nil, uint32(b.Len())), b.Bytes()...))
+	}
+	c := testConfig(f)
+	engine, err := fastpath.New(c.Engine)
+	if err != nil {
+		f.Fatal(err)
+	}
+	f.Cleanup(func() { _ = engine.Stop() })
+	f.Fuzz(func(t *testing.T, sent []byte) {
+		s := &Server{Owner: &Owner{config: *c}, Engine: engine, Node: reconcile.New(reconcile.Config{}), InLoop: atOnce}
+		ours, theirs := pair(t)
+		_, _ = theirs.Write(sent[:min(len(sent), 4096)])
+		if len(sent) < 4 || int(binary.BigEndian.Uint32(sent)) > min(len(sent), 4096)-4 {
+			_ = theirs.CloseWrite() // or the agent waits for the rest
+		}
+		if _ = s.handOver(t.Context(), ours); s.Replaced() && !bytes.Contains(sent, []byte("node1")) {
+			t.Error("the agent left")
+		}
+	})
 }
