@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/apitest"
@@ -43,6 +45,11 @@ func TestDashboardHasData(t *testing.T) {
 	})
 	testnet.Must(t, err)
 	testnet.Must(t, c.n2.Stop(within(t, time.Minute))) // probes are lost
+	overflow := func() {                               // more frames than a ring holds
+		testnet.Must(t, unix.Kill(c.n1.PID(), unix.SIGSTOP))
+		_, err := pods[0].Run(t.Context(), "bash", "-ec", "ip neigh replace 10.0.0.99 lladdr "+pods[1].MAC+" dev eth0; for i in {1..3000}; do echo; done >/dev/udp/10.0.0.99/9")
+		testnet.Must(t, errors.Join(err, unix.Kill(c.n1.PID(), unix.SIGCONT)))
+	}
 
 	text, err := os.ReadFile("../../deploy/monitoring/dashboard.json")
 	testnet.Must(t, err)
@@ -54,12 +61,12 @@ func TestDashboardHasData(t *testing.T) {
 	}
 	testnet.Must(t, json.Unmarshal(text, &dashboard))
 	for _, p := range dashboard.Panels {
-		if p.Title == "Frames lost at sockets" {
-			continue // no frame is lost here
-		}
 		for _, x := range p.Targets {
 			expr := strings.NewReplacer("$__rate_interval", "1m", "$node", ".*").Replace(x.Expr)
 			c.eventually(time.Minute, p.Title, func() error {
+				if p.Title == "Frames lost at sockets" {
+					overflow()
+				}
 				out, err := c.n1.Run(within(t, 20*time.Second), "promtool", "query", "instant", "http://"+server, expr)
 				if err == nil && strings.TrimSpace(out) == "" {
 					err = fmt.Errorf("no data: %s", expr)
