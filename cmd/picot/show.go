@@ -11,6 +11,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -276,14 +277,17 @@ func printNodes(w io.Writer, body []byte) error {
 	}
 	fmt.Fprintln(w, "NODE\tLOCATOR\tALIVE\tNEXT HOPS\tPATH MTU\tRTT\tLOSS\tERROR")
 	for _, n := range s.Nodes {
-		rtt, loss := "-", "-"
+		mtu, rtt, loss := "-", "-", "-"
+		if n.PathMTU > 0 {
+			mtu = strconv.Itoa(n.PathMTU)
+		}
 		if n.RTT > 0 {
 			rtt = time.Duration(n.RTT * float64(time.Second)).Round(time.Microsecond).String()
 		}
 		if n.Answered+n.Lost > 0 {
 			loss = fmt.Sprintf("%.0f%%", 100*n.RecentLoss)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%t\t%s\t%d\t%s\t%s\t%s\n", n.Node, n.Locator, n.Alive, strings.Join(n.NextHops, ", "), n.PathMTU, rtt, loss, oneLine(n.Error))
+		fmt.Fprintf(w, "%s\t%s\t%t\t%s\t%s\t%s\t%s\t%s\n", n.Node, n.Locator, n.Alive, strings.Join(n.NextHops, ", "), mtu, rtt, loss, oneLine(n.Error))
 	}
 	return nil
 }
