@@ -2,7 +2,7 @@
 # it installs and why.
 GO ?= go
 
-.PHONY: build build-amd64 build-arm64 image packages chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos soak fuzz demo demo-k8s lint generate check-generated check-reproducible check-vulnerabilities sbom bench bench-check bench-gateway cover clean deps
+.PHONY: build build-amd64 build-arm64 image packages chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos simulate soak fuzz demo demo-k8s lint generate check-generated check-reproducible check-vulnerabilities sbom bench bench-check bench-gateway cover clean deps
 
 # A static binary, the same bytes from every directory (make check-reproducible), built by the data
 # path's profile (docs/decisions/0096-built-by-profile.md). The first build compiles all dependencies that
@@ -84,6 +84,12 @@ SEED ?= 0
 SCHEDULES ?= 500
 chaos: deps
 	$(GO) test ./test/e2ek8s -count=1 -v -timeout 4h -run TestCampaign -seed $(SEED) -schedules $(SCHEDULES)
+
+# 50 schedules for each cluster; the second test needs about 10 GB of memory (docs/scale.md).
+CLUSTERS ?= 200
+simulate:
+	$(GO) test ./internal/agent -count=1 -v -timeout 2h -cpu 1 -run TestSimulation -seed $(SEED) -clusters $(CLUSTERS)
+	$(GO) test ./internal/agent -count=1 -v -timeout 2h -run TestCostAtTheAPIServer -nodes 5000
 
 soak: deps
 	$(GO) test ./test/e2ek8s -count=1 -v -timeout 1h -run TestSoak -soak 30m

@@ -134,7 +134,7 @@ func under(path string, prefixes []string) bool {
 func support(path string) bool {
 	rel, ok := strings.CutPrefix(path, module+"/")
 	return ok && (rel == "bench/gateway" || slices.ContainsFunc(strings.Split(rel, "/"), func(e string) bool {
-		return strings.HasSuffix(e, "test") || e == "testnet"
+		return strings.HasSuffix(e, "test") || e == "testnet" || e == "apisim"
 	}))
 }
 

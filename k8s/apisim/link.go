@@ -37,7 +37,7 @@ type Faults struct {
 }
 
 // Cause is a kind of request. The verbs are Kubernetes' own, and "refresh" for a patch of
-// lastObserved alone. Leases are told apart by their namespace: leases/picot-nodes.
+// lastObserved alone. Leases have their namespace: leases/picot-nodes.
 type Cause struct{ Verb, Resource string }
 
 // Cost counts the requests that the server served, and the bytes of JSON in both directions.
