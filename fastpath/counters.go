@@ -12,7 +12,9 @@ import (
 // of nothing but monotonic numbers, each read on its own.
 type Counters struct {
 	RX, RXBytes uint64 // frames and bytes taken from the port's rx rings
-	TX, TXBytes uint64 // frames and bytes put into the port's tx rings
+	TX, TXBytes uint64 // frames and bytes sent to the port
+	// TXMerged are frames of TX that joined the TCP segment before them: the device does not count them.
+	TXMerged uint64
 	// TXBusy are frames of TX that the kernel reported it dropped (EBUSY).
 	TXBusy uint64
 	// Errors are ICMP errors sent back to the port beside the verdict.
@@ -40,6 +42,7 @@ const (
 	cellTX
 	cellTXBytes
 	cellTXBusy
+	cellTXMerged
 	cellErrors
 	cellBogus
 	cellVerdict // NumVerdicts cells; Dropped is derived, its cell stays 0
@@ -61,6 +64,7 @@ func (r *row) addTo(c *Counters) {
 	c.TX += r[cellTX].Load()
 	c.TXBytes += r[cellTXBytes].Load()
 	c.TXBusy += r[cellTXBusy].Load()
+	c.TXMerged += r[cellTXMerged].Load()
 	c.Errors += r[cellErrors].Load()
 	c.Bogus += r[cellBogus].Load()
 	for v := walk.Local; v < walk.NumVerdicts; v++ {

@@ -192,13 +192,14 @@ func (w *worker) took(n int) {
 	}
 }
 
-// settle flushes what is staged, which counts it, then publishes the tally.
+// settle flushes what is staged, which counts it, then publishes the tally and the hand-offs.
 func (w *worker) settle() {
 	for _, t := range w.touched {
 		w.flush(t)
 	}
 	w.touched, w.unsettled = w.touched[:0], 0
 	w.tally.publish(&w.rows[w.cur])
+	w.wakeOthers()
 }
 
 func (w *worker) portOf(k *sock) *table.Port {

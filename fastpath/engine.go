@@ -35,6 +35,7 @@ type Config struct {
 	Nice     int
 	NUMANode int // of the uplink; -1: any
 	Limits   walk.Limits
+	NoGRO    bool // ports get TCP segments one by one
 }
 
 // Errors of an Engine, wrapped with what they are about.
@@ -193,7 +194,7 @@ func (e *Engine) newWorker(id int) (*worker, error) {
 		places: e.places, byPort: make([]*sock, c.MaxPorts+1), tally: newTally(),
 		in: make([]*spsc.Ring[parcel], c.Workers), out: make([]*spsc.Ring[parcel], c.Workers),
 		homeIn: make([]*spsc.Ring[xsk.Addr], c.Workers), homeOut: make([]*spsc.Ring[xsk.Addr], c.Workers),
-		woke:  make([]bool, c.Workers),
+		woke:  make([]bool, c.Workers, max(c.Workers, 128)), // cache lines of its own
 		descs: make([]xsk.Desc, batch), frames: make([]walk.Frame, 0, batch), sources: make([]xsk.Desc, batch),
 		addrs: make([]xsk.Addr, batch), parcels: make([]parcel, handoffRing), one: make([]parcel, 0, 32),
 		scattered: make([]parcel, 0, 32), linear: make([]byte, room+walk.MaxLen), events: make([]unix.EpollEvent, 64),

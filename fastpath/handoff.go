@@ -28,24 +28,24 @@ const handoffRing = 1024
 
 // handOff queues the parts of one frame for another worker, all or none.
 func (w *worker) handOff(to int, parts []parcel) bool {
-	ring := w.out[to]
-	if ring.Free() < len(parts) {
+	if !w.out[to].Stage(parts...) {
 		return false
 	}
 	for i := range parts {
 		w.places[parts[i].addr/xsk.ChunkSize] = placeHandoff
 	}
-	ring.PushBatch(parts)
 	w.handed++
 	w.woke[to] = true
 	return true
 }
 
-// wakeOthers rings the workers that got something this round and sleep.
+// wakeOthers shows other workers what was staged for them, and wakes those that sleep.
 func (w *worker) wakeOthers() {
 	for i, need := range w.woke {
 		if need {
 			w.woke[i] = false
+			w.out[i].Publish()
+			w.homeOut[i].Publish()
 			w.eng.workers[i].wake()
 		}
 	}
@@ -63,6 +63,9 @@ func (w *worker) receiveHandoffs() int {
 			continue
 		}
 		total += n
+		for i := range w.parcels[:n] { // as in fetch
+			w.fetched += w.mem.Frame(w.parcels[i].addr, 1)[0]
+		}
 		// The sender may have decided by a newer snapshot than this round's, with ports that are not in it.
 		w.load()
 		if w.capture != nil {
@@ -172,7 +175,7 @@ func (w *worker) release(a xsk.Addr) {
 	}
 	w.places[i] = placeHandoff
 	// The ring holds every frame its reader owns, so it is never full.
-	w.homeOut[sh.owner].Push(a)
+	w.homeOut[sh.owner].Stage(a)
 	w.woke[sh.owner] = true
 }
 

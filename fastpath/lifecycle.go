@@ -106,6 +106,9 @@ func (e *Engine) close() error {
 	var err error
 	for _, w := range e.workers {
 		err = errors.Join(err, unix.Close(w.epfd), unix.Close(w.wakefd))
+		if w.gso != nil {
+			err = errors.Join(err, w.gso.Close())
+		}
 	}
 	return errors.Join(err, e.mem.Close())
 }

@@ -3,6 +3,8 @@
 package fastpath
 
 import (
+	"time"
+
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/xsk"
 )
@@ -35,6 +37,10 @@ type sock struct {
 	touched bool       // in the worker's touched list
 	sending bool       // in the worker's sending list: frames not completed
 	state   SocketState
+
+	sendGSO    func(*xsk.Socket, [][]byte) bool // nil: TCP segments are not merged
+	mergeAt    int64                            // walk.Now from which they are
+	mergePause time.Duration
 
 	received, sent uint64 // descriptors, for Sockets
 
@@ -132,59 +138,74 @@ func (w *worker) kick(k *sock) {
 	}
 }
 
-// flush moves the staged frames of k into its tx ring and has them sent.
+// flush sends the staged frames of k.
 func (w *worker) flush(k *sock) {
 	k.touched, k.granted = false, 0
-	n := len(k.staged)
-	if n == 0 {
+	done := 0
+	if k.sendGSO != nil && w.walk.Now >= k.mergeAt {
+		done = w.sendMerged(k)
+	}
+	w.transmit(k, done, len(k.staged))
+	k.staged, k.cells = k.staged[:0], k.cells[:0]
+}
+
+// transmit moves k.staged[from:to] into the tx ring and has them sent. What does not fit is dropped.
+func (w *worker) transmit(k *sock, from, to int) {
+	descs := k.staged[from:to]
+	if len(descs) == 0 {
 		return
 	}
-	if k.xs.TXFree() < n {
+	if k.xs.TXFree() < len(descs) {
 		w.reap(k)
 		w.kick(k)
 	}
-	fit := whole(k.staged, min(n, k.xs.TXFree()))
+	fit := whole(descs, min(len(descs), k.xs.TXFree()))
 	// Places are written first: a completion may come at once.
-	for _, d := range k.staged[:fit] {
+	for _, d := range descs[:fit] {
 		w.places[d.Addr/xsk.ChunkSize] = txOf(k.slot)
 	}
-	sent := k.xs.Transmit(k.staged[:fit])
-	bytes, frames := uint64(0), uint64(0)
-	current := w.cur
-	for i, c := range k.cells[:sent] {
-		bytes += uint64(k.staged[i].Len)
-		if c.cell != noCell {
-			frames++
-			w.ingress(int(c.row))
-			w.tally.add(int(c.cell), 1)
-		}
+	sent := k.xs.Transmit(descs[:fit])
+	w.count(k, from, from+sent, to)
+	for _, d := range descs[sent:] {
+		w.release(d.Addr.Chunk())
 	}
-	if w.capture != nil {
-		w.capture.flushed(k.staged, sent)
-	}
-	for i := sent; i < n; i++ {
-		w.places[k.staged[i].Addr/xsk.ChunkSize] = placeBatch
-		w.release(k.staged[i].Addr.Chunk())
-		if c := k.cells[i]; c.cell != noCell && c.cell != cellErrors {
-			w.ingress(int(c.row))
-			w.tally.drop(walk.ReasonTXFull)
-		}
-	}
-	w.ingress(current)
-	k.staged, k.cells = k.staged[:0], k.cells[:0]
 	if sent == 0 {
 		return
 	}
-	k.row.add(cellTX, frames)
-	k.sent += uint64(sent)
 	w.carried(k, sent)
-	k.row.add(cellTXBytes, bytes)
 	if !k.sending {
 		k.sending = true
 		w.sending = append(w.sending, k)
 	}
 	w.reap(k)
 	w.kick(k)
+}
+
+// count counts k.staged[from:sent] as sent, and k.staged[sent:to] as dropped.
+func (w *worker) count(k *sock, from, sent, to int) {
+	descs, current := k.staged[from:to], w.cur
+	bytes, frames := uint64(0), uint64(0)
+	for i, c := range k.cells[from:sent] {
+		bytes += uint64(descs[i].Len)
+		if c.cell != noCell {
+			frames++
+			w.ingress(int(c.row))
+			w.tally.add(int(c.cell), 1)
+		}
+	}
+	for _, c := range k.cells[sent:to] {
+		if c.cell != noCell && c.cell != cellErrors {
+			w.ingress(int(c.row))
+			w.tally.drop(walk.ReasonTXFull)
+		}
+	}
+	w.ingress(current)
+	if w.capture != nil {
+		w.capture.flushed(descs, sent-from)
+	}
+	k.sent += uint64(sent - from)
+	k.row.add(cellTX, frames)
+	k.row.add(cellTXBytes, bytes)
 }
 
 // whole cuts n back so that no frame of several descriptors is split.

@@ -100,6 +100,7 @@ func (e *Engine) add(k *sock, w *worker) error {
 // prepare makes what a socket needs of its worker.
 func (k *sock) prepare(w *worker) {
 	k.row = &w.rows[k.port]
+	k.sendGSO = w.gsoFor(k)
 	k.ring = k.xs.Requested().Fill
 	k.staged = make([]xsk.Desc, 0, stageMost+walk.MaxLen/xsk.MaxFrame+1)
 	k.cells = make([]rowCell, 0, cap(k.staged))
@@ -161,6 +162,11 @@ func (w *worker) enlist(k *sock) error {
 		w.socks = append(w.socks, nil)
 	}
 	w.socks[k.slot] = k
+	for _, m := range k.shard.members {
+		if m != k && m.port == k.port { // a merged packet could take another queue, and overtake frames
+			m.sendGSO, k.sendGSO = nil, nil
+		}
+	}
 	if k.uplink >= 0 {
 		w.uplinks[k.uplink][k.queue] = k
 	} else if k.queue == 0 {

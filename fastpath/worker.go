@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/fastpath/gro"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/spsc"
@@ -27,7 +28,8 @@ type worker struct {
 	mem    *xsk.Memory
 	epfd   int
 	wakefd int
-	rows   []row // by port index
+	gso    *xsk.GSO // the control goroutine opens it for the first port
+	rows   []row    // by port index
 
 	// Shared with other threads.
 	seen     atomic.Uint64 // version of the snapshot in use, or offline, or online
@@ -76,6 +78,8 @@ type worker struct {
 	one       []parcel
 	scattered []parcel
 	linear    []byte
+	merged    gro.Packet
+	pieces    [][]byte    // of one frame
 	segments  tcpSegments // of linear
 	events    []unix.EpollEvent
 	fetched   byte // keeps the reads of fetch
@@ -367,5 +371,6 @@ func (w *worker) runCommands() {
 	w.mu.Unlock()
 	for _, f := range queue {
 		f()
+		w.wakeOthers()
 	}
 }

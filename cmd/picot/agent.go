@@ -104,6 +104,7 @@ until an agent runs again. "picot cleanup" removes everything.`,
 	f.BoolVar(&c.FixedSource, "fixed-source", false, "send with one outer source address, for underlays that filter by source")
 	f.BoolVar(&c.AllowGeneric, "allow-generic-xdp", false, "use generic XDP, which is slower, on devices without native XDP")
 	f.BoolVar(&c.HugePages, "huge-pages", false, "allocate frame memory from huge pages if available")
+	f.BoolVar(&c.NoGRO, "no-gro", false, "do not merge TCP segments for pods: for workloads that read raw frames and take none longer than the MTU")
 	f.AddFlagSet(settings.flags())
 	learnFlags(f, &c.Learning)
 	f.DurationVar(&c.Leases.Interval, "lease-interval", 10*time.Second, "interval between renewals of this node's Lease, which shows that its agent is alive")

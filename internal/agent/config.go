@@ -43,6 +43,7 @@ type Config struct {
 	// AllowGeneric lets a device without native XDP run in generic mode.
 	AllowGeneric bool
 	HugePages    bool
+	NoGRO        bool
 	Limits       walk.Limits
 	// CNI has the agent serve the CNI plugin, if its objects come from an API server.
 	CNI      bool

@@ -130,7 +130,7 @@ func rows(s status.Status) []row {
 //	device: frames redirected  = agent: received
 //	XDP program: redirected    = agent: received + socket: dropped + ring full
 //	agent: received            = local + remote + answered + dropped; dropped = sum of the reasons
-//	agent: sent - busy         = device: sent                    (workload ports: no one else sends there)
+//	agent: sent - busy - merged = device: sent                   (workload ports: no one else sends there)
 //
 // and that the agent's frames are as many as before and none is under way. A
 // port or device that is new since before counts from zero. Between the samples
@@ -192,7 +192,7 @@ func breaches(was, now row, wasDevice, device Device) []error {
 		equal(device.XDPPackets-wasDevice.XDPPackets, "polled by the device", program+lost, "what XDP counted + lost before it")
 	}
 	if !now.uplink {
-		equal(device.TXPackets-wasDevice.TXPackets, "sent by the device", now.TX-now.TXBusy-was.TX+was.TXBusy, "sent - busy")
+		equal(device.TXPackets-wasDevice.TXPackets, "sent by the device", now.TX-now.TXBusy-now.TXMerged-was.TX+was.TXBusy+was.TXMerged, "sent - busy - merged")
 	}
 	return errs
 }

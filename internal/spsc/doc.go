@@ -4,7 +4,7 @@
 // consumer, no lock, no allocation after [New].
 //
 // It carries frame descriptors between workers and observations from a worker to
-// the learner. [Ring.Push], [Ring.PushBatch] and [Ring.Free] belong to the
+// the learner. [Ring.Push], [Ring.Stage], [Ring.Publish] and [Ring.Free] belong to the
 // producer; [Ring.Pop], [Ring.PopBatch] and [Ring.Len] to the consumer. Nothing
 // else may be called concurrently. A ring wakes no one: a goroutine that sleeps on it is
 // woken by its peer's own means (an eventfd).

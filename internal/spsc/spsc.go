@@ -62,20 +62,21 @@ func (r *Ring[T]) Push(v T) bool {
 	return true
 }
 
-// PushBatch adds as many leading elements of vs as there is room for, publishes
-// them at once and returns their number. Producer only.
-func (r *Ring[T]) PushBatch(vs []T) int {
-	n := min(len(vs), r.room(len(vs)))
-	if n == 0 {
-		return 0
+// Stage adds all elements or none. The consumer sees them after the next Publish or push, so that many
+// share one write of the index. Producer only.
+func (r *Ring[T]) Stage(vs ...T) bool {
+	if r.room(len(vs)) < len(vs) {
+		return false
 	}
-	at := int(r.nextTail & r.mask)
-	first := copy(r.slots[at:], vs[:n])
-	copy(r.slots, vs[first:n])
-	r.nextTail += uint32(n)
-	r.tail.Store(r.nextTail)
-	return n
+	for _, v := range vs {
+		r.slots[r.nextTail&r.mask] = v
+		r.nextTail++
+	}
+	return true
 }
+
+// Publish shows the staged elements to the consumer. Producer only.
+func (r *Ring[T]) Publish() { r.tail.Store(r.nextTail) }
 
 // Free is the room for elements, at least; it grows while the consumer pops.
 // Producer only.

@@ -43,10 +43,10 @@ func TestFullAndEmpty(t *testing.T) {
 	if _, ok := r.Pop(); ok || r.Len() != 0 || r.Free() != 4 {
 		t.Fatal("a new ring is not empty")
 	}
-	if n := r.PushBatch([]uint64{1, 2, 3, 4, 5, 6}); n != 4 {
+	if n := pushSome(r, []uint64{1, 2, 3, 4, 5, 6}); n != 4 {
 		t.Fatalf("pushed %d into 4 slots", n)
 	}
-	if r.Push(9) || r.PushBatch([]uint64{9}) != 0 || r.Free() != 0 {
+	if r.Push(9) || pushSome(r, []uint64{9}) != 0 || r.Free() != 0 {
 		t.Fatal("a full ring took an element")
 	}
 	out := make([]uint64, 3)
@@ -56,7 +56,7 @@ func TestFullAndEmpty(t *testing.T) {
 	if r.Len() != 1 || r.Free() != 3 {
 		t.Fatalf("len %d free %d", r.Len(), r.Free())
 	}
-	if r.PopBatch(nil) != 0 || r.PushBatch(nil) != 0 {
+	if r.PopBatch(nil) != 0 || pushSome(r, nil) != 0 {
 		t.Fatal("an empty batch moved elements")
 	}
 }
@@ -85,7 +85,7 @@ func TestAgainstModel(t *testing.T) {
 					batch[i] = next
 					next++
 				}
-				n := r.PushBatch(batch)
+				n := pushSome(r, batch)
 				if want := min(len(batch), capacity-len(model)); n != want {
 					t.Fatalf("cap %d step %d: pushed %d, want %d", capacity, step, n, want)
 				}
@@ -148,7 +148,7 @@ func TestHostileInterleaving(t *testing.T) {
 					}
 					batch = append(batch, element{seq + i, ^(seq + i)})
 				}
-				n := r.PushBatch(batch)
+				n := pushSome(r, batch)
 				seq += uint64(n)
 				if n < len(batch) || rng.IntN(8) == 0 {
 					runtime.Gosched()
@@ -189,7 +189,7 @@ func TestNoAllocs(t *testing.T) {
 	if n := testing.AllocsPerRun(1000, func() {
 		r.Push(1)
 		r.Pop()
-		r.PushBatch(batch)
+		pushSome(r, batch)
 		r.PopBatch(batch)
 	}); n != 0 {
 		t.Errorf("%v allocations a round", n)
@@ -210,7 +210,16 @@ func BenchmarkBatch32(b *testing.B) {
 	batch := make([]uint64, 32)
 	b.ReportAllocs()
 	for b.Loop() {
-		r.PushBatch(batch)
+		pushSome(r, batch)
 		r.PopBatch(batch)
 	}
+}
+
+// pushSome publishes as many leading elements as fit, and returns their number.
+func pushSome[T any](r *Ring[T], vs []T) int {
+	for !r.Stage(vs...) {
+		vs = vs[:len(vs)-1]
+	}
+	r.Publish()
+	return len(vs)
 }

@@ -44,6 +44,7 @@ type Traffic struct {
 	TX         uint64            `json:"tx"`
 	TXBytes    uint64            `json:"txBytes"`
 	TXBusy     uint64            `json:"txBusy"`
+	TXMerged   uint64            `json:"txMerged,omitempty"` // TCP segments of TX that joined the one before them
 	Local      uint64            `json:"local"`
 	Remote     uint64            `json:"remote"`
 	Answered   uint64            `json:"answered"`

@@ -1,0 +1,139 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package gro merges consecutive segments of a TCP stream into one packet, so that the receiver's
+// stack runs once for all of them (docs/decisions/0119-merge-tcp-segments.md).
+//
+// The rule is that of the kernel's generic receive offload (net/ipv4/tcp_offload.c): cutting the packet
+// again gives exactly the same frames. Frames with a VLAN tag, IP options, extension headers or a
+// wrong checksum are never merged. Frames are only read. A Packet belongs to one goroutine.
+package gro
+
+import (
+	"bytes"
+	"encoding/binary"
+
+	"picot.dev/picot/internal/packet"
+)
+
+const (
+	// MinFrame is the length in bytes below which a frame begins no packet.
+	MinFrame = 512
+
+	maxLen     = 65535 // of the packet with its Ethernet header: below GSO_LEGACY_MAX_SIZE
+	l3         = packet.EthernetLen
+	tcpLen     = 20
+	maxHeaders = l3 + packet.IPv6Len + 60
+	vnetLen    = 10 // struct virtio_net_hdr
+
+	flagPSH, flagACK, flagECE = 0x08, 0x10, 0x40
+)
+
+// Packet is the segments merged so far. The zero value is empty. It allocates only until it has
+// held its largest packet.
+type Packet struct {
+	head     [vnetLen + maxHeaders]byte // with the headers of the first segment
+	parts    [][]byte                   // head, then the payloads
+	l4, data int                        // offsets in a frame
+	size     int                        // of the first payload
+	payload  int                        // bytes of all
+	segments int
+	pushed   byte // flagPSH of the last segment
+}
+
+// Reset empties the packet.
+func (p *Packet) Reset() { p.segments, p.payload, p.pushed, p.parts = 0, 0, 0, p.parts[:0] }
+
+// Segments returns how many frames were added.
+func (p *Packet) Segments() int { return p.segments }
+
+// Add appends a frame if it can begin or continue the packet. A frame is one or more pieces, of which
+// all but the last have an even length. The packet refers to their bytes until Reset.
+func (p *Packet) Add(frame [][]byte) bool {
+	b, n := frame[0], 0
+	for _, piece := range frame {
+		n += len(piece)
+	}
+	if p.segments == 0 && !p.begin(b, n) {
+		return false
+	}
+	ended := p.pushed != 0 || p.payload != p.segments*p.size
+	if ended || len(b) <= p.data || n > p.data+p.size || n+p.payload > maxLen {
+		return false
+	}
+	// The headers must be those that cutting would make.
+	var room [maxHeaders]byte
+	want := room[:copy(room[:], p.headers())]
+	pseudo := p.setLength(want, n, p.segments)
+	tcp, got := want[p.l4:], b[p.l4:]
+	binary.BigEndian.PutUint32(tcp[4:], binary.BigEndian.Uint32(tcp[4:])+uint32(p.payload))
+	tcp[13], tcp[16], tcp[17] = tcp[13]|got[13]&flagPSH, got[16], got[17]
+	if !bytes.Equal(want, b[:p.data]) {
+		return false
+	}
+	// The receiver will trust the packet without checking its checksum.
+	sum := packet.Add(pseudo, packet.Sum(got))
+	for _, piece := range frame[1:] {
+		sum = packet.Add(sum, packet.Sum(piece))
+	}
+	if packet.Fold(sum) != 0xffff {
+		return false
+	}
+	p.parts = append(append(p.parts, b[p.data:]), frame[1:]...)
+	p.segments, p.payload, p.pushed = p.segments+1, p.payload+n-p.data, got[13]&flagPSH
+	return true
+}
+
+// begin takes the headers of a frame of n bytes that begins with b.
+func (p *Packet) begin(b []byte, n int) bool {
+	if len(b) < MinFrame {
+		return false
+	}
+	const dontFragment = 0x4000
+	switch ip, etherType := b[l3:], binary.BigEndian.Uint16(b[l3-2:]); {
+	case etherType == packet.EtherTypeIPv4 && ip[0] == 0x45 && ip[9] == packet.ProtoTCP && binary.BigEndian.Uint16(ip[6:])&^dontFragment == 0:
+		p.l4 = l3 + packet.IPv4MinLen
+	case etherType == packet.EtherTypeIPv6 && ip[0]>>4 == 6 && ip[6] == packet.ProtoTCP:
+		p.l4 = l3 + packet.IPv6Len
+	default:
+		return false
+	}
+	p.data = p.l4 + int(b[p.l4+12]>>4)*4
+	p.size, p.parts = n-p.data, append(p.parts[:0], p.head[:vnetLen+p.data])
+	copy(p.headers(), b)
+	return p.data >= p.l4+tcpLen && b[p.l4+13]&^flagECE == flagACK
+}
+
+func (p *Packet) headers() []byte { return p.head[vnetLen:][:p.data] }
+func (p *Packet) isIPv4() bool    { return p.l4 == l3+packet.IPv4MinLen }
+
+// setLength turns the first segment's headers into those of a frame of n bytes that follows
+// some segments later. It returns the sum of the pseudo-header.
+func (p *Packet) setLength(headers []byte, n, later int) uint64 {
+	if p.isIPv4() {
+		h := packet.IPv4(headers[l3:])
+		binary.BigEndian.PutUint16(h[2:], uint16(n-l3))
+		binary.BigEndian.PutUint16(h[4:], binary.BigEndian.Uint16(h[4:])+uint16(later))
+		h.SetChecksum(0)
+		h.SetChecksum(h.ComputeChecksum())
+		return packet.PseudoHeader4(h.Source().V4(), h.Destination().V4(), packet.ProtoTCP, n-p.l4)
+	}
+	h := packet.IPv6(headers[l3:])
+	binary.BigEndian.PutUint16(h[4:], uint16(n-p.l4))
+	return packet.PseudoHeader6(h.Source(), h.Destination(), packet.ProtoTCP, n-p.l4)
+}
+
+// Finish returns the pieces of a packet of two or more segments. The first has a virtio_net_hdr
+// (virtio 1.2 section 5.1.6) and all headers. Call Reset before the next Add.
+func (p *Packet) Finish() [][]byte {
+	const needsChecksum, gsoTCPv4, gsoTCPv6 = 1, 1, 4
+	headers := p.headers()
+	binary.BigEndian.PutUint16(headers[p.l4+16:], packet.Fold(p.setLength(headers, p.data+p.payload, 0)))
+	headers[p.l4+13] |= p.pushed
+	if p.head[0], p.head[1] = needsChecksum, gsoTCPv6; p.isIPv4() {
+		p.head[1] = gsoTCPv4
+	}
+	for i, field := range [...]int{p.data, p.size, p.l4, 16} { // hdr_len, gso_size, csum_start, csum_offset
+		binary.NativeEndian.PutUint16(p.head[2+2*i:], uint16(field))
+	}
+	return p.parts
+}
