@@ -44,6 +44,7 @@ func List() []Benchmark {
 		{"walk", "decision and encapsulation in memory, 1 k and 1 M FDB entries", benchWalk},
 		{"arp", "ARP and ND answers: rate, latency, in memory", benchAnswers},
 		{"cost", "CPU time of all cores per delivered frame, against a bare AF_XDP forwarder", benchCost},
+		{"overload", "rate at three times the peak load; latency at 10, 50 and 90 % of it, beside the bridge", benchOverload},
 		{"burst", "frames at once from idle ports while the agent gets no CPU", benchBurst},
 		{"tcp", "one TCP stream between two pods at three MTUs and across nodes, against the kernel and OVS", benchTCP},
 		{"ports", "500 idle ports beside a busy one, and memory per port", benchPorts},

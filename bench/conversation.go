@@ -13,6 +13,7 @@ import (
 type conversation struct {
 	session *session
 	mtu     int
+	args    []string     // of the agents
 	nodes   []*liveAgent // one or two; for a peer they are never started
 	pods    [2]*space    // with the devices v0 and v1
 	ovs     forwarder
@@ -39,7 +40,7 @@ func (s *space) script(format string, args ...any) error {
 // wire makes the nodes and the pods. Two nodes have one link between their uplinks.
 func (c *conversation) wire(nodes int) error {
 	for i := range nodes {
-		a, err := newLiveAgent(c.session, 2, "--node-name", fmt.Sprint("node", i+1))
+		a, err := newLiveAgent(c.session, 2, append(c.args, "--node-name", fmt.Sprint("node", i+1))...)
 		if err != nil {
 			return err
 		}
@@ -82,13 +83,12 @@ func (c *conversation) byPicot(ctx context.Context) error {
 	return err
 }
 
-// byPicotWithGRO is the setting of docs/decisions/0117-pods-without-gro.md, in the receiving pod.
-func (c *conversation) byPicotWithGRO(ctx context.Context) error {
-	if err := c.byPicot(ctx); err != nil {
-		return err
+// byPicotWith is byPicot with more arguments of the agent.
+func byPicotWith(args ...string) func(*conversation, context.Context) error {
+	return func(c *conversation, ctx context.Context) error {
+		c.args = args
+		return c.byPicot(ctx)
 	}
-	return errors.Join(c.nodes[0].host.script("ethtool -K v1 tso off"),
-		c.pods[1].script("ethtool -K v1 gro on; unshare -m sh -c 'mount -t sysfs sysfs /sys && echo 1 >/sys/class/net/v1/threaded'"))
 }
 
 func (c *conversation) byTwoAgents(ctx context.Context) error {

@@ -83,6 +83,10 @@ func receiveInThread(w wires) error {
 	if err := w.host.do(func() error { return gen.ReceiveInNAPI(w.in) }); err != nil {
 		return err
 	}
+	// With TSO a socket's frames would bypass NAPI (veth_skb_is_eligible_for_gro in drivers/net/veth.c).
+	if err := w.from.run("ethtool", "-K", w.source, "tso", "off"); err != nil {
+		return err
+	}
 	_, err := w.host.receiveOn(w.in, forwardCPU)
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"sync/atomic"
 	"time"
 
 	"picot.dev/picot/bench/gen"
@@ -36,7 +37,8 @@ type lane struct {
 	forward forwarder
 	source  gen.Source
 	sink    *gen.Sink
-	spaces  []*space
+	wires   wires
+	loaded  atomic.Bool // while the source runs
 }
 
 // wires are the devices of a lane: source -> in | forwarder | out -> sink.
@@ -90,14 +92,14 @@ func (w *wires) close() error {
 
 // newLane puts a source and a sink to a forwarder. A lane that reflects has
 // its sink where the source is.
-func newLane(name string, w wires, forward forwarder, frames gen.Options, stampAtSink int, reflects bool) (*lane, error) {
-	l := &lane{name: name, forward: forward, spaces: []*space{w.from, w.host, w.to}}
+func newLane(name string, w wires, forward forwarder, frames gen.Options, sink gen.SinkOptions, reflects bool) (*lane, error) {
+	l := &lane{name: name, forward: forward, wires: w}
 	at, ifindex := w.to, w.sinkIfx
 	if reflects {
 		at, ifindex = w.from, w.sourceIfx
 	}
 	err := at.do(func() (err error) {
-		l.sink, err = gen.NewSink(ifindex, gen.SinkOptions{Stamp: stampAtSink})
+		l.sink, err = gen.NewSink(ifindex, sink)
 		return err
 	})
 	if err == nil {
@@ -124,10 +126,7 @@ func (l *lane) close() error {
 	if l.sink != nil {
 		err = errors.Join(err, l.sink.Close())
 	}
-	for _, s := range l.spaces {
-		err = errors.Join(err, s.close())
-	}
-	if err != nil {
+	if err = errors.Join(err, l.wires.close()); err != nil {
 		err = fmt.Errorf("take down %s: %w", l.name, err)
 	}
 	return err
@@ -171,7 +170,11 @@ func (l *lane) run(ctx context.Context, load gen.Load) (s sample, err error) {
 		return s, fmt.Errorf("%s: %w", l.name, err)
 	}
 	cpu, core := processTime(), coreTime()
-	result, err := onCPU(sourceCPU, func() (gen.Result, error) { return l.source.Run(ctx, load) })
+	result, err := onCPU(sourceCPU, func() (gen.Result, error) {
+		l.loaded.Store(true)
+		defer l.loaded.Store(false)
+		return l.source.Run(ctx, load)
+	})
 	s.cpu, s.core = processTime()-cpu, coreTime()-core
 	if err != nil {
 		return s, fmt.Errorf("%s: %w", l.name, err)

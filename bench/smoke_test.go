@@ -54,14 +54,15 @@ func smoke(t *testing.T, name, binary string, rows int) *Report {
 	return s.report
 }
 
-func TestVeth(t *testing.T)    { smoke(t, "veth", "", 7) }
-func TestSRv6(t *testing.T)    { smoke(t, "srv6", "", 2) }
-func TestWalk(t *testing.T)    { smoke(t, "walk", "", 2) }
-func TestAnswers(t *testing.T) { smoke(t, "arp", "", 5) }
-func TestCost(t *testing.T)    { smoke(t, "cost", "", 2) }
-func TestPorts(t *testing.T)   { smoke(t, "ports", "", 2) }
-func TestScale(t *testing.T)   { smoke(t, "scale", "", 6) }
-func TestChange(t *testing.T)  { smoke(t, "change", "", 1) }
+func TestVeth(t *testing.T)     { smoke(t, "veth", "", 7) }
+func TestSRv6(t *testing.T)     { smoke(t, "srv6", "", 2) }
+func TestWalk(t *testing.T)     { smoke(t, "walk", "", 2) }
+func TestAnswers(t *testing.T)  { smoke(t, "arp", "", 5) }
+func TestCost(t *testing.T)     { smoke(t, "cost", "", 2) }
+func TestPorts(t *testing.T)    { smoke(t, "ports", "", 2) }
+func TestScale(t *testing.T)    { smoke(t, "scale", "", 6) }
+func TestOverload(t *testing.T) { smoke(t, "overload", "", 10) }
+func TestChange(t *testing.T)   { smoke(t, "change", "", 1) }
 
 func TestAgent(t *testing.T) {
 	testnet.RequireRoot(t)
@@ -75,7 +76,7 @@ func TestAgent(t *testing.T) {
 	smoke(t, "manyports", binary, 1)
 	smoke(t, "burst", binary, 3)
 	testnet.RequireTool(t, "iperf3")
-	smoke(t, "tcp", binary, 7)
+	smoke(t, "tcp", binary, 9)
 }
 
 // The whole of Run, surroundings included, with the cheapest benchmark.

@@ -29,9 +29,11 @@ func benchTCP(ctx context.Context, s *session) error {
 		{"picot", "kernel bridge", tcpMTU, (*conversation).byPicot, (*conversation).byBridge, atLeast(0.9)},
 		{"picot", "kernel bridge with GSO", tcpMTU, (*conversation).byPicot, (*conversation).byBridgeWithGSO, Goal{}},
 		{"picot", "OVS netdev-afxdp", tcpMTU, (*conversation).byPicot, (*conversation).byOVS, atLeast(2)},
-		{"picot with GRO and threaded NAPI", "picot", tcpMTU, (*conversation).byPicotWithGRO, (*conversation).byPicot, Goal{}},
+		{"picot", "picot --no-gro", tcpMTU, (*conversation).byPicot, byPicotWith("--no-gro"), Goal{}},
+		{"picot with two workers", "picot", tcpMTU, byPicotWith("--workers=2"), (*conversation).byPicot, Goal{}},
 		{"picot", "kernel bridge", 3400, (*conversation).byPicot, (*conversation).byBridge, Goal{}},
 		{"picot", "kernel bridge", 9000, (*conversation).byPicot, (*conversation).byBridge, atLeast(0.8)},
+		{"picot", "picot --no-gro", 9000, (*conversation).byPicot, byPicotWith("--no-gro"), Goal{}},
 		{"picot across nodes", "kernel VXLAN", tcpMTU, (*conversation).byTwoAgents, (*conversation).byVXLAN, Goal{}},
 	} {
 		if c.mtu > fastpath.KernelMTU() {

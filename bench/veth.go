@@ -13,15 +13,15 @@ import (
 
 // build makes a lane with the forwarder that make makes.
 func (s *session) build(name string, frames gen.Options, stampAtSink int, make func(wires) (forwarder, error)) (*lane, error) {
-	return s.buildAny(name, frames, stampAtSink, false, make)
+	return s.buildAny(name, frames, gen.SinkOptions{Stamp: stampAtSink}, false, make)
 }
 
 // buildReflector does the same for a lane whose frames come back.
 func (s *session) buildReflector(name string, frames gen.Options, make func(wires) (forwarder, error)) (*lane, error) {
-	return s.buildAny(name, frames, 0, true, make)
+	return s.buildAny(name, frames, gen.SinkOptions{}, true, make)
 }
 
-func (s *session) buildAny(name string, frames gen.Options, stampAtSink int, reflects bool, make func(wires) (forwarder, error)) (*lane, error) {
+func (s *session) buildAny(name string, frames gen.Options, sink gen.SinkOptions, reflects bool, make func(wires) (forwarder, error)) (*lane, error) {
 	s.lanes++
 	w, err := wire(s.lanes)
 	if err != nil {
@@ -31,7 +31,7 @@ func (s *session) buildAny(name string, frames gen.Options, stampAtSink int, ref
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("%s: %w", name, err), w.close())
 	}
-	return newLane(name, w, f, frames, stampAtSink, reflects)
+	return newLane(name, w, f, frames, sink, reflects)
 }
 
 // benchVeth compares forwarders between two veths.

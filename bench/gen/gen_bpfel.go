@@ -46,6 +46,7 @@ const (
 	genVarSequence      = "sequence"
 	genVarSinkChecks    = "sink_checks"
 	genVarSinkStampAt   = "sink_stamp_at"
+	genVarSinkWork      = "sink_work"
 	genVarStampAt       = "stamp_at"
 	genVarTemplate      = "template"
 	genVarTemplateSum   = "template_sum"
@@ -120,6 +121,7 @@ type genVariableSpecs struct {
 	Sequence      *ebpf.VariableSpec `ebpf:"sequence"`
 	SinkChecks    *ebpf.VariableSpec `ebpf:"sink_checks"`
 	SinkStampAt   *ebpf.VariableSpec `ebpf:"sink_stamp_at"`
+	SinkWork      *ebpf.VariableSpec `ebpf:"sink_work"`
 	StampAt       *ebpf.VariableSpec `ebpf:"stamp_at"`
 	Template      *ebpf.VariableSpec `ebpf:"template"`
 	TemplateSum   *ebpf.VariableSpec `ebpf:"template_sum"`
@@ -172,6 +174,7 @@ type genVariables struct {
 	Sequence      *ebpf.Variable `ebpf:"sequence"`
 	SinkChecks    *ebpf.Variable `ebpf:"sink_checks"`
 	SinkStampAt   *ebpf.Variable `ebpf:"sink_stamp_at"`
+	SinkWork      *ebpf.Variable `ebpf:"sink_work"`
 	StampAt       *ebpf.Variable `ebpf:"stamp_at"`
 	Template      *ebpf.Variable `ebpf:"template"`
 	TemplateSum   *ebpf.Variable `ebpf:"template_sum"`

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/bits"
+	"time"
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
@@ -20,6 +21,8 @@ type SinkOptions struct {
 	// Flows is how many flows to follow the sequence of; 0: none. It costs a
 	// lock a frame.
 	Flows int
+	// Work is how long the sink takes for a frame, as a real stack would: 10 µs at most.
+	Work time.Duration
 }
 
 // Counts are the frames a sink took.
@@ -79,7 +82,8 @@ func NewSink(ifindex int, o SinkOptions) (*Sink, error) {
 		checks = 1
 		spec.Maps[genMapSinkFlows].MaxEntries = uint32(o.Flows)
 	}
-	err = errors.Join(spec.Variables[genVarSinkStampAt].Set(uint32(o.Stamp)), spec.Variables[genVarSinkChecks].Set(checks))
+	err = errors.Join(spec.Variables[genVarSinkStampAt].Set(uint32(o.Stamp)), spec.Variables[genVarSinkChecks].Set(checks),
+		spec.Variables[genVarSinkWork].Set(uint32(o.Work)))
 	if err != nil {
 		return nil, fmt.Errorf("set up the sink: %w", err)
 	}

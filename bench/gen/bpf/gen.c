@@ -128,6 +128,7 @@ struct {
 
 const volatile __u32 sink_stamp_at; // 0: every frame counts
 const volatile __u32 sink_checks;   // follow each flow's sequence
+const volatile __u32 sink_work;	    // nanoseconds to spend on each frame
 
 static __always_inline void count(__u32 which, __u64 n)
 {
@@ -181,6 +182,12 @@ int gen_sink(struct xdp_md *ctx)
 		}
 		if (sink_checks)
 			check(bpf_ntohl(s->flow), bpf_be64_to_cpu(s->sequence), ctx->rx_queue_index);
+	}
+	if (sink_work) {
+		__u64 until = bpf_ktime_get_ns() + sink_work;
+
+		for (int i = 0; i < 1000 && bpf_ktime_get_ns() < until; i++)
+			;
 	}
 	count(FRAMES, 1);
 	count(BYTES, bpf_xdp_get_buff_len(ctx));

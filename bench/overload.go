@@ -1,0 +1,131 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package bench
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/bench/gen"
+	"picot.dev/picot/internal/packet"
+)
+
+// stackWork stands for the receiving pod's stack, which runs on the forwarder's CPU. Without it one CPU
+// could not offer three times what another forwards.
+const stackWork = 3 * time.Microsecond
+
+// benchOverload measures the rate beyond picot's peak, and the latency below it.
+func benchOverload(ctx context.Context, s *session) (err error) {
+	frames, err := load64()
+	if err != nil {
+		return err
+	}
+	var lanes [2]*lane
+	for i, forwarder := range []func(wires) (forwarder, error){picotLocal(s.pins), kernelBridge} {
+		if lanes[i], err = s.buildAny([]string{"picot", "bridge"}[i], frames, gen.SinkOptions{Stamp: frames.Stamp, Work: stackWork}, false, forwarder); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, lanes[i].close()) }()
+	}
+	s.setup("overload: as veth, but the sink takes %v for a frame; load comes in bursts of a millisecond; latency is that of single frames in between, one way", stackWork)
+	var peaks, beyond, factors []float64
+	for range s.Pairs {
+		run := func(rate float64) (x sample) {
+			if err == nil {
+				x, err = lanes[0].run(ctx, gen.Load{Duration: s.Duration, Rate: rate})
+			}
+			return x
+		}
+		limit := 1 / stackWork.Seconds()
+		peak := max(run(0.6*limit).perSecond(), run(0.8*limit).perSecond(), run(limit).perSecond())
+		x := run(3 * peak)
+		if err != nil {
+			return err
+		}
+		peaks, beyond, factors = append(peaks, peak), append(beyond, x.perSecond()), append(factors, float64(x.offered)/x.elapsed.Seconds()/peak)
+	}
+	r, factor := compared("overload", "rate at 3 x the peak load / peak", "delivered/s", beyond, peaks, atLeast(0.95)), spreadOf(factors).Median
+	if r.OursName, r.PeerName, r.Note = "overloaded", "peak", fmt.Sprintf("%.1f x offered", factor); factor < 2.9 {
+		r.Outcome = NotMeaningful
+	}
+	s.add(r)
+	for _, percent := range []float64{10, 50, 90} {
+		if err := s.latencyAt(ctx, lanes, frames, percent, r.Peer.Median); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *session) latencyAt(ctx context.Context, lanes [2]*lane, frames gen.Options, percent, peak float64) error {
+	var took [2][]float64
+	var offered, delivered [2]float64
+	for turn := 0; turn < 2*s.Pairs || len(took[0]) == 0 || len(took[1]) == 0; turn++ {
+		i := turn % 2
+		var x sample
+		delays, err := lanes[i].delays(frames, func() (err error) {
+			x, err = lanes[i].run(ctx, gen.Load{Count: 1 + uint64(s.Duration.Seconds()*peak*percent/100), Rate: peak * percent / 100})
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		took[i], offered[i], delivered[i] = append(took[i], delays...), offered[i]+float64(x.offered), delivered[i]+float64(x.delivered)
+	}
+	for _, p := range []float64{50, 99, 99.9} {
+		r := compared("overload", fmt.Sprintf("p%v of the latency at %v %% load, picot / kernel bridge", p, percent), "us",
+			[]float64{quantile(took[0], p/100)}, []float64{quantile(took[1], p/100)}, Goal{})
+		r.OursName, r.PeerName = "picot", "bridge"
+		r.Note = fmt.Sprintf("%d / %d frames timed; %.2f / %.2f %% of the load lost", len(took[0]), len(took[1]), 100-100*delivered[0]/offered[0], 100-100*delivered[1]/offered[1])
+		s.add(r)
+	}
+	return nil
+}
+
+// delays sends frames with the time instead of a stamp while load runs, and returns how many
+// microseconds each took to the sink's device.
+func (l *lane) delays(frames gen.Options, load func() error) (took []float64, err error) {
+	from, err := newHost(l.wires.from, l.wires.sourceIfx, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, from.close()) }()
+	to, err := newHost(l.wires.to, l.wires.sinkIfx, 10*time.Millisecond)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, to.close()) }()
+	// The frames are read afterwards: the kernel notes when they came.
+	if err := unix.SetsockoptInt(to.fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 256<<20); err != nil {
+		return nil, fmt.Errorf("enlarge the receive buffer: %w", err)
+	}
+	done := make(chan error, 1)
+	go func() { done <- load() }()
+	probe, at := slices.Clone(frames.Frame), frames.Stamp+8
+	clear(probe[frames.Stamp:at])
+	_, err = onCPU(sourceCPU, func() (struct{}, error) {
+		for len(done) == 0 {
+			pause := unix.NsecToTimespec(int64(rand.N(time.Millisecond))) // Go's timers would fire with the source's
+			_ = unix.Nanosleep(&pause, nil)
+			if l.loaded.Load() {
+				binary.NativeEndian.PutUint64(probe[at:], uint64(time.Now().UnixNano()))
+				_ = unix.Send(from.fd, probe, 0) // a full ring drops it
+			}
+		}
+		return struct{}{}, nil
+	})
+	for frame, came, end := to.receive(); end == nil; frame, came, end = to.receive() {
+		if len(frame) == len(probe) && bytes.HasPrefix(frame, probe[:packet.EthernetLen]) {
+			took = append(took, float64(came.UnixNano()-int64(nativeWord(frame[at:])))/1e3)
+		}
+	}
+	return took, errors.Join(err, <-done)
+}
