@@ -21,7 +21,6 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/tools/cache"
-	"k8s.io/klog/v2"
 
 	"picot.dev/picot/gateway"
 	"picot.dev/picot/gateway/static"
@@ -204,9 +203,7 @@ func (c *clusterNodes) follow(ctx context.Context, r schema.GroupVersionResource
 			return c.api.Resource(r).Watch(ctx, o)
 		},
 	}
-	logger := client.Quiet(c.log)
-	ref := cache.NewReflectorWithOptions(lw, &unstructured.Unstructured{}, to, cache.ReflectorOptions{Logger: &logger, Name: r.Resource})
-	ref.RunWithContext(klog.NewContext(ctx, logger))
+	client.Reflect(ctx, c.log, r.Resource, lw, &unstructured.Unstructured{}, to)
 }
 
 // change runs f and tells the gateway what is known then.

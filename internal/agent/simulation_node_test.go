@@ -177,7 +177,7 @@ func (n *simNode) Write(line []byte) (int, error) {
 		defer n.mu.Unlock()
 		// A restore can give the Lease back to an earlier holder.
 		if elected && len(n.leaders) > 0 && time.Since(n.restored) > lease.DefaultTimes().Duration {
-			n.t.Errorf("%s is elected while %s leads", n.name, n.leaders[0].name)
+			n.t.Errorf("%v: %s is elected while %s leads", time.Since(n.began), n.name, n.leaders[0].name)
 		}
 		if n.leaders = slices.DeleteFunc(n.leaders, func(x *simNode) bool { return x == n }); elected {
 			n.leaders = append(n.leaders, n)

@@ -144,7 +144,7 @@ func (s *simulation) schedule(sum *simTotals) {
 		undos[i]()
 	}
 	took, writes := s.settle(), s.takeWrites()
-	if writes > writesPerEvent*events {
+	if s.t.Failed() || writes > writesPerEvent*events {
 		s.t.Fatalf("%d writes for %d events", writes, events)
 	}
 	sum.schedules, sum.events, sum.writes = sum.schedules+1, sum.events+events, sum.writes+writes
@@ -300,5 +300,19 @@ func TestWriteUndoneUnseen(t *testing.T) {
 		restore()
 		to.link.Set(apisim.Faults{})
 		s.settle()
+	})
+}
+
+// Found by seed 54: a leader's term, and with it a shutdown, ended up to 20 s late.
+func TestAgentStopsAtOnceWithoutTheServer(t *testing.T) {
+	apisim.Test(t, func(t *testing.T) {
+		c := newSimCluster(t, 1)
+		defer c.close()
+		c.server.Stop()
+		n := c.addNode("net0")
+		time.Sleep(time.Minute)
+		if n.stop(); time.Since(c.began) > time.Minute+time.Second {
+			t.Errorf("it took %v", time.Since(c.began)-time.Minute)
+		}
 	})
 }

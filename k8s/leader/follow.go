@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -14,11 +13,9 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/runtime/serializer"
-	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/cache"
-	"k8s.io/klog/v2"
 
 	"picot.dev/picot/k8s/client"
 )
@@ -93,12 +90,7 @@ func follow[T interface {
 			return w, err
 		},
 	}
-	logger := client.Quiet(log)
-	r := cache.NewReflectorWithOptions(lw, example, to, cache.ReflectorOptions{
-		Logger: &logger, Name: name,
-		Backoff: &wait.Backoff{Duration: 200 * time.Millisecond, Factor: 2, Jitter: 1, Steps: 10, Cap: 10 * time.Second},
-	})
-	r.RunWithContext(klog.NewContext(ctx, logger))
+	client.Reflect(ctx, log, name, lw, example, to)
 }
 
 // restClient is a client of one group of Kubernetes' own kinds.

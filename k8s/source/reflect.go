@@ -5,15 +5,12 @@ package source
 import (
 	"context"
 	"fmt"
-	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/tools/cache"
-	"k8s.io/klog/v2"
 
 	"picot.dev/picot/internal/binding"
 	"picot.dev/picot/internal/desired"
@@ -158,15 +155,7 @@ func reflectOnce[T runtime.Object](ctx context.Context, s *Source, sel selector,
 			return w, err
 		},
 	}
-	logger := client.Quiet(s.opts.Log)
-	ref := cache.NewReflectorWithOptions(lw, example, to, cache.ReflectorOptions{
-		Logger: &logger,
-		Name:   l.resource,
-		// An API server that is back should be seen soon by all nodes, but not
-		// by all at once.
-		Backoff: &wait.Backoff{Duration: 200 * time.Millisecond, Factor: 2, Jitter: 1, Steps: 10, Cap: 10 * time.Second},
-	})
-	ref.RunWithContext(klog.NewContext(ctx, logger))
+	client.Reflect(ctx, s.opts.Log, l.resource, lw, example, to)
 }
 
 func (s *sink[T]) watch(ctx context.Context, r client.Resource, o metav1.ListOptions) (watch.Interface, error) {

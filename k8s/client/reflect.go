@@ -1,0 +1,44 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"k8s.io/apimachinery/pkg/util/wait"
+	"k8s.io/client-go/tools/cache"
+	"k8s.io/klog/v2"
+	"k8s.io/utils/clock"
+)
+
+// Reflect lists and watches objects like example into a store until ctx ends, and tries again after errors.
+func Reflect(ctx context.Context, log *slog.Logger, name string, from *cache.ListWatch, example any, to cache.ReflectorStore) {
+	logger := Quiet(log)
+	cache.NewReflectorWithOptions(from, example, to, cache.ReflectorOptions{
+		Logger: &logger, Name: name, Clock: interruptible{done: ctx.Done()},
+		// An API server that is back should be seen soon by all nodes, but not by all at once.
+		Backoff: &wait.Backoff{Duration: 200 * time.Millisecond, Factor: 2, Jitter: 1, Steps: 10, Cap: 10 * time.Second},
+	}).RunWithContext(klog.NewContext(ctx, logger))
+}
+
+// interruptible is a clock whose waits end with done. The reflector's watchList ignores its context
+// during a backoff (client-go v0.37).
+type interruptible struct {
+	clock.RealClock
+	done <-chan struct{}
+}
+
+// After implements clock.Clock.
+func (c interruptible) After(d time.Duration) <-chan time.Time {
+	over := make(chan time.Time)
+	go func() {
+		defer close(over)
+		select {
+		case <-time.After(d):
+		case <-c.done:
+		}
+	}()
+	return over
+}
