@@ -93,7 +93,7 @@ func (l *learnLab) shuttle(s station, next int) (node int, moves int) {
 // the other cannot take it, until it is released by command, or by time.
 func TestDamping(t *testing.T) {
 	t.Parallel()
-	l := newLearnLab(t, "--learn-freeze=20s", "--learn-move-window=2m")
+	l := newLearnLab(t, append(patient, "--learn-freeze=20s", "--learn-move-window=2m")...)
 	s := stationN(3)
 	l.w1.answers(s)
 	l.w1.send(s.garp(t))

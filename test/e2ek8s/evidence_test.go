@@ -166,7 +166,7 @@ func TestPacketsTakeNoAddress(t *testing.T) {
 // packets, and ARP and NS now and then, with its device's. That is no move. When it
 // fails, the other router has MAC and addresses with its first announcement (S9).
 func TestTwoMACsOfOnePort(t *testing.T) {
-	l := newLearnLab(t)
+	l := newLearnLab(t, patient...)
 	v := stationN(50)
 	v.mac = net.HardwareAddr{0, 0, 0x5e, 0, 1, 0x33}
 	base := stationN(51).as(v)
@@ -224,7 +224,7 @@ func TestSilentHost(t *testing.T) {
 // TestFirstContact: a pod asks for a host that is learned a moment later, on its own
 // node or on another. It has the answer before it would ask again; here it never does (S11).
 func TestFirstContact(t *testing.T) {
-	l := newLearnLab(t)
+	l := newLearnLab(t, patient...)
 	c := l.newQuestioner(l.c)
 	var took []time.Duration
 	for i := range 20 {

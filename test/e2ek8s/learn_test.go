@@ -33,6 +33,10 @@ var quick = []string{
 	"--learn-backoff=500ms", "--learn-skew=500ms", "--learn-ask-timeout=500ms", "--learn-probe-quiet=200ms",
 }
 
+// patient are the default times, for tests in which nothing is to expire. With the quick ones an
+// announcement is forgotten if it cannot be stored within 400 ms.
+var patient = []string{"--learn-report=30s", "--learn-refresh=60s", "--learn-probe=100s", "--learn-probe-every=50s", "--learn-expiry=300s"}
+
 const quickExpiry, quickRefresh = 6 * time.Second, time.Second
 
 // learnLab is a cluster whose pods vm1 and vm2 have no MAC of their own: what is
@@ -175,7 +179,7 @@ func (c *cluster) roundTrip() string {
 // unsolicited NA. What a third pod sends follows; the time is printed.
 func TestMoves(t *testing.T) {
 	t.Parallel()
-	l := newLearnLab(t)
+	l := newLearnLab(t, patient...)
 	t.Logf("API round trip: %s", l.roundTrip())
 	number := 0
 	for _, kind := range []struct {

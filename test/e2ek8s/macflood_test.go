@@ -34,7 +34,7 @@ const (
 func TestMACFlood(t *testing.T) {
 	t.Parallel()
 	// The ordinary times: what is learned stays for the length of the test.
-	l := newLearnLab(t, "--learn-report=30s", "--learn-short=1s", "--learn-refresh=60s", "--learn-probe=100s", "--learn-probe-every=50s", "--learn-expiry=300s")
+	l := newLearnLab(t, append(patient, "--learn-short=1s")...)
 	d := l.addPod(l.n1, "d")
 	l.wantReady(d)
 	l.reaches(l.c, d)
