@@ -59,6 +59,7 @@ func TestHandoffForAPortOfANewerSnapshot(t *testing.T) {
 			if !from.handOff(to.id, []parcel{part}) {
 				t.Fatal("the ring is full")
 			}
+			from.wakeOthers() // as at the end of its round
 			if c.gone {
 				r.DeletePort(id)
 				r.Publish(r.Snapshot())

@@ -510,3 +510,50 @@ func FuzzRows(f *testing.F) {
 		}
 	})
 }
+
+func TestCheckAndTotalsFollowTheRow(t *testing.T) {
+	key, was := Key{"f", netip.MustParseAddr("10.0.0.1")}, Row{"u1", "f", "10.0.0.1", macA, "dp-f", 1}
+	in := input(t0, one("f"), src("10.0.0.1", macA, t0))
+	for _, c := range []struct {
+		change  func(*Row)
+		changed bool
+		uuid    string
+		lacking int
+	}{
+		{func(r *Row) { r.Timestamp++ }, false, "u1", 0},
+		{func(r *Row) { r.UUID = "u2" }, true, "u2", 0},
+		{func(r *Row) { r.Datapath = "other" }, true, "u1", 0},
+		{func(r *Row) { r.MAC = macB }, true, "u1", 1},
+		{func(r *Row) { r.IP = "none" }, true, "", 1},
+		{func(r *Row) { r.Port = "unknown" }, true, "", 1},
+	} {
+		m, is := New(time.Minute), was
+		m.Load([]string{"f"}, []Row{was})
+		c.change(&is)
+		changed := m.Check([]Key{key}, []Row{is})
+		uuid, known := m.UUID(key)
+		if totals := m.GroupTotals(in)["src"]; changed != c.changed || uuid != c.uuid || known != (len(m.rows["f"]) == 1) || totals != (GroupTotals{1, c.lacking}) {
+			t.Errorf("%+v: changed %t, row %q, %+v", is, changed, uuid, totals)
+		}
+	}
+	if got := fmt.Sprint(New(0).Wanted(in)); got != "[{[f] [10.0.0.1]}]" {
+		t.Error(got)
+	}
+}
+
+// A refused row waits for its next try, unless its port was forgotten meanwhile.
+func TestForgottenPortStartsAnew(t *testing.T) {
+	for name, forget := range map[string]func(*Mirror){"reset": (*Mirror).Reset, "gone": func(m *Mirror) { m.Retain(nil) }, "kept": func(m *Mirror) { m.Retain(map[string]bool{"f": true}) }} {
+		m, db, in := New(time.Minute), newFake(), input(t0, one("f"), src("10.0.0.1", macA, t0))
+		db.refuse["f 10.0.0.1"] = true
+		m.Load([]string{"f"}, nil)
+		m.Appeared(input(t0, nil))
+		db.run(m, t0, m.Plan(in))
+		forget(m)
+		known := m.Known("f")
+		m.Load([]string{"f"}, nil)
+		if ops, fresh := m.Plan(in), m.Appeared(in); known != (name == "kept") || known != (len(ops) == 0) || (len(fresh) == 0) != (name == "reset") {
+			t.Errorf("%s: known %t, %v, %v", name, known, ops, fresh)
+		}
+	}
+}

@@ -67,7 +67,7 @@ func TestLearnedBindingIsStoredAsWritten(t *testing.T) {
 		}
 		r.want(4, map[bool]string{false: "vm:Programmed mac1~other", true: "vm:Programmed 10.0.0.1/mac2~other"}[k.IsNeighbor()])
 		r.reported("took", 3)
-		r.reported("set n1", 3)
+		r.reported("set "+k.String()+" n1", 3)
 		r.reported(fmt.Sprint("class ", writer.Refresh), 1)
 		for range 2 {
 			if x := r.write(binding.OpDelete, k, b); x != (binding.Result{}) {
@@ -76,7 +76,7 @@ func TestLearnedBindingIsStoredAsWritten(t *testing.T) {
 		}
 		r.want(2, "vm:Programmed")
 		r.reported("gone", 1)
-		r.reported("set n1", 3)
+		r.reported("set "+k.String()+" n1", 3)
 	})
 }
 
@@ -139,15 +139,19 @@ func TestWriteFailsWithoutRoomOrServer(t *testing.T) {
 // A restart of the server is no restore, even if it cuts off the event of a write.
 func TestRestoreOfAnUnseenWriteIsNoticed(t *testing.T) {
 	for _, op := range []binding.Op{binding.OpCreate, binding.OpUpdate, binding.OpDelete} {
-		for restores := range 2 {
-			t.Run(fmt.Sprint(op, " ", restores), func(t *testing.T) {
+		for i, name := range []string{"restart", "restore", "restore of a write that was seen"} {
+			restores, lag := min(i, 1), time.Duration(1-i/2)*time.Hour
+			if lag == 0 && op != binding.OpUpdate {
+				continue // that is like a change by another client
+			}
+			t.Run(fmt.Sprint(op, " ", name), func(t *testing.T) {
 				forBothKinds(t, func(r *rig, k binding.Key, b binding.Binding) {
 					if op != binding.OpCreate {
 						b.Version = r.write(binding.OpCreate, k, b).Version
 						b.Moves++
 					}
 					restart := []func(){func() { r.Stop()() }, r.Backup()}[restores]
-					r.link.Set(apisim.Faults{WatchLag: time.Hour})
+					r.link.Set(apisim.Faults{WatchLag: lag})
 					r.write(op, k, b)
 					r.link.Set(apisim.Faults{})
 					restart()

@@ -103,7 +103,7 @@ func (r *rig) port(binding.EndpointKey) (port, why string, settled bool) {
 	return "", r.why, r.why != "not yet"
 }
 
-func (r *rig) Set(_ binding.Key, b binding.Binding) { r.report("set", b.Node) }
+func (r *rig) Set(k binding.Key, b binding.Binding) { r.report("set", k, b.Node) }
 func (r *rig) Gone(binding.Key, string)             { r.report("gone") }
 func (r *rig) Restored()                            { r.report("restored") }
 func (r *rig) Done(_ binding.Key, _ uint64, x binding.Result) {

@@ -155,3 +155,15 @@ func TestWrongBindingHasACondition(t *testing.T) {
 		r.reported("refused "+neighbor.Name, 2)
 	})
 }
+
+// The CNI plugin lets a pod start once its endpoint is ready.
+func TestStatusWaitsForTheBindings(t *testing.T) {
+	inRig(t, []apisim.Object{pod("a", 1)}, func(r *rig) {
+		r.want(3, "a:Programmed mac1=a")
+		r.link.Set(apisim.Faults{WatchLag: 900 * time.Millisecond})
+		r.Put(pod("b", 2, "10.0.0.2"))
+		for _, step := range []string{"b mac1=a", "b mac1=a mac2=b", "b mac1=a mac2=b 10.0.0.2/mac2=b", "b:Programmed mac1=a mac2=b 10.0.0.2/mac2=b"} {
+			r.want(1, "a:Programmed "+step)
+		}
+	})
+}

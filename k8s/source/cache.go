@@ -63,14 +63,6 @@ func (s *Source) Network(name string) (desired.Network, bool) {
 	return n, ok
 }
 
-// Live reports whether an endpoint of this node has this UID.
-func (s *Source) Live(uid string) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	_, ok := s.p.liveUIDs[uid]
-	return ok
-}
-
 // EndpointProblems returns what is wrong with an endpoint of this node.
 func (s *Source) EndpointProblems(k binding.EndpointKey) []desired.Problem {
 	s.mu.Lock()

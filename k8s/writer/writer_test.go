@@ -425,3 +425,44 @@ func TestDeleteOfWhatIsGoneIsDone(t *testing.T) {
 		wg.Wait()
 	})
 }
+
+// A key that became more urgent while it waited is written once.
+func TestRaisedKeyHasOneTurn(t *testing.T) {
+	run(t, Options{Workers: 2}, func(t *testing.T, w *world, q *Writer[int]) {
+		w.delay = time.Second
+		w.set(q, 1, 1, Static)
+		w.set(q, 2, 2, Static)
+		synctest.Wait()
+		w.set(q, 3, 3, Refresh)
+		if q.Enqueue(3, Learned); q.Len(Refresh) != 0 || q.Len(Learned) != 1 {
+			t.Errorf("%d refreshes, %d learned", q.Len(Refresh), q.Len(Learned))
+		}
+		if time.Sleep(time.Minute); w.count() != 3 || q.Len(Learned) != 0 {
+			t.Errorf("%d writes, %d keys left", w.count(), q.Len(Learned))
+		}
+	})
+}
+
+// racing is a world whose first decision is overtaken by a change.
+type racing struct {
+	*world
+	change func()
+}
+
+func (r *racing) Decide(k int) Op {
+	defer r.change()
+	return r.world.Decide(k)
+}
+
+func TestChangeDuringADecisionIsNotLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &racing{world: newWorld(t)}
+		q, _ := New[int](w, Options{API: w})
+		w.change = sync.OnceFunc(func() { w.set(q, 1, 5, Static) })
+		q.Enqueue(1, Static)
+		go q.Run(t.Context())
+		if synctest.Wait(); w.count() != 1 {
+			t.Errorf("%d writes", w.count())
+		}
+	})
+}

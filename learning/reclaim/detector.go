@@ -106,7 +106,7 @@ type Detector struct {
 
 type tracked struct {
 	Node
-	changed int64 // mono: the Lease was last seen to change, or the watch began
+	changed int64 // mono: the Lease was last seen to change
 	dead    bool  // what was last evaluated
 }
 
@@ -126,12 +126,8 @@ func (j *Detector) Watching(whole bool, mono int64) {
 		j.whole = -1
 		return
 	}
-	if j.whole >= 0 {
-		return
-	}
-	j.whole = mono
-	for _, n := range j.nodes {
-		n.changed = mono
+	if j.whole < 0 {
+		j.whole = mono
 	}
 }
 

@@ -5,6 +5,7 @@ package reclaim
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 )
@@ -204,5 +205,55 @@ func TestNodesWithoutLeases(t *testing.T) {
 	w.want("n01", false, Learned)
 	for i := range 8 {
 		w.want(fmt.Sprintf("x%02d", i), true, Nothing)
+	}
+}
+
+// A fifth of the nodes may die at once, and one in any case.
+func TestHowManyMayBeDead(t *testing.T) {
+	for nodes, most := range map[int]int{3: 1, 9: 1, 10: 2, 14: 2, 50: 10} {
+		for silent := most; silent <= most+1; silent++ {
+			w := newWard(t, nodes)
+			for i := range silent {
+				w.silent[fmt.Sprintf("n%02d", i)] = true
+			}
+			w.pass(time.Minute)
+			w.want("n00", silent > most, Nothing)
+			if why := w.r.Verdicts(w.now)[0].Why; strings.Contains(why, "too many") != (silent > most) {
+				t.Errorf("%d of %d: %s", silent, nodes, why)
+			}
+		}
+	}
+}
+
+// The leader reports an unbroken watch at every check, which must not restart the waiting.
+func TestVerdictAtTheLimits(t *testing.T) {
+	const stale, forget = 40 * second, 3600 * second
+	leased := Node{Exists: true, Lease: "1"}
+	for _, c := range []struct {
+		node          Node
+		stored, alive bool
+		after         int64
+		goes          Scope
+		why           string
+	}{
+		{leased, true, true, stale, Nothing, "is renewed"},
+		{leased, false, false, 0, Nothing, "not been renewed"},
+		{leased, true, false, stale + 1, Nothing, "is stale"},
+		{leased, true, false, forget, Nothing, "is stale"},
+		{leased, true, false, forget + 1, Learned, "--lease-forget"},
+		{Node{Lease: "1"}, true, true, stale, Nothing, "gone, but"},
+		{Node{Lease: "1"}, true, false, stale + 1, All, "gone and"},
+		{Node{Exists: true}, true, true, forget, Nothing, "never"},
+	} {
+		d, _ := New(Options{MostOf: 1})
+		if d.Set(c.node, c.stored, 0); d.Verdicts(0) != nil {
+			t.Error("a verdict before the watch")
+		}
+		d.Watching(true, 0)
+		d.Watching(true, c.after)
+		d.Set(c.node, c.stored, c.after)
+		if v := d.Verdicts(c.after)[0]; v.Alive != c.alive || v.Delete != c.goes || !strings.Contains(v.Why, c.why) {
+			t.Errorf("%+v: %+v", c, v)
+		}
 	}
 }
