@@ -20,32 +20,36 @@ import (
 // A frame from a static host comes round once, one from a learned host a bounded
 // number of times; both end with a reason (S12).
 func TestGuestBridgesTwoPorts(t *testing.T) {
-	l := newLearnLab(t)
+	l := newLearnLab(t, patient...)
 	w3 := l.addOpenPod("vm3")
 	m := stationN(90)
 	l.w1.send(m.garp(t))
 	l.w1.send(m.na(t, 0x20))
 	l.wantHolder(m, "node1", m.v4, m.v6)
 	c, static := l.newWire(l.c), stationOf(t, l.c)
-	learned := stationN(91)
-	l.w2.send(learned.garp(t))
-	l.w2.send(learned.na(t, 0x20))
-	l.wantHolder(learned, "node2", learned.v4, learned.v6)
+	// A host for each frame: the loop moves its binding to the guest.
+	learned := []station{stationN(91), stationN(92)}
+	for _, s := range learned {
+		l.w2.send(s.garp(t))
+		l.w2.send(s.na(t, 0x20))
+		l.wantHolder(s, "node2", s.v4, s.v6)
+	}
 	for _, s := range []struct {
 		name   string
 		wire   *wire
-		from   station
+		from   []station
 		most   int64 // turns
 		reason string
 	}{
-		{"static", c, static, 1, "static_mac_conflict"},
+		{"static", c, []station{static, static}, 1, "static_mac_conflict"},
 		// Burst and rate of the port, for the seconds it may take.
 		{"learned", l.w2, learned, 10_000, "mac_flapping"},
 	} {
-		for i, frame := range s.from.packets(t, m) {
+		for i, from := range s.from {
+			frame := from.packets(t, m)[i]
 			var turns atomic.Int64
 			l.w1.onFrame(func(b []byte) {
-				if bytes.Equal(b[:6], m.mac) && bytes.Equal(b[6:12], s.from.mac) {
+				if bytes.Equal(b[:6], m.mac) && bytes.Equal(b[6:12], from.mac) {
 					turns.Add(1)
 					_, _ = unix.Write(w3.fd, b)
 				}
