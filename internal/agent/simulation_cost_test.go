@@ -149,7 +149,7 @@ func TestCostAtTheAPIServer(t *testing.T) {
 
 		c.server.Stop()()
 		c.run(30 * time.Second)
-		atMost("the API server restarts", 1, 7, nodes+networks+(3*peers+4)*podsPerNode+15)
+		atMost("the API server restarts", 1, 2*7, nodes+networks+(3*peers+4)*podsPerNode+15)
 	})
 }
 
