@@ -166,3 +166,26 @@ func TestRelistCountsAfterTheGracePeriod(t *testing.T) {
 		w.closed("after it")
 	})
 }
+
+// The pins of an earlier agent go with their endpoint, also if this agent never got to attach the port.
+func TestPinsThatWereNeverAdoptedGo(t *testing.T) {
+	for name, links := range map[string]int{"the device was gone at the start": workloads, "it went during the attach": workloads + 1} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.started()
+				w.die()
+				w.devices.DeleteDevice(100 + workloads)
+				w.links = w.links[:links]
+				w.start()
+				w.listLinks()
+				w.say(all(good()))
+				w.pass(time.Hour)
+				w.say(desired.Diff(good(), without(workloads)))
+				w.pass(time.Second)
+				if pins, _ := w.devices.Pins(""); len(pins) != workloads { // with the uplink's
+					w.t.Errorf("pins: %+v", pins)
+				}
+			})
+		})
+	}
+}

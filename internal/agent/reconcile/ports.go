@@ -49,6 +49,7 @@ type ports struct {
 	attached  map[string]*port               // by device name
 	retry     map[string]*backoff            // by device name
 	missing   map[string]binding.EndpointKey // device -> endpoint that waits for it
+	unadopted map[string]bool                // devices whose pins the last sweep kept for an endpoint without a port
 	positions map[desired.Ref]manifests.Position
 	keepUntil time.Time // until then a device keeps its program when its endpoint is not listed
 	leftover  bool      // something of picot may be pinned that no one wants
@@ -159,6 +160,11 @@ func (p *ports) sync(now time.Time) (next time.Time) {
 	want := p.wanted()
 	p.closeUnwanted(now, want)
 	p.openWanted(now, want)
+	for name := range p.unadopted {
+		if _, ok := want[name]; !ok {
+			p.leftover = true
+		}
+	}
 	for name, b := range p.retry {
 		if _, ok := want[name]; !ok && p.attached[name] == nil {
 			delete(p.retry, name)

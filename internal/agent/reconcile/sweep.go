@@ -48,10 +48,14 @@ func (p *ports) sweep(certain bool) (left int, err error) {
 	errs := []error{err}
 	want := p.wanted()
 	held := map[string]bool{}
+	p.unadopted = map[string]bool{}
 	_, self := p.tables.state.Nodes[p.config.NodeName]
 	for _, pin := range pins {
 		held[pin.Name] = true
 		if p.wants(pin, want, self) {
+			if a := p.attached[pin.Name]; pin.Kind != xdp.Uplink && (a == nil || a.program == nil) {
+				p.unadopted[pin.Name] = true
+			}
 			continue
 		}
 		if pin.Alive && !certain {
