@@ -85,7 +85,7 @@ SCHEDULES ?= 500
 chaos: deps
 	$(GO) test ./test/e2ek8s -count=1 -v -timeout 4h -run TestCampaign -seed $(SEED) -schedules $(SCHEDULES)
 
-# 50 schedules for each cluster; the second test needs about 10 GB of memory (docs/scale.md).
+# 50 schedules for each cluster; the second test holds two million objects in memory (docs/scale.md).
 CLUSTERS ?= 200
 simulate:
 	$(GO) test ./internal/agent -count=1 -v -timeout 2h -cpu 1 -run TestSimulation -seed $(SEED) -clusters $(CLUSTERS)

@@ -17,6 +17,7 @@ import (
 	"net/http"
 	"path"
 	"reflect"
+	goruntime "runtime"
 	"slices"
 	"strconv"
 	"sync"
@@ -79,6 +80,9 @@ func Test(t *testing.T, test func(*testing.T)) {
 	// After an error client-go sleeps until 1 ms after the last one, which may be decades ahead of the bubble.
 	defer func(old []utilruntime.ErrorHandler) { utilruntime.ErrorHandlers = old }(utilruntime.ErrorHandlers)
 	utilruntime.ErrorHandlers = nil
+	// The timers of a bubble share one context of the race detector, which can crash if two threads
+	// run timers at once (Go 1.26, unlockAndRun in runtime/time.go).
+	defer goruntime.GOMAXPROCS(goruntime.GOMAXPROCS(1))
 	synctest.Test(t, test)
 }
 

@@ -63,3 +63,15 @@ func (c *cluster) stream(from, to *lab.Pod, a netip.Addr) {
 		c.t.Fatalf("%s got %d bytes that are not the %d sent: %v", a, len(got), len(sent), err)
 	}
 }
+
+func TestNoGROMergesNothing(t *testing.T) {
+	t.Parallel()
+	c := fourPods(t, lab.NodeOptions{Args: []string{"--no-gro"}})
+	from, to := c.Pods()[0], c.Pods()[1]
+	c.stream(from, to, to.IP4())
+	for _, p := range c.status(to.Node).Ports {
+		if p.TXMerged != 0 {
+			t.Errorf("%s: %d segments were merged", p.Device, p.TXMerged)
+		}
+	}
+}

@@ -15,7 +15,7 @@ func TestDashboardFitsGrafanasSchema(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var d dashboard.Dashboard //nolint:staticcheck // version 1, which every Grafana imports
+	var d dashboard.Dashboard                                                //nolint:staticcheck // version 1, which every Grafana imports
 	if err := d.UnmarshalJSONStrict(text); err != nil && err.Error() != "" { // success is an empty list of errors
 		t.Fatal(err)
 	}

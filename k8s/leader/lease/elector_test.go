@@ -14,12 +14,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
+
+	"picot.dev/picot/k8s/apisim"
 )
 
 // server is one Lease behind a transport that counts, and that may answer late.
@@ -111,7 +112,7 @@ func (s *server) run(t *testing.T, count, peers int, lead func(agent string, ctx
 func TestRequestsDoNotGrowWithAgents(t *testing.T) {
 	for _, count := range []int{3, 30, 100} {
 		t.Run(fmt.Sprint(count), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			apisim.Test(t, func(t *testing.T) {
 				s := &server{}
 				var terms atomic.Int32
 				stop := s.run(t, count, count, func(_ string, term context.Context) { terms.Add(1); <-term.Done() })
@@ -140,7 +141,7 @@ func TestRequestsDoNotGrowWithAgents(t *testing.T) {
 // TestNeverTwoLeaders has every answer come late for a day, some after the deadline of
 // the request, and cuts off the leader again and again: there are never two.
 func TestNeverTwoLeaders(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	apisim.Test(t, func(t *testing.T) {
 		var slow sync.Map // agents that hear nothing in time
 		s := &server{late: func(agent string) time.Duration {
 			if _, ok := slow.Load(agent); ok {
@@ -184,7 +185,7 @@ func TestNeverTwoLeaders(t *testing.T) {
 func TestTakeOver(t *testing.T) {
 	for _, count := range []int{2, 50} {
 		t.Run(fmt.Sprint(count), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			apisim.Test(t, func(t *testing.T) {
 				var cut sync.Map
 				s := &server{late: func(agent string) time.Duration {
 					if _, ok := cut.Load(agent); ok {
