@@ -212,6 +212,7 @@ func (u *uplinks) attach(x *uplink, l linkmon.Link, self *desired.Node) (err err
 			err = errors.Join(err, u.detach(x, false))
 		}
 	}()
+	u.sockets.SendOn(x.number, x.name, queues) // workers answer as soon as a socket is open
 	used := 0
 	for q := range queues {
 		fd, err := u.sockets.OpenUplink(x.number, q, l.Index)
