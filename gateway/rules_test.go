@@ -31,9 +31,7 @@ func (r *rig) ofctl(dump string) func() string {
 	log := filepath.Join(dir, "log")
 	r.cfg.Ofctl = filepath.Join(dir, "ovs-ofctl")
 	script := fmt.Sprintf("#!/bin/sh\necho \"$@\" >> %s\ncase \"$*\" in *dump-flows*) cat <<'E'\n%s\nE\nesac\n", log, dump)
-	if err := os.WriteFile(r.cfg.Ofctl, []byte(script), 0o755); err != nil {
-		r.t.Fatal(err)
-	}
+	testnet.WriteProgram(r.t, r.cfg.Ofctl, []byte(script))
 	return func() string { text, _ := os.ReadFile(log); return string(text) }
 }
 

@@ -260,7 +260,7 @@ func TestDemoNeedsRoot(t *testing.T) {
 	testnet.Must(t, os.Chmod(dir, 0o755))
 	binary, err := os.ReadFile(picot)
 	testnet.Must(t, err)
-	testnet.Must(t, os.WriteFile(filepath.Join(dir, "picot"), binary, 0o755))
+	testnet.WriteProgram(t, filepath.Join(dir, "picot"), binary)
 	cmd := exec.CommandContext(within(t, time.Minute), filepath.Join(dir, "picot"), "demo")
 	cmd.Dir = dir
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}

@@ -21,6 +21,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"picot.dev/picot/internal/lab/testnet"
 )
 
 //go:embed ovn-lab.sh
@@ -95,9 +97,7 @@ func Start(t testing.TB, o Options) *Lab {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(dir, "ovn-lab.sh"), script, 0o755); err != nil {
-		t.Fatal(err)
-	}
+	testnet.WriteProgram(t, filepath.Join(dir, "ovn-lab.sh"), script)
 	l := &Lab{t: t, dir: dir, opts: o}
 	l.env = append(os.Environ(),
 		"OVN_LAB_DIR="+filepath.Join(dir, "lab"), "OVN_LAB_VLAN="+strconv.Itoa(o.VLAN), "OVN_LAB_LOCALNET="+strconv.Itoa(o.Localnets),
