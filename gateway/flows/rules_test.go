@@ -390,3 +390,47 @@ func TestVLANIsToldByTheFlows(t *testing.T) {
 		}
 	}
 }
+
+func TestFanoutHasSeveralOutputsAtItsPriorities(t *testing.T) {
+	for line, want := range map[string]bool{
+		"priority=10,arp actions=output:4,output:9":         true,
+		"priority=12,arp actions=output:4,output:9,NORMAL":  true,
+		"priority=11,arp actions=output:4,NORMAL":           false,
+		"priority=9,arp actions=output:4,output:9":          false,
+		"priority=13,arp actions=output:4,output:9":         false,
+		"table=1,priority=10,arp actions=output:4,output:9": false,
+	} {
+		if f, err := Parse(line); err != nil || Fanout(f) != want {
+			t.Errorf("Fanout(%s) = %v, %v", line, Fanout(f), err)
+		}
+	}
+}
+
+func TestFlowsOfEveryVersionAreOwned(t *testing.T) {
+	for cookie, want := range map[uint64]bool{
+		0x7069636f74000001: true, 0x7069636f74fffffe: true, 0x7069636f75000001: false, 0xdeff105: false, 0: false,
+	} {
+		if Owned(cookie) != want {
+			t.Errorf("Owned(%#x) = %v", cookie, !want)
+		}
+	}
+}
+
+func TestProbeIsAReplyThatIsSteered(t *testing.T) {
+	const reply = "arp,in_port=1,dl_dst=06:38:d6:0b:4b:a7,arp_op=2"
+	for name, c := range map[string]struct {
+		in   Input
+		want string
+	}{
+		"gate on":   {brEx(2, gate), reply},
+		"VLAN":      {brEx(2, gate, vlan), reply + ",dl_vlan=100"},
+		"gate off":  {brEx(2), ""},
+		"no IPv4":   {brEx(2, gate, v6only), ""},
+		"no uplink": {brEx(2, gate, func(in *Input) { in.Uplink.OFPort = 0 }), ""},
+		"no source": {brEx(2, gate, func(in *Input) { in.Patches[0].Source = false }), ""},
+	} {
+		if got, ok := Probe(c.in); got != c.want || ok != (c.want != "") {
+			t.Errorf("%s: %q, %v, want %q", name, got, ok, c.want)
+		}
+	}
+}
