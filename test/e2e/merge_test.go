@@ -27,22 +27,38 @@ func TestMergedSegmentsArriveIntact(t *testing.T) {
 	_, err := pods[3].Node.Run(c.ctx, "ethtool", "-K", pods[3].Device, "tso", "off")
 	c.must(err)
 	for _, to := range pods[1:] {
-		merged := func() uint64 {
-			ports := c.status(to.Node).Ports
-			return ports[slices.IndexFunc(ports, func(p status.Port) bool { return p.Device == to.Device })].TXMerged
-		}
-		for _, a := range to.Addresses {
-			before := merged()
-			testnet.Eventually(t, time.Minute, "a stream to "+a.String(), func() error {
-				c.stream(pods[0], to, a) // a worker that keeps up with the sender has nothing to merge
-				if n := merged() - before; (n == 0) != (to == pods[3]) {
-					return fmt.Errorf("%d segments were merged", n)
-				}
-				return nil
-			})
-		}
+		c.streamsTo(to, to != pods[3])
 	}
 	c.account()
+}
+
+func TestMergedSegmentsReachAVirtualMachine(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, lab.Routed)
+	n := c.node(lab.NodeOptions{})
+	c.pod(n, 1)
+	vm := c.pod(n, 2)
+	virtualize(c, vm, tunChecksumTSO4TSO6)
+	c.start(2)
+	c.streamsTo(vm, true)
+}
+
+// streamsTo sends from the first pod to each address of another, and checks whether segments are merged.
+func (c *cluster) streamsTo(to *lab.Pod, wantMerged bool) {
+	merged := func() uint64 {
+		ports := c.status(to.Node).Ports
+		return ports[slices.IndexFunc(ports, func(p status.Port) bool { return p.Device == to.Device })].TXMerged
+	}
+	for _, a := range to.Addresses {
+		before := merged()
+		testnet.Eventually(c.t, time.Minute, "a stream to "+a.String(), func() error {
+			c.stream(c.Pods()[0], to, a) // a worker that keeps up with the sender has nothing to merge
+			if n := merged() - before; (n > 0) != wantMerged {
+				return fmt.Errorf("%d segments were merged", n)
+			}
+			return nil
+		})
+	}
 }
 
 // stream sends random bytes by TCP, and compares what arrives.

@@ -43,14 +43,14 @@ func openTap(do func(func() error) error, device string, offloads int) (f *os.Fi
 
 // virtualize makes a pod a virtual machine: a tap device on the node takes its veth's
 // place, and what the guest sends comes there as virtio-net has it, with TCP
-// packets of up to 64 KiB. whole counts these.
-func virtualize(c *cluster, p *lab.Pod) (whole *atomic.Int64) {
+// packets of up to 64 KiB. whole counts these. offloads is what the guest takes.
+func virtualize(c *cluster, p *lab.Pod, offloads int) (whole *atomic.Int64) {
 	c.t.Helper()
 	whole = &atomic.Int64{}
 	c.must(p.DelDevice(c.ctx))
 	guest, err := openTap(p.Do, lab.PodDevice, tunChecksumTSO4TSO6)
 	c.must(err)
-	host, err := openTap(p.Node.Do, p.Device, 0)
+	host, err := openTap(p.Node.Do, p.Device, offloads)
 	c.must(err)
 	ipIn(c, p, "link", "set", lab.PodDevice, "address", p.MAC, "mtu", "1446")
 	for _, a := range p.Addresses {
@@ -137,7 +137,7 @@ func TestVirtualMachineWithSegmentationOffload(t *testing.T) {
 	c := newCluster(t, lab.Routed)
 	n1, n2 := c.node(lab.NodeOptions{}), c.node(lab.NodeOptions{})
 	vm, local, remote := c.pod(n1, 1), c.pod(n1, 2), c.pod(n2, 3)
-	whole := virtualize(c, vm)
+	whole := virtualize(c, vm, 0)
 	c.must(n1.Start(c.ctx))
 	c.must(n2.Start(c.ctx))
 	c.must(n1.WaitReady(c.ctx, 2))
