@@ -47,7 +47,7 @@ func benchScale(ctx context.Context, s *session) error {
 }
 
 func (s *session) measureChange(ctx context.Context, benchmark string, b *table.Builder, entries int) (err error) {
-	e, err := fastpath.New(fastpath.Config{Workers: 1, CPUs: []int{forwardCPU}, MaxPorts: 16, NUMANode: -1})
+	e, err := fastpath.New(fastpath.Config{Workers: 1, CPUs: []int{forwardCPU}, MaxPorts: 16})
 	if err != nil {
 		return err
 	}

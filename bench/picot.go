@@ -56,7 +56,7 @@ type node struct {
 // other node.
 func newNode(pins string, maxPorts int, uplinks []int) (*node, error) {
 	e, err := fastpath.New(fastpath.Config{
-		Workers: 1, CPUs: []int{forwardCPU}, MaxPorts: maxPorts, UplinkQueues: uplinks, NUMANode: -1,
+		Workers: 1, CPUs: []int{forwardCPU}, MaxPorts: maxPorts, UplinkQueues: uplinks,
 		Limits: walk.Limits{AnswerRate: 1 << 31, AnswerBurst: 1 << 31},
 	})
 	if err != nil {

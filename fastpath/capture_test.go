@@ -172,7 +172,7 @@ func TestCaptureCountsAsTheCountersDo(t *testing.T) {
 // same batch, for one without a record that finds no room: the first is not shown as
 // lost for it.
 func TestCaptureTellsChunksApart(t *testing.T) {
-	e, err := New(Config{Workers: 2, ChunksPerShard: 4096, MaxPorts: 16, UplinkQueues: []int{1}, NUMANode: -1})
+	e, err := New(Config{Workers: 2, ChunksPerShard: 4096, MaxPorts: 16, UplinkQueues: []int{1}})
 	if err != nil {
 		t.Fatal(err)
 	}

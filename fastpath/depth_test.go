@@ -26,7 +26,7 @@ const fullShard = 4
 // seated has as many ports in one shard of the usual size.
 func seated(t *testing.T, ports int) *seats {
 	t.Helper()
-	e, err := New(Config{Workers: 1, MaxPorts: fullShard, NUMANode: -1})
+	e, err := New(Config{Workers: 1, MaxPorts: fullShard})
 	if err != nil {
 		t.Fatal(err)
 	}

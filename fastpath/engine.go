@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -32,10 +33,9 @@ type Config struct {
 	HugePages                     bool
 	// Nice is the nice value of the workers' threads, where theirs is higher and
 	// the process may lower it; 0: as they are.
-	Nice     int
-	NUMANode int // of the uplink; -1: any
-	Limits   walk.Limits
-	NoGRO    bool // ports get TCP segments one by one
+	Nice   int
+	Limits walk.Limits
+	NoGRO  bool // ports get TCP segments one by one
 }
 
 // Errors of an Engine, wrapped with what they are about.
@@ -59,6 +59,8 @@ type Engine struct {
 	awake   atomic.Int64 // until then, by clock, workers are to stay awake
 	life    lifecycle
 	pages   prefault
+
+	fallbacks chan error
 
 	snapshot atomic.Pointer[table.Snapshot]
 	events   chan SocketEvent
@@ -102,6 +104,7 @@ func New(c Config) (*Engine, error) {
 	if err != nil {
 		return nil, err
 	}
+	o.NUMANodes = c.numaNodes(os.DirFS("/sys/devices/system/node"))
 	mem, err := xsk.NewMemory(o)
 	if err != nil {
 		return nil, fmt.Errorf("memory for %d ports: %w", c.MaxPorts, err)
@@ -109,8 +112,20 @@ func New(c Config) (*Engine, error) {
 	e, err := build(c, mem)
 	if err == nil {
 		e.pages.wanted = len(c.UplinkQueues) > 0
+		e.fallBack("frames are on normal pages", mem.HugePagesError())
+		e.fallBack("frames are on any NUMA node", mem.NUMAError())
 	}
 	return e, err
+}
+
+// Fallbacks reports what makes the data path slower than it was configured to be.
+func (e *Engine) Fallbacks() <-chan error { return e.fallbacks }
+
+// fallBack reports a fallback if there is a cause.
+func (e *Engine) fallBack(effect string, cause error) {
+	if cause != nil && len(e.fallbacks) < cap(e.fallbacks) {
+		e.fallbacks <- fmt.Errorf("%s: %w", effect, cause)
+	}
 }
 
 func (c Config) withDefaults() (Config, error) {
@@ -156,7 +171,8 @@ func build(c Config, mem *xsk.Memory) (*Engine, error) {
 		config: c, mem: mem, life: lifecycle{ended: make(chan struct{})}, start: time.Now(),
 		places: make([]place, (workload+c.uplinkShards())*c.ChunksPerShard),
 		events: make(chan SocketEvent, 256), pathMTUs: make(chan walk.PathMTU, 256), echoes: make(chan EchoAnswer, 1024),
-		observed: map[table.PortID]learning.SuppressorOptions{}, something: make(chan struct{}, 1),
+		fallbacks: make(chan error, 4),
+		observed:  map[table.PortID]learning.SuppressorOptions{}, something: make(chan struct{}, 1),
 	}
 	for i := range workload {
 		e.shards = append(e.shards, newShard(mem, i, i%c.Workers))
@@ -198,7 +214,7 @@ func (e *Engine) newWorker(id int) (*worker, error) {
 		descs: make([]xsk.Desc, batch), frames: make([]walk.Frame, 0, batch), sources: make([]xsk.Desc, batch),
 		addrs: make([]xsk.Addr, batch), parcels: make([]parcel, handoffRing), one: make([]parcel, 0, 32),
 		scattered: make([]parcel, 0, 32), linear: make([]byte, room+walk.MaxLen), events: make([]unix.EpollEvent, 64),
-		snap: e.snapshot.Load(), releasing: e.shards[0],
+		pieces: make([][]byte, 0, 32), snap: e.snapshot.Load(), releasing: e.shards[0],
 	}
 	if c.CPUs != nil {
 		w.cpu = c.CPUs[id]
@@ -260,7 +276,7 @@ func (c Config) MemoryOptions() (xsk.MemoryOptions, error) {
 	c, err := c.withDefaults()
 	return xsk.MemoryOptions{
 		Shards: c.workloadShards() + c.uplinkShards(), ChunksPerShard: c.ChunksPerShard,
-		HugePages: c.HugePages, NUMABind: c.NUMANode >= 0, NUMANode: max(0, c.NUMANode),
+		HugePages: c.HugePages,
 	}, err
 }
 

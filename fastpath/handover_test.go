@@ -49,7 +49,7 @@ func yes() error { return nil }
 // bareRig is newRig without the end's checks: its frames go to another engine.
 func bareRig(t *testing.T, c Config) *rig {
 	t.Helper()
-	c.ChunksPerShard, c.PortsPerShard, c.MaxPorts, c.NUMANode = 512, 2, 16, -1
+	c.ChunksPerShard, c.PortsPerShard, c.MaxPorts = 512, 2, 16
 	e, err := New(c)
 	if err != nil {
 		t.Fatal(err)
@@ -159,7 +159,7 @@ func TestHandoverCarriesEveryFrameOn(t *testing.T) {
 
 // Frames no one holds are taken over in the order in which a new engine has them.
 func TestFreeFramesComeAsInANewEngine(t *testing.T) {
-	e, err := New(Config{Workers: 1, MaxPorts: 2, PortsPerShard: 2, ChunksPerShard: 256, NUMANode: -1})
+	e, err := New(Config{Workers: 1, MaxPorts: 2, PortsPerShard: 2, ChunksPerShard: 256})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -175,7 +175,7 @@ func TestFreeFramesComeAsInANewEngine(t *testing.T) {
 
 // The memory of a cold start is taken once a socket is with its worker, not before.
 func TestMemoryIsTakenAfterTheFirstSocket(t *testing.T) {
-	e, err := New(Config{Workers: 1, MaxPorts: 2, PortsPerShard: 2, ChunksPerShard: 256, UplinkQueues: []int{1}, NUMANode: -1})
+	e, err := New(Config{Workers: 1, MaxPorts: 2, PortsPerShard: 2, ChunksPerShard: 256, UplinkQueues: []int{1}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -201,7 +201,7 @@ func TestMemoryIsTakenAfterTheFirstSocket(t *testing.T) {
 // A worker whose thread had no turn before the others started still reports when it
 // began.
 func TestWorkerLateForTheHold(t *testing.T) {
-	e, err := New(Config{Workers: 2, MaxPorts: 2, PortsPerShard: 2, ChunksPerShard: 256, NUMANode: -1})
+	e, err := New(Config{Workers: 2, MaxPorts: 2, PortsPerShard: 2, ChunksPerShard: 256})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -227,7 +227,7 @@ func FuzzState(f *testing.F) {
 	f.Add([]byte{0, 0, 0, 1, 255, 255, 255, 3}, uint16(0))
 	f.Add([]byte{2, 20, 1}, uint16(4*256*9))
 	f.Fuzz(func(t *testing.T, data []byte, at uint16) {
-		c := Config{Workers: 1, MaxPorts: 2, PortsPerShard: 2, ChunksPerShard: 256, NUMANode: -1}
+		c := Config{Workers: 1, MaxPorts: 2, PortsPerShard: 2, ChunksPerShard: 256}
 		e, err := New(c)
 		if err != nil {
 			t.Fatal(err)

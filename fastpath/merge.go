@@ -23,7 +23,9 @@ func (w *worker) gsoFor(k *sock) func(*xsk.Socket, [][]byte) bool {
 		return nil
 	}
 	if w.gso == nil {
-		w.gso, _ = xsk.OpenGSO()
+		var err error
+		w.gso, err = xsk.OpenGSO()
+		w.eng.fallBack("TCP segments are not merged for a port", err)
 	}
 	if w.gso == nil || !w.gso.Reaches(k.xs) {
 		return nil

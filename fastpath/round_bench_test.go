@@ -46,7 +46,7 @@ type round struct {
 }
 
 func newRound(b testing.TB, frame []byte) *round {
-	e, err := New(Config{Workers: 1, MaxPorts: 16, UplinkQueues: []int{1}, NUMANode: -1, Limits: walk.Limits{AnswerRate: 1 << 31, AnswerBurst: 1 << 31}})
+	e, err := New(Config{Workers: 1, MaxPorts: 16, UplinkQueues: []int{1}, Limits: walk.Limits{AnswerRate: 1 << 31, AnswerBurst: 1 << 31}})
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -14,7 +14,7 @@ import (
 // much, need.
 func TestLastPortOfAShardHasItsShare(t *testing.T) {
 	const seats = fullShard
-	e, err := New(Config{Workers: 1, MaxPorts: seats, NUMANode: -1})
+	e, err := New(Config{Workers: 1, MaxPorts: seats})
 	if err != nil {
 		t.Fatal(err)
 	}

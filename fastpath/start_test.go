@@ -24,7 +24,7 @@ func TestStartFailsWholeAndStopReturns(t *testing.T) {
 	const none = 1 << 16 // more than a set can name
 	for name, cpus := range map[string][]int{"first": {none, good}, "second": {good, none}, "both": {none, none}} {
 		t.Run(name, func(t *testing.T) {
-			e, err := New(Config{Workers: 2, CPUs: cpus, MaxPorts: 2, NUMANode: -1, ChunksPerShard: 256, PortsPerShard: 2})
+			e, err := New(Config{Workers: 2, CPUs: cpus, MaxPorts: 2, ChunksPerShard: 256, PortsPerShard: 2})
 			if err != nil {
 				t.Fatal(err)
 			}

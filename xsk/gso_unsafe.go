@@ -30,7 +30,8 @@ func OpenGSO() (*GSO, error) {
 	}
 	// Packets in a pod's own queues count, so the default would let one slow pod stop this for all.
 	_ = setInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, 32<<20)
-	return &GSO{fd: fd}, nil
+	const most = 1024 // UIO_MAXIOV
+	return &GSO{fd: fd, vectors: make([]unix.Iovec, 0, most)}, nil
 }
 
 // Reaches reports whether Send can keep the order of s's frames, on a device with one queue: s is in

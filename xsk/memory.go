@@ -28,10 +28,9 @@ type MemoryOptions struct {
 	// HugePages asks for 2 MiB pages. Where there are not enough of them the
 	// Memory has normal pages and HugePagesError reports why.
 	HugePages bool
-	// NUMABind prefers pages of NUMANode, the node of the device. A full node
+	// NUMANodes has the preferred NUMA node of each shard, or is nil. A full node
 	// is not an error: the kernel then takes another.
-	NUMABind bool
-	NUMANode int
+	NUMANodes []int
 }
 
 func (o MemoryOptions) withDefaults() (MemoryOptions, error) {
@@ -118,9 +117,7 @@ func setUpMemory(fd, size int, o MemoryOptions, huge bool) (*Memory, error) {
 		return nil, err
 	}
 	m.huge = huge
-	if o.NUMABind {
-		m.numaErr = preferNode(m.mapping, o.NUMANode)
-	}
+	m.numaErr = m.place(o.NUMANodes)
 	if huge {
 		// A reservation can still fail at the fault (cgroup limit), as SIGBUS;
 		// populate turns that into an error here.
@@ -130,6 +127,20 @@ func setUpMemory(fd, size int, o MemoryOptions, huge bool) (*Memory, error) {
 		}
 	}
 	return m, nil
+}
+
+// place sets the preferred node of each shard. A page that two shards share goes with the second.
+func (m *Memory) place(nodes []int) error {
+	page := os.Getpagesize()
+	if m.huge {
+		page = hugePage
+	}
+	for shard, node := range nodes[:min(len(nodes), m.shards)] {
+		if err := preferNode(m.mapping[int(m.ShardBase(shard))&^(page-1):], node); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func mapMemory(fd, size int, o MemoryOptions) (*Memory, error) {

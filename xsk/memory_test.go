@@ -99,7 +99,7 @@ func TestMemoryRefusesGeometry(t *testing.T) {
 func TestHugePagesOrReason(t *testing.T) {
 	inNetns(t)
 	a, b := veth(t, "v", 1, 1500)
-	m, err := xsk.NewMemory(xsk.MemoryOptions{Shards: 2, ChunksPerShard: 300, HugePages: true, NUMABind: true})
+	m, err := xsk.NewMemory(xsk.MemoryOptions{Shards: 2, ChunksPerShard: 300, HugePages: true, NUMANodes: []int{0, 0}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -179,7 +179,7 @@ func TestHugePagesWhenReserved(t *testing.T) {
 }
 
 func TestNUMANodeOutOfRangeIsReported(t *testing.T) {
-	m, err := xsk.NewMemory(xsk.MemoryOptions{ChunksPerShard: 16, NUMABind: true, NUMANode: 1023})
+	m, err := xsk.NewMemory(xsk.MemoryOptions{ChunksPerShard: 16, NUMANodes: []int{1023}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,6 +20,7 @@ const (
 	MinFrame = 512
 
 	maxLen     = 65535 // of the packet with its Ethernet header: below GSO_LEGACY_MAX_SIZE
+	maxPieces  = 192   // enough for maxLen in frames of MinFrame
 	l3         = packet.EthernetLen
 	tcpLen     = 20
 	maxHeaders = l3 + packet.IPv6Len + 60
@@ -28,10 +29,10 @@ const (
 	flagPSH, flagACK, flagECE = 0x08, 0x10, 0x40
 )
 
-// Packet is the segments merged so far. The zero value is empty. It allocates only until it has
-// held its largest packet.
+// Packet is the segments merged so far. The zero value is empty. It never allocates.
 type Packet struct {
 	head     [vnetLen + maxHeaders]byte // with the headers of the first segment
+	room     [maxPieces][]byte          // for parts
 	parts    [][]byte                   // head, then the payloads
 	l4, data int                        // offsets in a frame
 	size     int                        // of the first payload
@@ -57,7 +58,7 @@ func (p *Packet) Add(frame [][]byte) bool {
 		return false
 	}
 	ended := p.pushed != 0 || p.payload != p.segments*p.size
-	if ended || len(b) <= p.data || n > p.data+p.size || n+p.payload > maxLen {
+	if ended || len(b) <= p.data || n > p.data+p.size || n+p.payload > maxLen || len(p.parts)+len(frame) > maxPieces {
 		return false
 	}
 	// The headers must be those that cutting would make.
@@ -98,7 +99,7 @@ func (p *Packet) begin(b []byte, n int) bool {
 		return false
 	}
 	p.data = p.l4 + int(b[p.l4+12]>>4)*4
-	p.size, p.parts = n-p.data, append(p.parts[:0], p.head[:vnetLen+p.data])
+	p.size, p.parts = n-p.data, append(p.room[:0], p.head[:vnetLen+p.data])
 	copy(p.headers(), b)
 	return p.data >= p.l4+tcpLen && b[p.l4+13]&^flagECE == flagACK
 }

@@ -125,7 +125,7 @@ func TestDamagedSegmentIsNotMerged(t *testing.T) {
 				b[bit/8] ^= 1 << (bit % 8)
 			}
 		}
-		if n := testing.AllocsPerRun(10, func() { p.Reset(); p.Add(frames[:1]); p.Add(frames[1:]); p.Finish() }); n != 0 || p.Segments() != 2 {
+		if n := testing.AllocsPerRun(10, func() { p = Packet{}; p.Add(frames[:1]); p.Add(frames[1:]); p.Finish() }); n != 0 || p.Segments() != 2 {
 			t.Errorf("undamaged: %v allocations, %d segments", n, p.Segments())
 		}
 	}

@@ -117,7 +117,7 @@ const workerNice = -15
 func engineConfig(c *Config, queues []int) fastpath.Config {
 	return fastpath.Config{
 		Workers: c.Workers, CPUs: c.CPUs, MaxPorts: c.MaxPorts, UplinkQueues: queues,
-		HugePages: c.HugePages, NoGRO: c.NoGRO, NUMANode: -1, Limits: c.Limits, Nice: workerNice,
+		HugePages: c.HugePages, NoGRO: c.NoGRO, Limits: c.Limits, Nice: workerNice,
 	}
 }
 

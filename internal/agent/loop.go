@@ -60,6 +60,9 @@ func (a *Agent) loop(ctx context.Context) error {
 			a.node.OnSocket(e)
 		case r := <-a.engine.PathMTUs():
 			a.node.OnPathMTU(r)
+		case err := <-a.engine.Fallbacks():
+			a.log.Warn("the data path is slower than configured", "error", err)
+			continue
 		case <-a.learner.Requests():
 			a.learner.RunRequests(a.engine)
 			continue

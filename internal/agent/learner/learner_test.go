@@ -67,7 +67,7 @@ func newLearnBench(t *testing.T) *learnBench {
 	if err != nil {
 		t.Fatal(err)
 	}
-	e, err := fastpath.New(fastpath.Config{Workers: 1, MaxPorts: 2, NUMANode: -1})
+	e, err := fastpath.New(fastpath.Config{Workers: 1, MaxPorts: 2})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -83,7 +83,7 @@ func cluster(t testing.TB, s size) (*Reconciler, *routestest.Kernel, desired.Del
 		MaxMTU: fastpath.MaxMTU, Function: srv6.DefaultFunction, Owner: routes.DefaultOwner(), Devices: devices, Routes: kernel,
 		Log: slog.New(slog.DiscardHandler), Alive: func() {}, Published: func() {}, ChangeTook: func(float64) {},
 	})
-	engine, err := fastpath.New(fastpath.Config{Workers: 1, MaxPorts: 16, UplinkQueues: []int{1}, NUMANode: -1})
+	engine, err := fastpath.New(fastpath.Config{Workers: 1, MaxPorts: 16, UplinkQueues: []int{1}})
 	if err != nil {
 		t.Fatal(err)
 	}

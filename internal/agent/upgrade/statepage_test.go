@@ -38,7 +38,7 @@ func unixPair(t *testing.T) (a, b *net.UnixConn) {
 // Who waits for the state learns that it is written, also by one who is gone since,
 // that the writer is gone without, or that nothing comes.
 func TestStateIsAwaited(t *testing.T) {
-	h := &fastpath.Handover{Config: fastpath.Config{Workers: 1, MaxPorts: 2, NUMANode: -1}}
+	h := &fastpath.Handover{Config: fastpath.Config{Workers: 1, MaxPorts: 2}}
 	for name, c := range map[string]struct {
 		write, gone bool
 		within      time.Duration

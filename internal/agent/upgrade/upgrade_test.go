@@ -107,7 +107,7 @@ func atOnce(_ context.Context, f func()) error { f(); return nil }
 func testConfig(t testing.TB) *Config {
 	t.Helper()
 	c := &Config{NodeName: "node1", RunDir: t.TempDir(), BPFFS: t.TempDir(), Log: slog.New(slog.DiscardHandler), Takeover: Always,
-		Instance: "this", Engine: fastpath.Config{Workers: 1, MaxPorts: 4, NUMANode: -1}}
+		Instance: "this", Engine: fastpath.Config{Workers: 1, MaxPorts: 4}}
 	if err := os.Mkdir(c.PinDir(), 0o700); err != nil {
 		t.Fatal(err)
 	}

@@ -92,7 +92,7 @@ func readHost(c *Config, f *Facts) Host {
 		queues = append(queues, max(1, f.Devices[u].RXQueues))
 		total += max(1, f.Devices[u].RXQueues)
 	}
-	o, err := fastpath.Config{Workers: c.Workers, CPUs: c.CPUs, MaxPorts: c.MaxPorts, UplinkQueues: queues, HugePages: c.HugePages, NUMANode: -1}.MemoryOptions()
+	o, err := fastpath.Config{Workers: c.Workers, CPUs: c.CPUs, MaxPorts: c.MaxPorts, UplinkQueues: queues, HugePages: c.HugePages}.MemoryOptions()
 	if err == nil {
 		shard := uint64(o.ChunksPerShard) * xsk.ChunkSize
 		whole := uint64(o.Shards) * shard

@@ -1,0 +1,26 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package fastpath
+
+import (
+	"fmt"
+	"io/fs"
+)
+
+// numaNodes returns for each shard the NUMA node of its worker's CPU, given /sys/devices/system/node. It
+// returns nil if workers are not pinned or there is no choice.
+func (c *Config) numaNodes(sys fs.FS) (nodes []int) {
+	if all, _ := fs.Glob(sys, "node[0-9]*"); len(all) < 2 || c.CPUs == nil {
+		return nil
+	}
+	for shard := range c.workloadShards() + c.uplinkShards() {
+		var node int
+		found, _ := fs.Glob(sys, fmt.Sprint("node*/cpu", c.CPUs[shard%c.Workers]))
+		if len(found) != 1 {
+			return nil // Start reports the CPU
+		}
+		_, _ = fmt.Sscanf(found[0], "node%d", &node)
+		nodes = append(nodes, node)
+	}
+	return nodes
+}

@@ -1,0 +1,39 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package fastpath
+
+import (
+	"slices"
+	"testing"
+	"testing/fstest"
+
+	"picot.dev/picot/internal/lab/testnet"
+)
+
+func TestShardsPreferTheNodeOfTheirWorker(t *testing.T) {
+	one := fstest.MapFS{"node0/cpu1": {}, "node0/cpu10": {}}
+	two := fstest.MapFS{"node0/cpu1": {}, "node12/cpu10": {}}
+	for name, c := range map[string]struct {
+		sys        fstest.MapFS
+		cpus, want []int
+	}{
+		"two nodes":   {two, []int{10, 1}, []int{12, 0, 12, 0, 12}},
+		"one node":    {one, []int{10, 1}, nil},
+		"not pinned":  {two, nil, nil},
+		"unknown CPU": {two, []int{1, 2}, nil},
+	} {
+		config := Config{Workers: 2, CPUs: c.cpus, MaxPorts: 8, PortsPerShard: 4, UplinkQueues: []int{1, 2}}
+		if got := config.numaNodes(c.sys); !slices.Equal(got, c.want) {
+			t.Errorf("%s: %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestMissingHugePagesAreReported(t *testing.T) {
+	e, err := New(Config{Workers: 1, MaxPorts: 1024, HugePages: true})
+	testnet.Must(t, err)
+	if n, huge := len(e.Fallbacks()), e.mem.HugePages(); huge != (n == 0) {
+		t.Errorf("%d fallbacks, huge pages: %t", n, huge)
+	}
+	testnet.Must(t, e.Stop())
+}

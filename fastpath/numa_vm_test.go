@@ -1,0 +1,32 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build vm
+
+package fastpath
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"testing"
+
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/xsk"
+)
+
+// It needs CPU 0 on NUMA node 0 and CPU 1 on node 1, as with test/lab/vm/run -2.
+func TestPagesAreOnTheNodeOfTheirWorker(t *testing.T) {
+	e, err := New(Config{Workers: 2, CPUs: []int{1, 0}, MaxPorts: 16, UplinkQueues: []int{1, 2}})
+	testnet.Must(t, err)
+	testnet.Must(t, e.mem.Populate())
+	maps, err := os.ReadFile("/proc/self/numa_maps")
+	testnet.Must(t, err)
+	for _, s := range e.shards {
+		address := fmt.Sprintf("%p", e.mem.Chunk(e.mem.ShardBase(s.index)))[2:]
+		want := fmt.Sprintf("%s .* N%d=%d ", address, e.config.CPUs[s.owner], s.total*xsk.ChunkSize/os.Getpagesize())
+		if !regexp.MustCompile(want).Match(maps) {
+			t.Fatalf("shard %d: no line %q in\n%s", s.index, want, maps)
+		}
+	}
+	testnet.Must(t, e.Stop())
+}
