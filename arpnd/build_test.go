@@ -9,7 +9,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// built runs a builder on a dirty buffer and has the frame judged.
+// built runs a builder on a dirty buffer and has the frame checked.
 func built(t *testing.T, build func([]byte) int) (packet.Layout, Message, []byte) {
 	t.Helper()
 	buf := bytes.Repeat([]byte{0xff}, 256)
@@ -103,7 +103,7 @@ func TestBuildProbeTagged(t *testing.T) {
 	}
 }
 
-func TestProbeMACIsALocalStation(t *testing.T) {
+func TestProbeMACIsALocalAddress(t *testing.T) {
 	if m := ProbeMAC(); m.IsGroup() || m[0]&2 == 0 {
 		t.Errorf("%v", m)
 	}

@@ -110,7 +110,7 @@ func TestA5_AnnouncementsAreNotAnswered(t *testing.T) {
 		{"request form for another's address", arpFrom(asker, packet.Broadcast, owner4, owner4), held(), Announcement},
 		{"reply form", arp{op: 2, src: asker, dst: packet.Broadcast, tha: packet.Broadcast, spa: asker4, tpa: asker4}.frame, free, Announcement},
 		{"unsolicited NA", na().frame, held(), Announcement},
-		{"unicast, to another station", arpFrom(asker, third, asker4, asker4), free, Forward},
+		{"unicast, to another host", arpFrom(asker, third, asker4, asker4), free, Forward},
 		{"unicast, to our gateway", arpFrom(asker, gateway, asker4, asker4), View{GatewayMAC: gateway}, Announcement},
 	})
 }
@@ -121,18 +121,18 @@ func TestA6_N6_UnicastRequests(t *testing.T) {
 	toOwner := func(n *nd) { n.dst = owner }
 	toGateway := func(n *nd) { n.dst = gateway }
 	gw := View{Known: true, Gateway: true, GatewayMAC: gateway}
-	beside := viewed(func(v *View) { v.GatewayMAC = gateway })
+	alongside := viewed(func(v *View) { v.GatewayMAC = gateway })
 	decide(t, []decision{
 		{"ARP to the owner", arpFrom(asker, owner, asker4, owner4), held(), Forward},
 		{"NS to the owner", nsWith(toOwner), held(), Forward},
 		{"NUD by IP unicast", nsWith(func(n *nd) { n.dst, n.to = owner, owner6 }), held(), Forward},
-		{"IPv6 group in an Ethernet unicast, RFC 6085", nsWith(toOwner), beside, Forward},
+		{"IPv6 group in an Ethernet unicast, RFC 6085", nsWith(toOwner), alongside, Forward},
 		{"unknown target", arpFrom(asker, owner, asker4, owner4), View{}, Forward},
 		{"own port", arpFrom(asker, owner, asker4, owner4), viewed(func(v *View) { v.OwnPort = true }), Forward},
 		{"owner down", nsWith(toOwner), viewed(func(v *View) { v.OwnerDown = true }), Forward},
 		{"ARP to the gateway", arpFrom(asker, gateway, asker4, owner4), gw, Answer},
 		{"NS to the gateway", nsWith(toGateway), gw, Answer},
-		{"to the gateway MAC for another's address", nsWith(toGateway), beside, Answer},
+		{"to the gateway MAC for another's address", nsWith(toGateway), alongside, Answer},
 		{"to the gateway MAC for no one's address", nsWith(toGateway), View{GatewayMAC: gateway}, SilentUnknown},
 		{"no gateway, zero destination", arpFrom(asker, noMAC, asker4, owner4), held(), Forward},
 	})
@@ -164,7 +164,7 @@ func TestA8_ShaDiffers(t *testing.T) {
 	frame := arp{op: 1, src: asker, sha: third, dst: packet.Broadcast, spa: asker4, tpa: owner4}.frame(t)
 	l, m := mustParse(t, reply(t, frame, 0xff, owner, false))
 	if m.EtherDst != asker || l.L3 != 14 {
-		t.Errorf("the answer goes to %v, not to the station that asked", m.EtherDst)
+		t.Errorf("the answer goes to %v, not to the host that asked", m.EtherDst)
 	}
 }
 
@@ -223,7 +223,7 @@ func TestGateway(t *testing.T) {
 	decide(t, []decision{
 		{"broadcast", request().frame, gw, Answer},
 		{"lives on every node", request().frame, View{Gateway: true, GatewayMAC: gateway, OwnerDown: true, NodeDead: true}, Answer},
-		{"a station with the gateway's MAC asks", arpFrom(gateway, packet.Broadcast, none4, owner4), gw, SilentOwnerAsks},
+		{"a host with the gateway's MAC asks", arpFrom(gateway, packet.Broadcast, none4, owner4), gw, SilentOwnerAsks},
 		{"addresses but no MAC", request().frame, View{Gateway: true}, SilentUnknown},
 	})
 }

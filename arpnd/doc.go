@@ -10,7 +10,7 @@
 //	Answer           -> Reply, over the request's own bytes, tags kept
 //	Message          -> Evidence, what learning may conclude from it
 //
-// Beside it stand the frames a network sends of its own accord to its local
+// Alongside it stand the frames a network sends of its own accord to its local
 // ports: BuildGARP and BuildUnsolicitedNA repair the caches of guests after a
 // binding has moved, BuildProbe asks a silent host whether it still lives.
 // Bucket bounds how many answers a port gets.

@@ -13,7 +13,7 @@ import (
 )
 
 // FuzzReply parses a frame, answers it if it is a request, and parses the answer
-// again. gopacket judges every frame that was accepted and every answer.
+// again. gopacket checks every frame that was accepted and every answer.
 func FuzzReply(f *testing.F) {
 	for _, frame := range seeds(f) {
 		f.Add(frame, true)

@@ -18,7 +18,7 @@ import (
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 
 // A pod's real stack on one end of a veth, this package on the other.
-type station struct {
+type host struct {
 	*testnet.NS
 	wire *wiretest.Wire
 
@@ -28,14 +28,14 @@ type station struct {
 	heard    []Message // what was neither answered nor a request
 }
 
-func newStation(t *testing.T) *station {
+func newGuest(t *testing.T) *host {
 	t.Helper()
 	node := testnet.New(t, "node")
 	node.Sysctl(t, "net.ipv6.conf.default.disable_ipv6", "1") // the host end does not speak
 	pod := testnet.New(t, "pod")
 	testnet.Veth(t, testnet.End{NS: node, Name: "host0"},
 		testnet.End{NS: pod, Name: "eth0", MAC: asker.String(), Addrs: []string{"10.0.0.10/24", "fd00:10::a/64"}})
-	s := &station{NS: pod, outcomes: map[Outcome]int{}, bindings: map[packet.IP]View{
+	s := &host{NS: pod, outcomes: map[Outcome]int{}, bindings: map[packet.IP]View{
 		owner4: held(), owner6: viewed(func(v *View) { v.Router = true }),
 		asker4: {Known: true, MAC: asker, OwnPort: true}, asker6: {Known: true, MAC: asker, OwnPort: true},
 	}}
@@ -43,7 +43,7 @@ func newStation(t *testing.T) *station {
 	return s
 }
 
-func (s *station) answer(chunk []byte, n int) int {
+func (s *host) answer(chunk []byte, n int) int {
 	var l packet.Layout
 	var m Message
 	if !packet.Parse(chunk[:n], &l) || Parse(chunk[:n], &l, &m) != OK || m.Op == OpNone {
@@ -62,14 +62,14 @@ func (s *station) answer(chunk []byte, n int) int {
 	return Reply(chunk, n, &l, &m, mac, router)
 }
 
-func (s *station) count(o Outcome) int {
+func (s *host) count(o Outcome) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.outcomes[o]
 }
 
 // neighbor waits until the pod's neighbour cache shows all of want for ip.
-func (s *station) neighbor(t *testing.T, ip string, want ...string) {
+func (s *host) neighbor(t *testing.T, ip string, want ...string) {
 	t.Helper()
 	testnet.Eventually(t, 10*time.Second, "neighbour "+ip, func() error {
 		out, err := s.Try("ip", "neigh", "get", ip, "dev", "eth0")
@@ -83,7 +83,7 @@ func (s *station) neighbor(t *testing.T, ip string, want ...string) {
 }
 
 // resolve makes the pod resolve both owner addresses. No one answers its pings.
-func (s *station) resolve(t *testing.T) {
+func (s *host) resolve(t *testing.T) {
 	t.Helper()
 	for _, ip := range []string{"10.0.0.11", "fd00:10::b"} {
 		_, _ = s.Try("ping", "-c1", "-W1", ip)
@@ -93,7 +93,7 @@ func (s *station) resolve(t *testing.T) {
 }
 
 func TestKernelResolves(t *testing.T) {
-	s := newStation(t)
+	s := newGuest(t)
 	s.resolve(t)
 	testnet.RequireTool(t, "arping", "ndisc6")
 	for _, tc := range []struct{ command, want string }{
@@ -118,7 +118,7 @@ func TestKernelResolves(t *testing.T) {
 func TestKernelDuplicateAddress(t *testing.T) {
 	for _, optimistic := range []string{"0", "1"} {
 		t.Run("optimistic "+optimistic, func(t *testing.T) {
-			s := newStation(t)
+			s := newGuest(t)
 			for _, where := range []string{"all", "eth0"} {
 				s.Sysctl(t, "net.ipv6.conf."+where+".accept_dad", "1")
 				s.Sysctl(t, "net.ipv6.conf."+where+".optimistic_dad", optimistic)
@@ -145,7 +145,7 @@ func TestKernelDuplicateAddress(t *testing.T) {
 		})
 	}
 	t.Run("arping -D", func(t *testing.T) {
-		s := newStation(t)
+		s := newGuest(t)
 		testnet.RequireTool(t, "arping")
 		out, err := s.Try("arping", "-D", "-c2", "-w5", "-I", "eth0", "10.0.0.11")
 		if err == nil || !strings.Contains(out, strings.ToUpper(owner.String())) {
@@ -159,7 +159,7 @@ func TestKernelDuplicateAddress(t *testing.T) {
 
 // TestKernelCacheIsRepaired: row 13, the part a guest sees.
 func TestKernelCacheIsRepaired(t *testing.T) {
-	s := newStation(t)
+	s := newGuest(t)
 	s.resolve(t)
 	frame := make([]byte, 256)
 	s.wire.Send(t, frame[:BuildGARP(frame, owner4, third)])
@@ -175,7 +175,7 @@ func TestKernelCacheIsRepaired(t *testing.T) {
 // it lives. Linux answers a unicast NS without TLLAO and with O=0, which is weak
 // evidence: it refreshes, and that is all a probe is for.
 func TestKernelAnswersProbes(t *testing.T) {
-	s := newStation(t)
+	s := newGuest(t)
 	for _, tc := range []struct {
 		name string
 		from Prober

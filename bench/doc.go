@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package bench measures picot beside its peers on this machine: what
+// Package bench measures picot alongside its peers on this machine: what
 // "picot-bench" runs.
 //
 // A benchmark makes its own network namespaces, which end with the process

@@ -22,7 +22,7 @@ import (
 )
 
 // liveAgent is the real program as a node's agent: an uplink, and ports whose
-// other ends are in a namespace beside it.
+// other ends are in a namespace alongside it.
 type liveAgent struct {
 	binary, dir, pins string
 	host, pods        *space

@@ -44,7 +44,7 @@ func fileName(s string) string {
 	return strings.Trim(notInFileName.ReplaceAllString(strings.ToLower(s), "-"), "-")
 }
 
-// plot draws the pairs of a comparison: for each run a dot, its partner beside
+// plot draws the pairs of a comparison: for each run a dot, its partner alongside
 // it, and a line between the two.
 func plot(r Row) []byte {
 	const width, height, left, right, top, bottom = 640, 300, 70, 20, 46, 40

@@ -73,7 +73,7 @@ type besideIdle struct {
 // Close implements forwarder.
 func (b *besideIdle) Close() error { return errors.Join(b.node.Close(), b.pods.close()) }
 
-// benchPorts measures what idle ports cost: the rate beside them, and memory.
+// benchPorts measures what idle ports cost: the rate alongside them, and memory.
 func benchPorts(ctx context.Context, s *session) (err error) {
 	frames, err := load64()
 	if err != nil {
@@ -90,14 +90,14 @@ func benchPorts(ctx context.Context, s *session) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, a.close()) }()
-	s.setup("ports: two engines of one worker, sized alike, so that the busy ports are in two shards and frames are copied between them; one with %d idle ports (veth, XDP program, socket, table entry each) beside the busy two; memory is what engine and idle ports added, the veths themselves left out", s.idlePorts)
+	s.setup("ports: two engines of one worker, sized alike, so that the busy ports are in two shards and frames are copied between them; one with %d idle ports (veth, XDP program, socket, table entry each) alongside the busy two; memory is what engine and idle ports added, the veths themselves left out", s.idlePorts)
 	bs, as, err := duel(ctx, s.Pairs, b, a, gen.Load{Duration: s.Duration})
 	if err != nil {
 		return err
 	}
-	name := fmt.Sprintf("beside %d idle ports / alone", s.idlePorts)
+	name := fmt.Sprintf("alongside %d idle ports / alone", s.idlePorts)
 	r := compared("ports", name, "frames/s", rates(bs), rates(as), atLeast(0.95))
-	r.OursName, r.PeerName, r.Note = "beside", "alone", byCore(bs, as)+accounted(as, bs)
+	r.OursName, r.PeerName, r.Note = "alongside", "alone", byCore(bs, as)+accounted(as, bs)
 	s.add(r)
 
 	s.add(used.row(s.idlePorts))

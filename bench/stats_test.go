@@ -61,7 +61,7 @@ func TestGoals(t *testing.T) {
 }
 
 // A bare forwarder slower than 0.9 of the bridge says nothing about picot.
-func TestWeakPeerTakesTheJudgementBack(t *testing.T) {
+func TestWeakPeerTakesTheDecisionBack(t *testing.T) {
 	for bare, want := range map[float64]Outcome{0.8: NotMeaningful, 0.95: Pass} {
 		s := &session{report: &Report{}}
 		for _, c := range []struct {

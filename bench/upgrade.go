@@ -67,7 +67,7 @@ func benchUpgrade(ctx context.Context, s *session) (err error) {
 			select {
 			case <-p.ended:
 			case <-next.ended:
-				return fmt.Errorf("the newer agent ended: %w; its log: %s", next.err, a.log.tail())
+				return fmt.Errorf("the new agent ended: %w; its log: %s", next.err, a.log.tail())
 			case <-time.After(30 * time.Second):
 				return fmt.Errorf("no takeover within 30 s; the log: %s", a.log.tail())
 			}

@@ -115,7 +115,7 @@ func (s *session) qualify() {
 	}
 	for i := range s.report.Rows {
 		if r := &s.report.Rows[i]; weak && r.Benchmark == "veth" && strings.HasPrefix(r.PeerName, "bare") {
-			r.Outcome, r.Note = NotMeaningful, "the bare forwarder is slow beside the bridge; "+r.Note
+			r.Outcome, r.Note = NotMeaningful, "the bare forwarder is slow compared to the bridge; "+r.Note
 		}
 	}
 }

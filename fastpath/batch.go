@@ -141,7 +141,7 @@ func (w *worker) claim(k *sock, descs []xsk.Desc) int {
 
 // gather collects the parts of a frame longer than a chunk. When the last one
 // is there the frame is walked on its own, in one piece, in w.linear: such
-// frames are rare and long, so a copy is cheap beside their transmission. TCP that
+// frames are rare and long, so a copy is cheap compared to their transmission. TCP that
 // is longer than the port's MTU goes as segments.
 func (w *worker) gather(k *sock, d xsk.Desc, frames []walk.Frame) []walk.Frame {
 	k.parts = append(k.parts, d)

@@ -36,7 +36,7 @@ const (
 
 const (
 	// captureMemory is what a worker's records may take, and allMemory those of all
-	// workers, with what there is beside their bytes: recordSize each, and
+	// workers, with what there is besides their bytes: recordSize each, and
 	// slotsSize for each worker (capSlots: the rings round up to a power of two).
 	// mostRecords is enough for 20 ms of 200,000 frames/s.
 	captureMemory = 9 << 20

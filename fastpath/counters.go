@@ -17,7 +17,7 @@ type Counters struct {
 	TXMerged uint64
 	// TXBusy are frames of TX that the kernel reported it dropped (EBUSY).
 	TXBusy uint64
-	// Errors are ICMP errors sent back to the port beside the verdict.
+	// Errors are ICMP errors sent back to the port besides the verdict.
 	Errors uint64
 	// Bogus are ring entries that named a frame the ring did not hold.
 	Bogus    uint64

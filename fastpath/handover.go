@@ -26,7 +26,7 @@ import (
 // one reads it. Where both are bound to one CPU it goes from thread to thread on
 // that CPU: no other thread has to get its turn on a busy machine in between.
 
-// Handover is what a new process needs beside the descriptors to prepare for an
+// Handover is what a new process needs besides the descriptors to prepare for an
 // old one's frames: Memory's, and each socket's in the order of Sockets. Plain
 // data, for gob.
 type Handover struct {

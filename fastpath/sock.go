@@ -32,7 +32,7 @@ type sock struct {
 	last    int64  // walk.Now of the last frame
 
 	staged  []xsk.Desc // of this burst, for the tx ring
-	cells   []rowCell  // beside staged: where to count the frame if it goes out
+	cells   []rowCell  // next to staged: where to count the frame if it goes out
 	granted int        // outstanding frames up to which none is refused in this burst
 	touched bool       // in the worker's touched list
 	sending bool       // in the worker's sending list: frames not completed

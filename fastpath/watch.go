@@ -11,7 +11,7 @@ import "golang.org/x/sys/unix"
 // worker goes to sleep. Putting it back reports frames that came in between.
 
 // hotFrames is how many frames a watched socket carries before it is taken
-// out: the two calls this costs are then nothing beside them.
+// out: the two calls this costs are then nothing compared to them.
 const hotFrames = 1024
 
 // watch has epoll watch k and reports whether it does.

@@ -275,7 +275,7 @@ func TestLabCleanupLeavesAllAsFound(t *testing.T) {
 			r.cfg.Mode, r.cfg.DisableUDNARPNDPFlood = mode, gate
 			for _, after := range []time.Duration{0, 100 * time.Millisecond, 300 * time.Millisecond, time.Second, -1} {
 				r.run(in)
-				if after < 0 { // own mode is not ready beside flows that flood, but installs its own
+				if after < 0 { // own mode is not ready alongside flows that flood, but installs its own
 					r.until("flows", func() error {
 						if !r.c.topology.applied.Load() {
 							return fmt.Errorf("%v", r.c.Health())
@@ -401,7 +401,7 @@ func TestLabNamesWhatKeepsItFromWorking(t *testing.T) {
 	r.cfg.Node = "node1"
 
 	r.cfg.Mode = flows.Own
-	named("own mode beside flows that flood", "--gateway-mode")
+	named("own mode alongside flows that flood", "--gateway-mode")
 	if err := Cleanup(t.Context(), r.cfg); err != nil {
 		t.Error(err)
 	}

@@ -185,7 +185,7 @@ func (r *labRig) deleteRouter(network string) {
 
 const newMAC = "06:38:d6:00:00:99"
 
-// Overlay, beside what a stock ovn-kubernetes renders: every follower gets every binding, buffered
+// Overlay, alongside what a stock ovn-kubernetes renders: every follower gets every binding, buffered
 // packets get through, a new MAC reaches all.
 func TestLabOverlayMirror(t *testing.T) {
 	t.Parallel()

@@ -38,7 +38,7 @@ func (c *Controller) Flows(bridge string, gate bool) (flows.Set, error) {
 }
 
 // Explain reads the OVS and NB databases once and gives what would be installed on a bridge, for
-// a command that runs beside no agent. It opens no SB client and writes nothing.
+// a command that runs without an agent. It opens no SB client and writes nothing.
 func Explain(ctx context.Context, cfg Config, bridge string, gate bool) (flows.Set, error) {
 	cfg.DisableUDNARPNDPFlood = false
 	c, err := New(cfg)

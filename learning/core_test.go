@@ -123,7 +123,7 @@ func TestRefreshBudget(t *testing.T) {
 	}
 	for i := range 2 * each {
 		if _, ok := s.store[binding.FDB(modelNet, macN(1+i))]; !ok {
-			t.Fatalf("station %d is gone", i)
+			t.Fatalf("host %d is gone", i)
 		}
 	}
 }
@@ -235,7 +235,7 @@ func TestGatewayIsNotLearned(t *testing.T) {
 	}
 	s.observe(a, "vm", macN(1), gw, arpnd.Strong, 0)
 	if _, ok := s.store[binding.Neighbor(modelNet, gw)]; ok || len(s.store) != 1 {
-		t.Errorf("learned %v, want the station's MAC alone", s.store)
+		t.Errorf("learned %v, want the host's MAC alone", s.store)
 	}
 }
 
@@ -348,7 +348,7 @@ func TestChaosConverges(t *testing.T) {
 		for i, n := range at {
 			f, nb := s.store[binding.FDB(modelNet, macN(i))], s.store[binding.Neighbor(modelNet, ipN(i))]
 			if f.Node != n.name || nb.Node != n.name || nb.MAC != macN(i) {
-				t.Fatalf("seed %d: station %d is at %s, its entry at %q, its neighbor at %q %v", seed, i, n.name, f.Node, nb.Node, nb.MAC)
+				t.Fatalf("seed %d: host %d is at %s, its entry at %q, its neighbor at %q %v", seed, i, n.name, f.Node, nb.Node, nb.MAC)
 			}
 		}
 		if s.ops[binding.OpDelete] != deletes || s.ops[binding.OpTakeOver] != moves {

@@ -41,7 +41,7 @@ func TestClaimEndsWithNewsOfItsHolder(t *testing.T) {
 		count  func(*Stats) uint64
 	}{
 		{"frozen", mac, arpnd.Strong, func(b *binding.Binding) { b.FrozenUntil = simWall + 100_000_000 }, func(s *Stats) uint64 { return s.Frozen }},
-		{"the address is another station's", ip, arpnd.Packet, func(b *binding.Binding) { b.MAC = macN(2) }, func(s *Stats) uint64 { return s.Contested }},
+		{"the address is another host's", ip, arpnd.Packet, func(b *binding.Binding) { b.MAC = macN(2) }, func(s *Stats) uint64 { return s.Contested }},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			b := holder
@@ -62,9 +62,9 @@ func TestClaimEndsWithNewsOfItsHolder(t *testing.T) {
 	}
 }
 
-// TestClaimFollowsItsStation: a claim belongs to the port that made it last, and goes with
+// TestClaimFollowsItsHost: a claim belongs to the port that made it last, and goes with
 // that one, while an earlier one is still being written.
-func TestClaimFollowsItsStation(t *testing.T) {
+func TestClaimFollowsItsHost(t *testing.T) {
 	c, k, now := restoredCore(t)
 	other := binding.EndpointRef{EndpointKey: binding.EndpointKey{Namespace: "default", Name: "vm2"}, UID: "u2"}
 	c.SetEndpoint(Endpoint{EndpointRef: other, Network: modelNet}, now)
@@ -126,15 +126,15 @@ func TestNetworkThatIsNotHostedKeepsItsBindings(t *testing.T) {
 	}
 }
 
-// TestManyProbingStationsQuietTheWholePort: the memory of who probes is bounded; what does
+// TestManyProbingHostsQuietTheWholePort: the memory of who probes is bounded; what does
 // not fit keeps picot from probing anybody on that port for the time.
-func TestManyProbingStationsQuietTheWholePort(t *testing.T) {
+func TestManyProbingHostsQuietTheWholePort(t *testing.T) {
 	p := &port{probing: map[packet.MAC]int64{}}
 	for i := range maxProbing {
 		p.noteProbing(macN(i), 10, 10, 5)
 	}
 	if p.noteProbing(macN(0), 11, 11, 5); p.allQuiet != 0 || p.probing[macN(0)] != 16 || len(p.probing) != maxProbing {
-		t.Errorf("a station that is known: %d, %d of %d", p.allQuiet, p.probing[macN(0)], len(p.probing))
+		t.Errorf("a host that is known: %d, %d of %d", p.allQuiet, p.probing[macN(0)], len(p.probing))
 	}
 	if p.noteProbing(macN(maxProbing), 12, 12, 5); p.allQuiet != 17 || len(p.probing) != maxProbing {
 		t.Errorf("one too many: all quiet until %d, want 17; %d remembered", p.allQuiet, len(p.probing))

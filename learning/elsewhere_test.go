@@ -49,7 +49,7 @@ func TestClaimsElsewhereAreHeeded(t *testing.T) {
 }
 
 // TestDeletedByOthers: an own binding that another process deleted comes back if its
-// station was seen within the expiry, and only if no one else has it.
+// host was seen within the expiry, and only if no one else has it.
 func TestDeletedByOthers(t *testing.T) {
 	for _, tt := range []struct {
 		name  string

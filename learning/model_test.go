@@ -412,7 +412,7 @@ func (w *walk) step() {
 		w.release(node)
 	case n < 95:
 		dead := !w.m.dead[node.name] && w.rnd.IntN(2) == 0
-		w.note("%s judged dead %v", node.name, dead)
+		w.note("%s found dead %v", node.name, dead)
 		w.m.dead[node.name] = dead
 		w.sim.setAlive(node.name, !dead)
 	case n < 96:

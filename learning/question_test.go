@@ -18,7 +18,7 @@ func TestClaimUnderInquiryEndsWithItsHolder(t *testing.T) {
 	for _, c := range []struct {
 		name         string
 		becomes, end packet.MAC
-	}{{"refreshed", macN(1), macN(2)}, {"another station's", macN(3), macN(3)}} {
+	}{{"refreshed", macN(1), macN(2)}, {"another host's", macN(3), macN(3)}} {
 		t.Run(c.name, func(t *testing.T) {
 			s := lab(t, Options{}, "A")
 			a := s.nodes[0]

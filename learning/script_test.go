@@ -76,7 +76,7 @@ func (r *script) fatalf(format string, args ...any) {
 //	every DURATION for DURATION COMMAND...
 //	host NODE NAME MAC IP              answers probes, until no-host
 //	cut|heal NODE                      from the API
-//	dead|alive NODE                    as the cluster judges it
+//	dead|alive NODE                    as the cluster sees it
 //	watch NODE DURATION                watch events come so late
 //	api NODE DURATION                  writes are answered so late
 //	clock NODE DURATION                the wall clock steps

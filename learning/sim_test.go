@@ -122,7 +122,7 @@ func (s *sim) start(n *simNode) {
 	s.pump()
 }
 
-// setAlive is the cluster's judgement of a node, which may be wrong.
+// setAlive is the cluster's view of a node, which may be wrong.
 func (s *sim) setAlive(name string, alive bool) {
 	if alive {
 		delete(s.dead, name)

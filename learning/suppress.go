@@ -110,7 +110,7 @@ func (s *Suppressor) Limited() uint64 { return s.limited }
 // MAC would have a slot for the whole world.
 func (s *Suppressor) Quiet(mac uint64, ip packet.IP, class arpnd.Class, flags Flags, version uint64, now int64) bool {
 	tag := mac&(1<<48-1) | uint64(flags&short)<<48
-	set := (mix(tag^k0, ip.Lo^k1) ^ ip.Hi*k0) & s.mask
+	set := (packet.Mix(tag^k0, ip.Lo^k1) ^ ip.Hi*k0) & s.mask
 	w := s.slots[set*ways:][:ways:ways]
 	for i := range w {
 		e := &w[i]
@@ -200,11 +200,6 @@ const (
 	k0 = 0x243f6a8885a308d3
 	k1 = 0x13198a2e03707345
 )
-
-func mix(a, b uint64) uint64 {
-	hi, lo := bits.Mul64(a, b)
-	return hi ^ lo
-}
 
 const second = 1_000_000_000
 

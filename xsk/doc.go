@@ -30,7 +30,7 @@
 // # Concurrency
 //
 // A Socket's ring calls (Fill, Receive, Transmit, Complete, Kick, WakeFill and
-// the plain getters beside them) belong to one goroutine, its owner. FD, Stats,
+// the plain getters alongside them) belong to one goroutine, its owner. FD, Stats,
 // Options and Region may be called from any goroutine until Close. A Memory may
 // be read by all; who may touch which bytes is the ownership of the frame.
 //

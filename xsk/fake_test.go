@@ -47,7 +47,7 @@ func TestKickClassification(t *testing.T) {
 	}
 }
 
-// The fake behaves on each errno as the devices in the tests beside it.
+// The fake behaves on each errno as the devices in the tests alongside it.
 func TestFakeErrnos(t *testing.T) {
 	m := xsktest.Memory(t, 1, 64)
 	o := xsk.Options{Fill: 64, Completion: 64, RX: 64, TX: 64, TXMetadata: true}

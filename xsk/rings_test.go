@@ -239,7 +239,7 @@ func TestHostileIndices(t *testing.T) {
 }
 
 // Random walk against the obvious model: where each chunk is. With two
-// goroutines, the race detector judges the atomics.
+// goroutines, the race detector checks the atomics.
 func TestNoChunkIsLost(t *testing.T) {
 	const chunkCount = 24
 	m := xsktest.Memory(t, 2, chunkCount)

@@ -37,7 +37,7 @@ SIGQUIT prints all stacks and ends it.
 
 With --in-cluster an agent that a newer one replaced waits for its pod to be deleted:
 if it ended, the kubelet would start the old version again, which would take the
-node back. If the newer agent dies meanwhile, the old one starts in its place. An agent
+node back. If the new agent dies meanwhile, the old one starts in its place. An agent
 that crashes is started again in its container, without the kubelet's growing pauses; a
 container whose agent crashes at every start ends.
 

@@ -23,11 +23,11 @@ const (
 
 // standBy waits until ctx ends, or starts this program again when no agent has the node any more.
 func standBy(ctx context.Context, log *slog.Logger) error {
-	log.Info("standing by until this pod is deleted, or the newer agent dies")
+	log.Info("standing by until this pod is deleted, or the new agent dies")
 	if !successorDies(ctx, control.FindLiving) {
 		return nil
 	}
-	log.Warn("the newer agent is gone: this one starts again")
+	log.Warn("the new agent is gone: this one starts again")
 	if err := syscall.Exec("/proc/self/exe", os.Args, os.Environ()); err != nil {
 		return fmt.Errorf("start again: %w", err)
 	}

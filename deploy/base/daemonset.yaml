@@ -7,7 +7,7 @@ spec:
   selector:
     matchLabels: {app.kubernetes.io/name: picot-agent}
   updateStrategy:
-    # The new agent starts beside the old one and takes over its sockets: no frame is lost.
+    # The new agent starts alongside the old one and takes over its sockets: no frame is lost.
     type: RollingUpdate
     rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
   template:
@@ -68,7 +68,7 @@ spec:
           periodSeconds: 5
           timeoutSeconds: 10
         # On a busy node the agent gets little more CPU time than it requests, and frames are lost while its worker waits:
-        # beside pods that take all of two CPUs 0.4 % of 8,000 frames/s with 200m, 0.03 % with 500m. During an upgrade a
+        # alongside pods that take all of two CPUs 0.4 % of 8,000 frames/s with 200m, 0.03 % with 500m. During an upgrade a
         # node runs two agents. If no 500m are left to request, Kubernetes ends pods of lower priority.
         resources:
           requests: {cpu: 500m, memory: 450Mi}

@@ -160,7 +160,7 @@ subjects:
   name: picot-agent
   namespace: picot-system
 ---
-# The Lease of the election, held by nobody at first. The policy picot-elected
+# The Lease of the election, without a holder at first. The policy picot-elected
 # reads it. An agent that is elected makes it again where it is missing.
 apiVersion: coordination.k8s.io/v1
 kind: Lease

@@ -1,7 +1,7 @@
 # Rules that neither a CRD nor RBAC can express.
 #
-# picot-bindings holds for everybody: the label by which nodes watch a binding
-# must say what the binding says.
+# picot-bindings applies to all clients: the label by which nodes watch a binding
+# must name the binding's network.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -30,7 +30,7 @@ spec:
 ---
 # No policy here matches an object that is not picot's, in its resource rules or
 # by the namespaces of its selector: a policy that cannot be evaluated, or whose
-# parameter is missing, must never refuse somebody else's write.
+# parameter is missing, must never refuse a write to a foreign object.
 #
 # picot-agent holds an agent to its node. The node's name is in the agent's
 # token (Kubernetes 1.32 and later put it there for every pod's token); a token
@@ -130,7 +130,7 @@ spec:
 # status.underlayMTU.
 #
 # Where that Lease is missing this policy is not evaluated. The API server decides
-# that before it asks who writes, so Deny would refuse everybody's writes. Nothing
+# that before it asks who writes, so Deny would refuse the writes of all clients. Nothing
 # is lost by Allow: no agent holds the Lease then, and any agent may take it, in its
 # own node's name.
 apiVersion: admissionregistration.k8s.io/v1

@@ -1,5 +1,5 @@
-# Agents have a share of the API server of their own: many requests of theirs starve
-# nobody else, and nobody else starves them. All agents are one user, and the API
+# Agents have a share of the API server of their own: they do not starve other
+# clients, and others do not starve them. All agents are one user, and the API
 # server distinguishes flows by user or by namespace only, not by node. So what must
 # not wait behind a storm of writes has a FlowSchema of its own: the Leases of the
 # nodes and of the election, two flows with their own queues.

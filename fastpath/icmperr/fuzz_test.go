@@ -9,7 +9,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// FuzzWrite writes every error over an arbitrary frame. gopacket judges each;
+// FuzzWrite writes every error over an arbitrary frame. gopacket checks each;
 // none may depend on what lay behind the frame, and none may itself be answered
 // with an error.
 func FuzzWrite(f *testing.F) {
@@ -41,7 +41,7 @@ func FuzzWrite(f *testing.F) {
 			if again := written(t, frame, 0xff, k.write); !bytes.Equal(got, again) {
 				t.Fatalf("%s depends on what lay behind the frame", name)
 			}
-			judge(t, frame, got, src, k)
+			verify(t, frame, got, src, k)
 			if el := layout(t, got); Allowed(got, &el) {
 				t.Fatalf("%s may be answered with an error", name)
 			}

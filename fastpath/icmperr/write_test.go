@@ -39,10 +39,10 @@ func kinds6(src Source) map[string]kind {
 	}
 }
 
-// judge decodes an error with gopacket and compares all of it with the offending
+// verify decodes an error with gopacket and compares all of it with the offending
 // frame: addresses turned, tags kept, quote as received and as long as it may be,
 // checksums right.
-func judge(t *testing.T, offending, got []byte, src Source, k kind) {
+func verify(t *testing.T, offending, got []byte, src Source, k kind) {
 	t.Helper()
 	l, was := layout(t, got), layout(t, offending)
 	if !bytes.Equal(got[:6], offending[6:12]) || !bytes.Equal(got[6:12], src.MAC[:]) || !bytes.Equal(got[12:l.L3], offending[12:was.L3]) {
@@ -100,12 +100,12 @@ func TestErrors(t *testing.T) {
 			o4.tags, o6.tags = tags, tags
 			for name, k := range kinds4(from4) {
 				t.Run(fmt.Sprint(name, " v4 ", size, tags), func(t *testing.T) {
-					judge(t, o4.frame(t), written(t, o4.frame(t), 0xff, k.write), from4, k)
+					verify(t, o4.frame(t), written(t, o4.frame(t), 0xff, k.write), from4, k)
 				})
 			}
 			for name, k := range kinds6(from6) {
 				t.Run(fmt.Sprint(name, " v6 ", size, tags), func(t *testing.T) {
-					judge(t, o6.frame(t), written(t, o6.frame(t), 0xff, k.write), from6, k)
+					verify(t, o6.frame(t), written(t, o6.frame(t), 0xff, k.write), from6, k)
 				})
 			}
 		}
@@ -131,7 +131,7 @@ func TestQuoteIsAsReceived(t *testing.T) {
 			if tc.edit != nil {
 				frame = tc.edit(frame)
 			}
-			judge(t, frame, written(t, frame, 0xff, k4.write), from4, k4)
+			verify(t, frame, written(t, frame, 0xff, k4.write), from4, k4)
 		})
 	}
 }

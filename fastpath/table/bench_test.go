@@ -42,7 +42,7 @@ func fill(b testing.TB, entries int) *table.Builder {
 
 var sizes = []int{1_000, 1_000_000}
 
-// perFrame runs f, which handles one batch, and reports beside the mean the
+// perFrame runs f, which handles one batch, and reports besides the mean the
 // tenth percentile over short slices: on a machine with other work, what the
 // code costs while it really runs.
 func perFrame(b *testing.B, f func()) {

@@ -4,7 +4,6 @@ package table
 
 import (
 	"iter"
-	"math/bits"
 	"slices"
 )
 
@@ -308,10 +307,4 @@ func (d *dictionary[K]) split(s *shard[K], h uint64) {
 		p := half[(i-first)*2/(end-first)]
 		d.dir[i], d.lines[i] = p, p.lines
 	}
-}
-
-// mix folds the 128-bit product of a and b.
-func mix(a, b uint64) uint64 {
-	hi, lo := bits.Mul64(a, b)
-	return hi ^ lo
 }

@@ -70,9 +70,9 @@ type key6 struct{ hi, lo, net uint64 }
 // addresses fill the tables.
 type seed struct{ a, b uint64 }
 
-func (s *seed) hash1(k uint64) uint64 { return mix(k^s.a, s.b) }
+func (s *seed) hash1(k uint64) uint64 { return packet.Mix(k^s.a, s.b) }
 func (s *seed) hash6(k key6) uint64 {
-	return mix(mix(k.hi^s.a, k.lo^s.b)^k.net, s.b)
+	return packet.Mix(packet.Mix(k.hi^s.a, k.lo^s.b)^k.net, s.b)
 }
 
 // FDBKey is the key of a MAC, as a 48-bit number, in a network.

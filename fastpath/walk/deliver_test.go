@@ -131,7 +131,7 @@ func TestFlowsKeepTheirNextHop(t *testing.T) {
 
 // The longest frame to another node has the MTU of the next hop with the outer headers,
 // the inner Ethernet header and every tag; the sender of a longer one learns what fits
-// beside them. A lower MTU of the path counts instead.
+// alongside them. A lower MTU of the path counts instead.
 func TestTagsAtTheMTUOfTheUnderlay(t *testing.T) {
 	n := FullNode(t)
 	s := n.Snapshot()

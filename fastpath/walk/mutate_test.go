@@ -88,7 +88,7 @@ func incoherent(s *table.Snapshot, f *walk.Frame, uplink bool) string {
 	case f.Off < 0 || f.Len < 0 || f.Off+f.Len > len(f.Buf):
 		return "frame outside its chunk"
 	case f.Reply && f.Verdict != walk.Dropped:
-		return "an error beside another verdict"
+		return "an error alongside another verdict"
 	case f.Verdict == walk.Remote && uplink:
 		return "from an uplink out of an uplink"
 	case f.Verdict == walk.Local && s.Ports[f.Port].ID == 0:

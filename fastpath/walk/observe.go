@@ -91,7 +91,7 @@ func (w *Walk) observe(s *table.Snapshot, p *table.Port, b []byte, l *packet.Lay
 	w.report(s, p, src, ip, class, 0, b, l)
 }
 
-// owns reports that the frame claims no address beside the endpoint's own.
+// owns reports that the frame claims no address besides the endpoint's own.
 func owns(p *table.Port, l *packet.Layout) bool { return l.L3Len == 0 || isOwn(p, l.Source) }
 
 func isOwn(p *table.Port, ip packet.IP) bool {

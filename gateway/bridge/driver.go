@@ -29,7 +29,7 @@ type Options struct {
 	Bridge string
 	// Socket is the path of its OpenFlow management socket, e.g. /run/openvswitch/br-ex.mgmt.
 	Socket string
-	// Control is ovs-vswitchd's control socket; empty means the one beside Socket. See SetHost.
+	// Control is ovs-vswitchd's control socket; empty means the one next to Socket. See SetHost.
 	Control string
 	// Ofctl is the ovs-ofctl program; empty means the one in $PATH.
 	Ofctl string

@@ -213,7 +213,7 @@ func testStandDown(t *testing.T, r *rig) {
 	in := r.input(true, func(in *flows.Input) { in.Mode = flows.Overlay })
 	r.Script("flows", "gate-off")
 	if c := r.apply(in); c.StoodDown || len(c.Added) != 8 {
-		t.Fatalf("beside a gate that is off: %+v", c)
+		t.Fatalf("alongside a gate that is off: %+v", c)
 	}
 	others := r.read().Foreign
 	events := make(chan bridge.Event, 100)

@@ -171,7 +171,7 @@ func measureReplace(t *testing.T, r *rig, mode string, period time.Duration, rou
 		len(gaps), period, quantile(gaps, .5), quantile(gaps, .99), quantile(gaps, 1), quantile(took, .5), quantile(took, 1), load)
 }
 
-// The way it runs beside a stock ovn-kubernetes, which replaces the table every 15 s.
+// The way it runs alongside a stock ovn-kubernetes, which replaces the table every 15 s.
 func TestOverlayBesideOVN(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "br-ex", ovn.Options{UDNs: 10, NoPods: true})

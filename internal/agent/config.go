@@ -63,7 +63,7 @@ type Config struct {
 	// DeletionHold is how long the agent holds what its source says back when the
 	// source lost objects as by accident (held.go). Zero: no time.
 	DeletionHold time.Duration
-	// InSync, if set, is called once, beside the loop, when its sources are.
+	// InSync, if set, is called once, alongside the loop, when its sources are.
 	InSync func()
 	Owner  routes.Owner
 	// Gateway switches the gateway on; its Node and Log are set here.

@@ -15,7 +15,7 @@ import (
 	"picot.dev/picot/internal/control/status"
 )
 
-// gatewayPart is the gateway beside the L2 data path. Neither waits for the
+// gatewayPart is the gateway alongside the L2 data path. Neither waits for the
 // other: its databases may be down, and nothing it meets ends the agent.
 type gatewayPart struct {
 	controller *gateway.Controller

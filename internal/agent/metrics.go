@@ -156,7 +156,7 @@ func number(b bool) float64 {
 	return 0
 }
 
-// listenMetrics listens so that a new agent that takes over may listen beside
+// listenMetrics listens so that a new agent that takes over may listen alongside
 // the one that goes.
 func listenMetrics(ctx context.Context, addr string) (net.Listener, error) {
 	lc := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error {

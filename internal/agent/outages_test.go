@@ -123,8 +123,8 @@ func TestDeadTrafficIsNamedEverywhere(t *testing.T) {
 			},
 			func(w *world) { w.toNode2(gateway) }},
 		{"peer without SRv6Node", "node node9 has no SRv6Node", true,
-			func(w *world) { w.say(desired.Diff(good(), stationAt("node9"))) },
-			func(w *world) { w.say(desired.Diff(stationAt("node9"), good())) }},
+			func(w *world) { w.say(desired.Diff(good(), hostAt("node9"))) },
+			func(w *world) { w.say(desired.Diff(hostAt("node9"), good())) }},
 		{"port set down", "port v1 of NetworkEndpoint default/p1 is set down: ip link set dev v1 up", true,
 			func(w *world) { w.link("v1", func(l *linkmon.Link) { l.Admin = false }) },
 			func(w *world) { w.link("v1", func(l *linkmon.Link) { l.Admin = true }) }},
@@ -167,8 +167,8 @@ func TestDeadTrafficIsNamedEverywhere(t *testing.T) {
 	}
 }
 
-// stationAt is good with a host behind a node.
-func stationAt(node string) desired.State {
+// hostAt is good with a host behind a node.
+func hostAt(node string) desired.State {
 	return changed(func(c *desired.Candidates) {
 		e := endpoint(workloads + 2)
 		e.Node = node

@@ -78,7 +78,7 @@ var repairs = []struct {
 	{name: "uplink: program in the link", after: func(w *world) { w.devices.ExchangeProgram(uplinkName) }, ops: []string{"exchange up0"}, other: true},
 }
 
-// unrepaired has the repair fail for ever, with more failing beside it.
+// unrepaired has the repair fail for ever, with more failing alongside it.
 func (w *world) unrepaired(i int, more ...string) {
 	w.t.Helper()
 	m := repairs[i]

@@ -69,7 +69,7 @@ type text struct {
 	text string
 }
 
-// texts are the string literals and comments of the Go files and the lines of the Markdown files.
+// texts are the string literals and comments of the Go files and the lines of the Markdown and YAML files.
 // Strings of tests and the test support count as comments: no user reads them.
 func texts(t *testing.T) []text {
 	t.Helper()
@@ -81,7 +81,7 @@ func texts(t *testing.T) []text {
 		all = append(all, goTexts(f)...)
 	}
 	for _, path := range tracked(t) {
-		if filepath.Ext(path) != ".md" {
+		if ext := filepath.Ext(path); ext != ".md" && ext != ".yaml" {
 			continue
 		}
 		src, err := os.ReadFile(filepath.Join(root(), path))

@@ -50,7 +50,7 @@ func Post(ctx context.Context, runDir, path string) ([]byte, error) {
 }
 
 // Send posts v as JSON to the agent with that --run-dir and returns the body of its
-// answer, which comes beside the error if the agent refuses. It waits that long.
+// answer, which comes with the error if the agent refuses. It waits that long.
 func Send(ctx context.Context, runDir, path string, v any, wait time.Duration) ([]byte, error) {
 	body, err := json.Marshal(v)
 	if err != nil {

@@ -23,7 +23,7 @@ func mac(n int) packet.MAC { return packet.MACFromUint64(0x020000000000 + uint64
 func addr(s string) netip.Addr { return netip.MustParseAddr(s) }
 
 // families are the address families, with the text of address n: one within the
-// prefixes 10.0.0.0/24 and fd00::/64, or beside them if n is over 16 bits.
+// prefixes 10.0.0.0/24 and fd00::/64, or outside them if n is over 16 bits.
 var families = map[string]func(n int) string{
 	"v4": func(n int) string { return netip.AddrFrom4([4]byte{10, byte(n >> 16), byte(n >> 8), byte(n)}).String() },
 	"v6": func(n int) string {
@@ -102,7 +102,7 @@ func TestOverlappingLocators(t *testing.T) {
 		{"equal", []Node{node("a", "2001:db8:0:1::/64"), node("b", "2001:db8:0:1::/64")}, []string{"SRv6Node b spec.locator"}},
 		{"longer inside", []Node{node("a", "2001:db8::/48"), node("b", "2001:db8:0:1::/64")}, []string{"SRv6Node b spec.locator"}},
 		{"shorter around", []Node{node("a", "2001:db8:0:1::/64"), node("b", "2001:db8::/32")}, []string{"SRv6Node b spec.locator"}},
-		{"beside", []Node{node("a", "2001:db8:0:1::/64"), node("b", "2001:db8:0:2::/63"), node("c", "2001:db8:0:4::/62")}, nil},
+		{"alongside", []Node{node("a", "2001:db8:0:1::/64"), node("b", "2001:db8:0:2::/63"), node("c", "2001:db8:0:4::/62")}, nil},
 		{"refused holds nothing", []Node{node("a", "2001:db8:0:1::/64"), node("b", "2001:db8::/48"), node("c", "2001:db8:0:2::/64")}, []string{"SRv6Node b spec.locator"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {

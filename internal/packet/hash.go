@@ -17,8 +17,8 @@ const (
 	pi2 = 0xa4093822299f31d1
 )
 
-// mix is one round: the two halves of a 128-bit product, folded.
-func mix(a, b uint64) uint64 {
+// Mix is one round of a hash: the two halves of a 128-bit product, folded.
+func Mix(a, b uint64) uint64 {
 	hi, lo := bits.Mul64(a, b)
 	return hi ^ lo
 }
@@ -83,8 +83,8 @@ func tosOf(frame []byte, l *Layout) uint8 {
 
 // hash6 mixes the addresses of an IPv6 header.
 func hash6(k *HashKey, h *[32]byte) uint64 {
-	a := mix(binary.BigEndian.Uint64(h[0:8])^k[0], binary.BigEndian.Uint64(h[8:16])^k[1])
-	b := mix(binary.BigEndian.Uint64(h[16:24])^k[1]^pi0, binary.BigEndian.Uint64(h[24:32])^k[0]^pi1)
+	a := Mix(binary.BigEndian.Uint64(h[0:8])^k[0], binary.BigEndian.Uint64(h[8:16])^k[1])
+	b := Mix(binary.BigEndian.Uint64(h[16:24])^k[1]^pi0, binary.BigEndian.Uint64(h[24:32])^k[0]^pi1)
 	return bits.RotateLeft64(a, 23) ^ b
 }
 
@@ -119,7 +119,7 @@ func flowHash(k *HashKey, frame []byte, l *Layout) uint64 {
 }
 
 func finish(k *HashKey, a, b uint64) uint64 {
-	return mix(mix(a, b^k[1])^k[0]^pi2, pi0^k[1]|1)
+	return Mix(Mix(a, b^k[1])^k[0]^pi2, pi0^k[1]|1)
 }
 
 func hasPorts(proto uint8) bool {

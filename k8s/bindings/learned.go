@@ -39,7 +39,7 @@ type Core interface {
 	Done(k binding.Key, seq uint64, r binding.Result)
 }
 
-// API is what is needed of a client beside the writer's.
+// API is what is needed of a client besides the writer's.
 type API interface {
 	Get(ctx context.Context, r client.Resource, name string, out runtime.Object) error
 }

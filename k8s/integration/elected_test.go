@@ -22,7 +22,7 @@ import (
 	"picot.dev/picot/learning/reclaim"
 )
 
-// candidate is an agent that stands for election and judges while elected.
+// candidate is an agent that stands for election and checks while elected.
 type candidate struct {
 	stop context.CancelFunc
 	done sync.WaitGroup
@@ -59,9 +59,9 @@ func stand(t *testing.T, s *apitest.Server, node string, leaders *atomic.Int32, 
 	return c
 }
 
-// TestElectedJudgesNetworks elects one of two, sees the conditions it writes,
+// TestLeaderChecksNetworks elects one of two, sees the conditions it writes,
 // ends it, and sees the other go on.
-func TestElectedJudgesNetworks(t *testing.T) {
+func TestLeaderChecksNetworks(t *testing.T) {
 	t.Parallel()
 	s := server(t)
 	c := s.Client(t)

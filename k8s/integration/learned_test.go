@@ -188,7 +188,7 @@ func (r *rig) clocks(t *testing.T) {
 	r.holds(t, net, mac(1), "node-a")
 	r.holds(t, net, mac(2), "node-b")
 	a.isPresent(macOf(1), false)
-	testnet.Eventually(t, 0, "a dead station to go", func() error {
+	testnet.Eventually(t, 0, "a dead host to go", func() error {
 		if r.fdb(t, net, mac(1)) != nil {
 			return errNotYet
 		}

@@ -189,9 +189,9 @@ func (n *node) refusal(ep *v1alpha1.NetworkEndpoint) []desired.Problem {
 	return n.refused[desired.Ref{Kind: "NetworkEndpoint", Namespace: ep.Namespace, Name: ep.Name}]
 }
 
-// judge compares what a node carries with what the API's objects say, worked
+// verify compares what a node carries with what the API's objects say, worked
 // out afresh and by other means than the source's: it returns the differences.
-func (n *node) judge(c *client.Client) error {
+func (n *node) verify(c *client.Client) error {
 	var fdb v1alpha1.FDBEntryList
 	var neigh v1alpha1.NeighborList
 	var nets v1alpha1.NetworkList
@@ -272,5 +272,5 @@ func (n *node) judge(c *client.Client) error {
 // agrees waits until the node carries what the API says.
 func (n *node) agrees(t *testing.T, c *client.Client) {
 	t.Helper()
-	testnet.Eventually(t, 0, n.name+" to carry what the API says", func() error { return n.judge(c) })
+	testnet.Eventually(t, 0, n.name+" to carry what the API says", func() error { return n.verify(c) })
 }

@@ -25,10 +25,10 @@ import (
 )
 
 // stale is when a Lease of these tests is: many renewals, so that a starved
-// machine kills no one. The judge counts as disconnected before any node counts as dead.
+// machine kills no one. The leader counts as disconnected before any node counts as dead.
 const stale = 3 * time.Second
 
-// fleet is nodes that renew their Leases, and an elected agent that judges them.
+// fleet is nodes that renew their Leases, and an elected agent that checks them.
 type fleet struct {
 	t     *testing.T
 	s     *apitest.Server
@@ -107,14 +107,14 @@ func (f *fleet) silence(names ...string) {
 	}
 }
 
-// judge elects the agent of the first node, with these times, until the test's end
+// lead elects the agent of the first node, with these times, until the test's end
 // or until it is stopped.
-func (f *fleet) judge(times reclaim.Options) (stop func()) {
+func (f *fleet) lead(times reclaim.Options) (stop func()) {
 	f.t.Helper()
-	rc := f.s.AgentConfig(f.t, "judge")
+	rc := f.s.AgentConfig(f.t, "leader")
 	cl, err := client.New(rc)
 	testnet.Must(f.t, err)
-	e, err := lease.New(lease.Options{Config: rc, Namespace: "picot-system", Name: "picot-reclaimer", Identity: "judge",
+	e, err := lease.New(lease.Options{Config: rc, Namespace: "picot-system", Name: "picot-reclaimer", Identity: "leader",
 		Times: lease.Times{Duration: 3 * time.Second, Renew: 1500 * time.Millisecond, Retry: 200 * time.Millisecond}})
 	testnet.Must(f.t, err)
 	run, cancel := context.WithCancel(ctx())
@@ -257,7 +257,7 @@ func (f *fleet) still(b nodeBindings, want string, status metav1.ConditionStatus
 	}
 }
 
-// TestNodes judges nodes and clears up after them, by the API server's word alone.
+// TestNodes checks nodes and clears up after them, by the API server's word alone.
 func TestNodes(t *testing.T) {
 	t.Parallel()
 	s := server(t)
@@ -270,7 +270,7 @@ func TestNodes(t *testing.T) {
 		for i, n := range f.names {
 			b[i] = f.settle(n, net)
 		}
-		f.judge(reclaim.Options{Stale: stale})
+		f.lead(reclaim.Options{Stale: stale})
 		f.alive(metav1.ConditionTrue, f.names...)
 		t.Run("silent", func(t *testing.T) {
 			f.silence(f.names[1])
@@ -311,13 +311,13 @@ func TestNodes(t *testing.T) {
 	t.Run("silent for long", func(t *testing.T) {
 		f := startFleet(t, s, "long", 4, true)
 		b := f.settle(f.names[1], net)
-		end := f.judge(reclaim.Options{Stale: stale, Forget: time.Hour})
+		end := f.lead(reclaim.Options{Stale: stale, Forget: time.Hour})
 		f.alive(metav1.ConditionTrue, f.names...)
 		f.silence(f.names[1])
 		f.alive(metav1.ConditionFalse, f.names[1])
 		f.still(b, "lnshfL", metav1.ConditionFalse)
 		end() // what the next one does not see for itself does not count
-		f.judge(reclaim.Options{Stale: stale, Forget: stale * 2})
+		f.lead(reclaim.Options{Stale: stale, Forget: stale * 2})
 		f.untilHas(b, "shfL")
 		f.silence()
 		f.alive(metav1.ConditionTrue, f.names[1])
@@ -327,7 +327,7 @@ func TestNodes(t *testing.T) {
 	t.Run("named by bindings alone", func(t *testing.T) {
 		f := startFleet(t, s, "named", 2, true)
 		b := f.settle("long-forgotten", net)
-		f.judge(reclaim.Options{Stale: stale})
+		f.lead(reclaim.Options{Stale: stale})
 		f.untilHas(b, "h")
 	})
 }
@@ -339,7 +339,7 @@ func testSuccessorOfADeadNode(s *apitest.Server, net string) func(t *testing.T) 
 	return func(t *testing.T) {
 		f := startFleet(t, s, "off", 4, true)
 		b, other := f.settle(f.names[1], net), f.settle(f.names[1], net)
-		f.judge(reclaim.Options{Stale: stale})
+		f.lead(reclaim.Options{Stale: stale})
 		f.alive(metav1.ConditionTrue, f.names...)
 		endpoints := client.Resource{Name: v1alpha1.ResourceNetworkEndpoints, Namespace: "default"}
 		testnet.Must(t, f.c.Delete(ctx(), endpoints, b.endpoint, "", ""))
@@ -362,7 +362,7 @@ func testWithoutNodeObjects(s *apitest.Server, net string) func(t *testing.T) {
 	return func(t *testing.T) {
 		f := startFleet(t, s, "bare", 4, false)
 		b := f.settle(f.names[1], net)
-		f.judge(reclaim.Options{Stale: stale})
+		f.lead(reclaim.Options{Stale: stale})
 		f.alive(metav1.ConditionTrue, f.names...)
 		f.silence(f.names[1])
 		f.alive(metav1.ConditionFalse, f.names[1])
@@ -375,17 +375,17 @@ func (f *fleet) taint(node, taints string) {
 	f.s.Patch(f.t, "/api/v1/nodes/"+node, `{"spec":{"taints":`+taints+`}}`)
 }
 
-// TestDeafJudge: a judge that does not see its own Lease renewed finds no one dead.
-func TestDeafJudge(t *testing.T) {
+// TestDeafLeader: a leader that does not see its own Lease renewed finds no one dead.
+func TestDeafLeader(t *testing.T) {
 	t.Parallel()
 	s := server(t)
 	f := startFleet(t, s, "deaf", 6, true)
-	f.judge(reclaim.Options{Stale: stale})
+	f.lead(reclaim.Options{Stale: stale})
 	f.alive(metav1.ConditionTrue, f.names...)
 	f.silence(f.names[0], f.names[1])
 	for end := time.Now().Add(stale * 2); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 		if f.condition(f.names[1]) != metav1.ConditionTrue {
-			t.Fatal("judged by one that hears nothing of itself")
+			t.Fatal("checked by one that hears nothing of itself")
 		}
 	}
 	f.silence(f.names[1])

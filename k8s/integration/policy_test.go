@@ -139,11 +139,11 @@ func TestOthersWriteWithoutTheLease(t *testing.T) {
 	a := agentClient(t, s, "node-a")
 	net := network(unique("net"), 77)
 	testnet.Must(t, create(s.Client(t), net))
-	judge := func() error {
+	verify := func() error {
 		return a.Patch(ctx(), resource(net), net.Name, "status", []byte(`{"status":{"conditions":[]}}`), &v1alpha1.Network{})
 	}
 	testnet.Eventually(t, 0, "an agent that is not elected to be refused", func() error {
-		if err := judge(); err == nil || !strings.Contains(err.Error(), "not elected") {
+		if err := verify(); err == nil || !strings.Contains(err.Error(), "not elected") {
 			return errNotYet
 		}
 		return nil
@@ -170,7 +170,7 @@ func TestOthersWriteWithoutTheLease(t *testing.T) {
 		if missing.what != "the Lease" {
 			continue
 		}
-		testnet.Eventually(t, 0, "the API server to notice", func() error { return judge() })
+		testnet.Eventually(t, 0, "the API server to notice", func() error { return verify() })
 		// What needs no election is still held to the node.
 		other := endpoint(unique("ep"), net.Name, "node-b", "")
 		testnet.Must(t, create(s.Client(t), other))

@@ -51,7 +51,7 @@ func TestGrantedVerbsAreUsed(t *testing.T) {
 	t.Run("life", r.life)
 	t.Run("claim", r.claim)
 	t.Run("collision", r.collisionMAC)
-	testnet.Eventually(t, 0, "a judged network", func() error {
+	testnet.Eventually(t, 0, "a checked network", func() error {
 		var list v1alpha1.NetworkList
 		testnet.Must(t, r.c.List(ctx(), resource(&v1alpha1.Network{}), listOptions(), &list))
 		for _, n := range list.Items {

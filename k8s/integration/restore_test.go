@@ -51,7 +51,7 @@ func TestRestoreFromBackup(t *testing.T) {
 		r.foreign(t, net, 1000+i, "node-b")
 	}
 	refreshed := a.count(binding.OpRefresh)
-	testnet.Eventually(t, 0, "the stations", func() error {
+	testnet.Eventually(t, 0, "the hosts", func() error {
 		a.observe(macOf(1), ipOf(1), arpnd.Strong)
 		a.observe(macOf(3), ipOf(3), arpnd.Strong)
 		if e := r.fdb(t, net, mac(3)); e == nil || a.count(binding.OpRefresh) == refreshed {

@@ -35,21 +35,21 @@ func TestLocatorOfANode(t *testing.T) {
 		want    string              // "": no write
 		problem bool
 	}{
-		"none asked for":              {},
-		"annotated":                   {node: node("2001:db8:5::/64", ""), want: "2001:db8:5::/64"},
-		"annotated, wrong":            {o: pool, node: node("10.0.0.0/24", ""), problem: true},
-		"annotated, taken":            {node: node("2001:db8:5::/64", ""), others: map[string]srv6Node{"m": of("2001:db8:5::/56", false, 1)}, problem: true},
-		"annotated later":             {o: pool, node: node("2001:db8:5::/64", ""), others: map[string]srv6Node{"n": of("2001:db8:1::/64", true, 1)}, want: "2001:db8:5::/64"},
-		"last of the pool":            {o: pool, others: map[string]srv6Node{"m": of("2001:db8:1::/64", true, 1)}, want: "2001:db8:1:1::/64"},
-		"pool is full":                {o: pool, others: map[string]srv6Node{"m": of("2001:db8:1::/48", false, 1)}, problem: true},
-		"keeps its own":               {o: pool, others: map[string]srv6Node{"n": of("2001:db8:9::/64", true, 1)}},
-		"written by hand":             {o: pool, node: node("2001:db8:5::/64", ""), others: map[string]srv6Node{"n": of("2001:db8:9::/64", false, 1)}},
-		"older one has it":            {o: pool, others: map[string]srv6Node{"n": of("2001:db8:1::/64", true, 2), "m": of("2001:db8:1::/64", false, 1)}, want: "2001:db8:1:1::/64"},
-		"younger one wants it":        {o: pool, others: map[string]srv6Node{"n": of("2001:db8:1::/64", true, 1), "m": of("2001:db8:1::/64", false, 2)}},
-		"end of the pod CIDR":         {o: podCIDR, node: node("", "2001:db8:7:10::/60"), want: "2001:db8:7:1f::/64"},
-		"pod CIDR of no more":         {o: podCIDR, node: node("", "2001:db8:7:10::/64"), problem: true},
-		"no IPv6 pod CIDR":            {o: podCIDR, node: node("", "10.0.0.0/24"), problem: true},
-		"annotated beside a pod CIDR": {o: podCIDR, node: node("2001:db8:5::/64", "10.0.0.0/24"), want: "2001:db8:5::/64"},
+		"none asked for":                 {},
+		"annotated":                      {node: node("2001:db8:5::/64", ""), want: "2001:db8:5::/64"},
+		"annotated, wrong":               {o: pool, node: node("10.0.0.0/24", ""), problem: true},
+		"annotated, taken":               {node: node("2001:db8:5::/64", ""), others: map[string]srv6Node{"m": of("2001:db8:5::/56", false, 1)}, problem: true},
+		"annotated later":                {o: pool, node: node("2001:db8:5::/64", ""), others: map[string]srv6Node{"n": of("2001:db8:1::/64", true, 1)}, want: "2001:db8:5::/64"},
+		"last of the pool":               {o: pool, others: map[string]srv6Node{"m": of("2001:db8:1::/64", true, 1)}, want: "2001:db8:1:1::/64"},
+		"pool is full":                   {o: pool, others: map[string]srv6Node{"m": of("2001:db8:1::/48", false, 1)}, problem: true},
+		"keeps its own":                  {o: pool, others: map[string]srv6Node{"n": of("2001:db8:9::/64", true, 1)}},
+		"written by hand":                {o: pool, node: node("2001:db8:5::/64", ""), others: map[string]srv6Node{"n": of("2001:db8:9::/64", false, 1)}},
+		"older one has it":               {o: pool, others: map[string]srv6Node{"n": of("2001:db8:1::/64", true, 2), "m": of("2001:db8:1::/64", false, 1)}, want: "2001:db8:1:1::/64"},
+		"younger one wants it":           {o: pool, others: map[string]srv6Node{"n": of("2001:db8:1::/64", true, 1), "m": of("2001:db8:1::/64", false, 2)}},
+		"end of the pod CIDR":            {o: podCIDR, node: node("", "2001:db8:7:10::/60"), want: "2001:db8:7:1f::/64"},
+		"pod CIDR of no more":            {o: podCIDR, node: node("", "2001:db8:7:10::/64"), problem: true},
+		"no IPv6 pod CIDR":               {o: podCIDR, node: node("", "10.0.0.0/24"), problem: true},
+		"annotated alongside a pod CIDR": {o: podCIDR, node: node("2001:db8:5::/64", "10.0.0.0/24"), want: "2001:db8:5::/64"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newAllocator(c.o, slog.New(slog.DiscardHandler))

@@ -148,7 +148,7 @@ func (s *Source) NetworkUID(name string) string {
 	return s.p.networks[name].uid
 }
 
-// Concerned returns the keys that a change of a binding may concern beside its
+// Concerned returns the keys that a change of a binding may concern besides its
 // own: those of the endpoints here that claim it, the ones being deleted
 // included, and after a change of an FDBEntry those of their other bindings,
 // which depend on it.

@@ -153,7 +153,7 @@ func TestOrderOfArrivalDoesNotMatter(t *testing.T) {
 	}
 }
 
-// checkScene judges the scene's outcome by hand.
+// checkScene checks the scene's outcome by hand.
 func checkScene(t *testing.T, s desired.State) {
 	t.Helper()
 	if len(s.Networks) != 2 || s.Networks["red"].ID != 100 || s.Networks["blue"].ID != 200 {

@@ -112,7 +112,7 @@ func TestGoneAndOutOfService(t *testing.T) {
 	w.want("n03", true, Nothing)
 	w.r.Forget("n02")
 	if got := len(w.r.Verdicts(w.now)); got != 4 {
-		t.Errorf("%d judged, want 4", got)
+		t.Errorf("%d checked, want 4", got)
 	}
 }
 
@@ -144,7 +144,7 @@ func TestWatchBreaks(t *testing.T) {
 	w.want("n01", false, Nothing)
 	w.r.Watching(false, w.now)
 	if got := w.r.Verdicts(w.now); got != nil {
-		t.Errorf("judged without a watch: %v", got)
+		t.Errorf("checked without a watch: %v", got)
 	}
 	w.pass(5 * time.Minute)
 	w.r.Watching(true, w.now)

@@ -60,7 +60,7 @@ func (c *cluster) well(n *lab.Node) {
 	})
 }
 
-// Beside a living agent everything is well, frames go on, and what is planted is
+// Alongside a living agent everything is well, frames go on, and what is planted is
 // seen by name: an underlay that is too narrow, an agent over there that is dead,
 // one here that was killed. What each repair says makes it well again.
 func TestDoctorBesideAnAgent(t *testing.T) {

@@ -161,7 +161,7 @@ func TestIsolationOnTheReceivingSide(t *testing.T) {
 				fmt.Sprintf("ip route replace %s/32 %s", k.pod.IP4(), via),
 				fmt.Sprintf("ip -6 route replace %s/128 %s", k.pod.IP6(), via))
 			allowed := segment == 7
-			all := trials(k.station, k.pod, outcome{allowed, allowed})
+			all := trials(k.host, k.pod, outcome{allowed, allowed})
 			testnet.Eventually(t, patience, "the policy", func() error { number++; return k.run(number, all) })
 			before := denied()
 			number++

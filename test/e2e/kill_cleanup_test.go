@@ -96,7 +96,7 @@ func TestCleanupRemovesOursAndNothingElse(t *testing.T) {
 		{"--run-dir", t.TempDir(), "--bpffs", testnet.BPFFS(t)},
 		{"--run-dir", t.TempDir(), "--node-name", "other"}} {
 		if out, err := s.cleanup(args...); err == nil || !strings.Contains(out, "is running: stop it first") {
-			t.Errorf("cleanup %v beside a running agent: %v: %s", args, err, out)
+			t.Errorf("cleanup %v alongside a running agent: %v: %s", args, err, out)
 		}
 	}
 	s.reachAll()

@@ -16,7 +16,7 @@ import (
 )
 
 // Locators that end inside of a byte: pings between the nodes, all frames over
-// SRv6, and the node's own network beside it untouched, before picot, with it,
+// SRv6, and the node's own network alongside it untouched, before picot, with it,
 // and after its death.
 func TestLocatorLengths(t *testing.T) {
 	t.Parallel()

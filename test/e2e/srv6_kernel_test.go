@@ -27,8 +27,8 @@ import (
 // that veth. It is the pod's MAC here, so that the pod's stack takes the frame.
 type kernelPeer struct {
 	*cluster
-	pod, station *lab.Pod
-	linux        *lab.Node
+	pod, host *lab.Pod
+	linux     *lab.Node
 }
 
 func newKernelPeer(t *testing.T) *kernelPeer {
@@ -39,11 +39,11 @@ func newKernelPeer(t *testing.T) *kernelPeer {
 	picot := c.node(lab.NodeOptions{})
 	k.linux = c.node(lab.NodeOptions{Name: "linux", NoAgent: true})
 	k.pod = c.pod(picot, 1)
-	k.station = c.pod(k.linux, 5)
+	k.host = c.pod(k.linux, 5)
 	c.on(k.linux,
 		"sysctl -qw net.ipv4.ip_forward=1 net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.default.rp_filter=0",
-		fmt.Sprintf("ip link set %s address %s up", k.station.Device, k.pod.MAC),
-		fmt.Sprintf("sysctl -qw net.ipv4.conf.%s.rp_filter=0", k.station.Device),
+		fmt.Sprintf("ip link set %s address %s up", k.host.Device, k.pod.MAC),
+		fmt.Sprintf("sysctl -qw net.ipv4.conf.%s.rp_filter=0", k.host.Device),
 		// A checksum the host left to the device stays undone on a chain of
 		// veths. On a wire it does not: the last device before it fills it in.
 		"ethtool -K "+lab.UplinkDevice+" tx off")
@@ -63,7 +63,7 @@ func (c *cluster) sid(n *lab.Node, segment uint32) netip.Addr {
 func (k *kernelPeer) decapsulate() {
 	k.t.Helper()
 	k.on(k.linux, fmt.Sprintf("ip -6 route add %s/128 encap seg6local action End.DX2 oif %s dev %s",
-		k.sid(k.linux, 7), k.station.Device, lab.UplinkDevice))
+		k.sid(k.linux, 7), k.host.Device, lab.UplinkDevice))
 }
 
 // encapsulate has the kernel send what the host has for the pod to picot.
@@ -76,7 +76,7 @@ func (k *kernelPeer) encapsulate(mode string, source netip.Addr) {
 		fmt.Sprintf("ip -6 route add %s/128 %s", k.pod.IP6(), via))
 	// No one answers ARP or ND for the pod here.
 	for _, a := range k.pod.Addresses {
-		k.on(k.station, fmt.Sprintf("ip neigh add %s lladdr %s dev %s", a, k.pod.MAC, lab.PodDevice))
+		k.on(k.host, fmt.Sprintf("ip neigh add %s lladdr %s dev %s", a, k.pod.MAC, lab.PodDevice))
 	}
 }
 
@@ -106,18 +106,18 @@ func kernelBothWays(t *testing.T, mode, segmentsLeft string) {
 	k.encapsulate(mode, source)
 
 	wire := k.dump(k.underlay(), k.linux.RouterIf, "ip6")
-	for _, a := range k.station.Addresses {
+	for _, a := range k.host.Addresses {
 		k.ping(k.pod, 20, "-i", "0.01", a.String())
 	}
 	// The other way a flow begins, with all sizes that fit.
 	for _, size := range []string{"0", "56", "1300"} {
 		for _, a := range k.pod.Addresses {
-			k.ping(k.station, 5, "-i", "0.01", "-s", size, a.String())
+			k.ping(k.host, 5, "-i", "0.01", "-s", size, a.String())
 		}
 	}
 	wire.stop()
 	for _, a := range k.pod.Addresses {
-		k.iperf(k.station, k.pod, a.String(), true)
+		k.iperf(k.host, k.pod, a.String(), true)
 	}
 	ours := wire.tshark(fmt.Sprintf("ipv6.dst == %s", k.sid(k.linux, 7)), "ipv6.nxt")
 	theirs := wire.tshark(fmt.Sprintf("ipv6.src == %s", source), "ipv6.routing.segleft")
@@ -144,7 +144,7 @@ func TestKernelSRv6FromUnknownSourceIsRefused(t *testing.T) {
 	k.decapsulate()
 	k.encapsulate("l2encap", netip.MustParseAddr("2001:db8:ff::1"))
 	k.must(inBoth(func(f family) error {
-		out, err := k.station.Run(k.ctx, "ping", "-q", "-c", "3", "-i", "0.05", "-W", "1", f.of(k.pod).String())
+		out, err := k.host.Run(k.ctx, "ping", "-q", "-c", "3", "-i", "0.05", "-W", "1", f.of(k.pod).String())
 		if err == nil || !strings.Contains(out, "100% packet loss") {
 			return fmt.Errorf("it got through:\n%s", out)
 		}

@@ -39,7 +39,7 @@ func TestUpgradeThatDoesNotFitIsAColdStart(t *testing.T) {
 	s.must(next.Start())
 	ended := make(chan error, 1)
 	go func() { ended <- next.Wait() }()
-	testnet.Eventually(t, patience, "the older agent leaves", func() error {
+	testnet.Eventually(t, patience, "the old agent leaves", func() error {
 		if s.n1.Running() {
 			return errNone
 		}
@@ -55,7 +55,7 @@ func TestUpgradeThatDoesNotFitIsAColdStart(t *testing.T) {
 	}
 	s.must(next.Process.Signal(syscall.SIGTERM))
 	if err := <-ended; err != nil || !strings.Contains(log.String(), "no takeover: cold start") || !strings.Contains(log.String(), "geometry") {
-		t.Errorf("the newer agent: %v\n%s", err, log.String())
+		t.Errorf("the new agent: %v\n%s", err, log.String())
 	}
 	s.must(s.n1.Start(s.ctx))
 	s.ready()

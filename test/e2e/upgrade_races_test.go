@@ -88,9 +88,9 @@ func TestUpgradeRaces(t *testing.T) {
 		t.Errorf("the second client got: %v", err)
 	}
 	if log := s.n1.Log()[from:]; strings.Contains(log, "cold start") || !strings.Contains(log, "took over") {
-		t.Errorf("beside one that waits:\n%s", log)
+		t.Errorf("alongside one that waits:\n%s", log)
 	}
-	s.answered("after a takeover beside one that waits")
+	s.answered("after a takeover alongside one that waits")
 
 	// A question that lay there while the agent stood still is from no one.
 	from = len(s.n1.Log())
@@ -134,7 +134,7 @@ func TestUpgradeRaces(t *testing.T) {
 	}()
 	s.must(s.n1.Start(s.ctx))
 	s.ready()
-	s.answered("beside another program")
+	s.answered("alongside another program")
 
 	// A run directory that takes no socket is found out before the older one goes.
 	dir := s.n1.RunDir()

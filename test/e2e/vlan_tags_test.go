@@ -102,7 +102,7 @@ func TestVLANInlineTagsSurvive(t *testing.T) {
 	c.account()
 }
 
-// pushTags tags what leaves a pod, as tc would: the last tag stays beside the
+// pushTags tags what leaves a pod, as tc would: the last tag stays alongside the
 // frame, where the device is to put it in. The returned function ends that.
 func pushTags(t *testing.T, p *lab.Pod, tags []vlanTag) (remove func()) {
 	t.Helper()
@@ -147,7 +147,7 @@ func sendOffloaded(t *testing.T, from, to *lab.Pod) [][]byte {
 	return want
 }
 
-// A tag that travels beside the frame is put back into it, and arrives.
+// A tag that travels outside the frame is put back into it, and arrives.
 func TestVLANOffloadedTagsSurvive(t *testing.T) {
 	t.Parallel()
 	c := fourPods(t)
@@ -164,7 +164,7 @@ func TestVLANOffloadedTagsSurvive(t *testing.T) {
 }
 
 // The control of the test before: under a program that only redirects, the same
-// frames enter the untagged network, and the same judgement reports it.
+// frames enter the untagged network, and the same check reports it.
 func TestControlVLANWithoutReinsertionLeaks(t *testing.T) {
 	t.Parallel()
 	c := fourPods(t)

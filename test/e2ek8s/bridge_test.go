@@ -22,13 +22,13 @@ import (
 func TestGuestBridgesTwoPorts(t *testing.T) {
 	l := newLearnLab(t, patient...)
 	w3 := l.addOpenPod("vm3")
-	m := stationN(90)
+	m := hostN(90)
 	l.w1.send(m.garp(t))
 	l.w1.send(m.na(t, 0x20))
 	l.wantHolder(m, "node1", m.v4, m.v6)
-	c, static := l.newWire(l.c), stationOf(t, l.c)
+	c, static := l.newWire(l.c), hostOf(t, l.c)
 	// A host for each frame: the loop moves its binding to the guest.
-	learned := []station{stationN(91), stationN(92)}
+	learned := []host{hostN(91), hostN(92)}
 	for _, s := range learned {
 		l.w2.send(s.garp(t))
 		l.w2.send(s.na(t, 0x20))
@@ -37,11 +37,11 @@ func TestGuestBridgesTwoPorts(t *testing.T) {
 	for _, s := range []struct {
 		name   string
 		wire   *wire
-		from   []station
+		from   []host
 		most   int64 // turns
 		reason string
 	}{
-		{"static", c, []station{static, static}, 1, "static_mac_conflict"},
+		{"static", c, []host{static, static}, 1, "static_mac_conflict"},
 		// Burst and rate of the port, for the seconds it may take.
 		{"learned", l.w2, learned, 10_000, "mac_flapping"},
 	} {
@@ -56,16 +56,16 @@ func TestGuestBridgesTwoPorts(t *testing.T) {
 			})
 			before := l.dropped(l.n1, "vm3", s.reason)
 			s.wire.send(frame)
-			l.eventually(20*time.Second, fmt.Sprintf("frame %d from a %s station to end", i, s.name), func() error {
+			l.eventually(20*time.Second, fmt.Sprintf("frame %d from a %s host to end", i, s.name), func() error {
 				if n := l.dropped(l.n1, "vm3", s.reason) - before; n == 0 {
 					return fmt.Errorf("%d turns so far, nothing dropped as %s", turns.Load(), s.reason)
 				}
 				return nil
 			})
 			if n := turns.Load(); n == 0 || n > s.most {
-				t.Errorf("frame %d from a %s station came round %d times, want 1 to %d", i, s.name, n, s.most)
+				t.Errorf("frame %d from a %s host came round %d times, want 1 to %d", i, s.name, n, s.most)
 			} else {
-				t.Logf("frame %d from a %s station: %d turns", i, s.name, n)
+				t.Logf("frame %d from a %s host: %d turns", i, s.name, n)
 			}
 			l.w1.onFrame(func([]byte) {})
 		}

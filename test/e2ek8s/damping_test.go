@@ -20,7 +20,7 @@ import (
 
 // answers has a wire answer ARP requests for a host, as one that is there and
 // hears frames with exactly these tags.
-func (w *wire) answers(s station, tags ...byte) {
+func (w *wire) answers(s host, tags ...byte) {
 	plain := frameOf(w.t, ethernet(everybody, s.mac, layers.EthernetTypeARP), &layers.ARP{
 		AddrType: layers.LinkTypeEthernet, Protocol: layers.EthernetTypeIPv4, HwAddressSize: 6, ProtAddressSize: 4, Operation: 2,
 		SourceHwAddress: s.mac, SourceProtAddress: s.v4.AsSlice(), DstHwAddress: make([]byte, 6), DstProtAddress: make([]byte, 4),
@@ -41,7 +41,7 @@ func (w *wire) answers(s station, tags ...byte) {
 }
 
 // staysAt checks for a while that a host does not move.
-func (c *cluster) staysAt(s station, node string, span time.Duration) {
+func (c *cluster) staysAt(s host, node string, span time.Duration) {
 	c.t.Helper()
 	for end := time.Now().Add(span); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 		if got := c.holder(s.mac); got != node {
@@ -51,7 +51,7 @@ func (c *cluster) staysAt(s station, node string, span time.Duration) {
 }
 
 // frozen reports whether a host's MAC and address are held where they are.
-func (c *cluster) frozen(s station) (mac, ip bool) {
+func (c *cluster) frozen(s host) (mac, ip bool) {
 	c.t.Helper()
 	if f := c.fdbEntry(s.mac); f != nil && f.Status != nil {
 		mac = f.Status.FrozenUntil != nil
@@ -64,7 +64,7 @@ func (c *cluster) frozen(s station) (mac, ip bool) {
 
 // shuttle announces a host on both nodes in turn until it is frozen, and
 // returns where.
-func (l *learnLab) shuttle(s station, next int) (node int, moves int) {
+func (l *learnLab) shuttle(s host, next int) (node int, moves int) {
 	l.t.Helper()
 	wires, nodes := []*wire{l.w1, l.w2}, []*lab.Node{l.n1, l.n2}
 	for moves = 1; moves < 12; moves++ {
@@ -94,7 +94,7 @@ func (l *learnLab) shuttle(s station, next int) (node int, moves int) {
 func TestDamping(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, append(patient, "--learn-freeze=20s", "--learn-move-window=2m")...)
-	s := stationN(3)
+	s := hostN(3)
 	l.w1.answers(s)
 	l.w1.send(s.garp(t))
 	l.wantHolder(s, "node1", s.v4)
@@ -111,7 +111,7 @@ func TestDamping(t *testing.T) {
 	l.staysAt(s, "node1", time.Second)
 	l.w1.onFrame(func([]byte) {})
 
-	s = stationN(4)
+	s = hostN(4)
 	l.w1.send(s.garp(t))
 	l.wantHolder(s, "node1", s.v4)
 	at, moves := l.shuttle(s, 0)
@@ -123,7 +123,7 @@ func TestDamping(t *testing.T) {
 	l.wantEvent(pods[at], "Frozen")
 	stop := wires[1-at].repeat(50*time.Millisecond, s.garp(t), s.udp(t, l.c.MAC, l.c.IP4()))
 	l.staysAt(s, nodes[at].Name, 2*time.Second)
-	l.reachesStation(s, wires[at])
+	l.reachesHost(s, wires[at])
 	stop()
 	if out, err := nodes[1-at].Run(within(t, 10*time.Second), picot, "fdb", "clear", "red", s.mac.String(), "--run-dir", nodes[1-at].RunDir()); err == nil {
 		t.Errorf("the other node cleared it: %s", out)
@@ -157,8 +157,8 @@ func TestDamping(t *testing.T) {
 	l.wantHolder(s, nodes[1-at].Name, s.v4)
 }
 
-// reachesStation waits until what c sends to a host comes out of a wire.
-func (l *learnLab) reachesStation(s station, w *wire) {
+// reachesHost waits until what c sends to a host comes out of a wire.
+func (l *learnLab) reachesHost(s host, w *wire) {
 	l.t.Helper()
 	came := make(chan struct{}, 1)
 	w.onFrame(func(b []byte) {

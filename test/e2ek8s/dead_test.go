@@ -82,15 +82,15 @@ func (c *cluster) wantAlive(n, at *lab.Node, alive bool) {
 // asker asks for addresses on a wire in every way there is, and counts who
 // answers.
 type asker struct {
-	station
+	host
 	w *wire
 
 	mu      sync.Mutex
 	answers map[string]int // guarded by mu; by "ARP", "NS" or "DAD", and the address
 }
 
-func newAsker(w *wire, s station) *asker {
-	a := &asker{station: s, w: w, answers: map[string]int{}}
+func newAsker(w *wire, s host) *asker {
+	a := &asker{host: s, w: w, answers: map[string]int{}}
 	w.onFrame(func(b []byte) {
 		var key string
 		switch {
@@ -111,16 +111,16 @@ func newAsker(w *wire, s station) *asker {
 }
 
 // ask asks once for a host's addresses.
-func (a *asker) ask(t *testing.T, who station) {
+func (a *asker) ask(t *testing.T, who host) {
 	t.Helper()
 	a.w.send(a.arp(t, a.v4, who.v4))
 	a.w.send(a.ns(t, who.v6))
-	a.w.send(station{mac: a.mac, v6: who.v6}.dad(t))
+	a.w.send(host{mac: a.mac, v6: who.v6}.dad(t))
 }
 
 // take returns how often a host was answered for since the last take, by each
 // way of asking.
-func (a *asker) take(who station) (n [3]int) {
+func (a *asker) take(who host) (n [3]int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for i, key := range []string{"ARP " + who.v4.String(), "NS " + who.v6.String(), "DAD " + who.v6.String()} {
@@ -131,7 +131,7 @@ func (a *asker) take(who station) (n [3]int) {
 }
 
 // wantAnswers waits until a host is answered for in every way.
-func (l *learnLab) wantAnswers(a *asker, who station) {
+func (l *learnLab) wantAnswers(a *asker, who host) {
 	l.t.Helper()
 	a.take(who)
 	var got [3]int
@@ -150,7 +150,7 @@ func (l *learnLab) wantAnswers(a *asker, who station) {
 
 // wantSilence asks for hosts for a while, and for one that is there as often:
 // that one alone is answered for.
-func (l *learnLab) wantSilence(a *asker, there station, gone ...station) {
+func (l *learnLab) wantSilence(a *asker, there host, gone ...host) {
 	l.t.Helper()
 	for _, s := range append(gone, there) {
 		a.take(s)
@@ -177,7 +177,7 @@ func (l *learnLab) wantSilence(a *asker, there station, gone ...station) {
 }
 
 // leavesFor waits until a frame of c for a host leaves node1 for node2.
-func (l *learnLab) leavesFor(s station) {
+func (l *learnLab) leavesFor(s host) {
 	l.t.Helper()
 	underlay, from := l.newWireAt(l.DoUnderlay, l.n1.RouterIf), l.newWire(l.c)
 	came := make(chan struct{}, 1)
@@ -190,7 +190,7 @@ func (l *learnLab) leavesFor(s station) {
 			}
 		}
 	})
-	c := l.asStation(l.c)
+	c := l.asHost(l.c)
 	l.eventually(20*time.Second, "a frame for "+s.mac.String()+" on its way to node2", func() error {
 		from.send(c.udp(l.t, s.mac.String(), s.v4))
 		select {
@@ -202,18 +202,18 @@ func (l *learnLab) leavesFor(s station) {
 	})
 }
 
-// asStation is a pod as a host.
-func (l *learnLab) asStation(p *lab.Pod) station {
+// asHost is a pod as a host.
+func (l *learnLab) asHost(p *lab.Pod) host {
 	l.t.Helper()
 	mac, err := net.ParseMAC(p.MAC)
 	testnet.Must(l.t, err)
-	return station{mac: mac, v4: p.IP4(), v6: p.IP6()}
+	return host{mac: mac, v4: p.IP4(), v6: p.IP6()}
 }
 
 // silentHost gives vm2's own stack addresses: it speaks once, then only answers.
-func (l *learnLab) silentHost() station {
+func (l *learnLab) silentHost() host {
 	l.t.Helper()
-	s := station{mac: l.deviceMAC(l.vm2), v4: netip.MustParseAddr("10.0.0.90"), v6: netip.MustParseAddr("fd00:10::90")}
+	s := host{mac: l.deviceMAC(l.vm2), v4: netip.MustParseAddr("10.0.0.90"), v6: netip.MustParseAddr("fd00:10::90")}
 	for _, a := range []string{"10.0.0.90/24", "fd00:10::90/64"} {
 		_, err := l.vm2.Run(within(l.t, 10*time.Second), "ip", "addr", "add", a, "dev", lab.PodDevice, "nodad")
 		testnet.Must(l.t, err)
@@ -225,7 +225,7 @@ func (l *learnLab) silentHost() station {
 }
 
 // wantReachable waits until c reaches a host by both its addresses.
-func (l *learnLab) wantReachable(s station) {
+func (l *learnLab) wantReachable(s host) {
 	l.t.Helper()
 	for _, a := range []netip.Addr{s.v4, s.v6} {
 		l.eventually(30*time.Second, fmt.Sprintf("c reaches %s", a), func() error {
@@ -237,7 +237,7 @@ func (l *learnLab) wantReachable(s station) {
 
 // freeze keeps a host where it is for as long as that may be, as too many moves
 // would.
-func (l *learnLab) freeze(s station) {
+func (l *learnLab) freeze(s host) {
 	l.t.Helper()
 	patch := []byte(fmt.Sprintf(`{"status":{"frozenUntil":%q}}`, time.Now().Add(time.Hour).UTC().Format("2006-01-02T15:04:05.000000Z")))
 	testnet.Must(l.t, l.api.Patch(within(l.t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceFDBEntries}, name("red", s.mac.String()), "", patch, &v1alpha1.FDBEntry{}))
@@ -253,17 +253,17 @@ func (l *learnLab) freeze(s station) {
 func TestDeadNode(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, mortal...)
-	silent, moving := l.silentHost(), stationN(31)
+	silent, moving := l.silentHost(), hostN(31)
 	stop := l.w2.repeat(200*time.Millisecond, moving.garp(t), moving.na(t, 0x20))
 	l.wantHolder(moving, "node2", moving.v4, moving.v6)
 	l.wantAlive(l.n2, l.n1, true)
-	a, c := newAsker(l.w1, stationN(30)), l.asStation(l.c)
-	for _, s := range []station{silent, moving, c} {
+	a, c := newAsker(l.w1, hostN(30)), l.asHost(l.c)
+	for _, s := range []host{silent, moving, c} {
 		l.wantAnswers(a, s)
 	}
 
 	l.freeze(moving)
-	l.eventually(20*time.Second, "node1 to refuse a frozen station", func() error {
+	l.eventually(20*time.Second, "node1 to refuse a frozen host", func() error {
 		l.w1.send(moving.garp(t))
 		s, err := l.n1.Status(within(t, 10*time.Second))
 		if err != nil || s.Learning == nil || s.Learning.Refused["frozen"] == 0 {
@@ -278,7 +278,7 @@ func TestDeadNode(t *testing.T) {
 	l.wantAlive(l.n2, l.n1, false)
 	t.Logf("Alive went false %v after the cut, a Lease is stale after 3 s", time.Since(began).Round(10*time.Millisecond))
 	l.wantSilence(a, c, silent, moving)
-	for _, s := range []station{silent, moving} {
+	for _, s := range []host{silent, moving} {
 		testnet.Must(t, l.forwards(l.n1, s.mac, "node2"))
 		l.leavesFor(s)
 	}
@@ -289,7 +289,7 @@ func TestDeadNode(t *testing.T) {
 	began = time.Now()
 	stop = l.w1.repeat(200*time.Millisecond, moving.garp(t), moving.na(t, 0x20))
 	defer stop()
-	l.eventually(20*time.Second, "node1 to have the station that came", func() error {
+	l.eventually(20*time.Second, "node1 to have the host that came", func() error {
 		if got := l.holder(moving.mac); got != "node1" {
 			return fmt.Errorf("%q has it", got)
 		}

@@ -14,7 +14,7 @@ import (
 	"picot.dev/picot/internal/lab/testnet"
 )
 
-// addOpenPod adds a pod to node1 whose MACs are learned, beside vm1 and c.
+// addOpenPod adds a pod to node1 whose MACs are learned, alongside vm1 and c.
 func (l *learnLab) addOpenPod(name string) *wire {
 	l.t.Helper()
 	p := l.addPod(l.n1, name, func(o *lab.PodOptions) { o.MAC, o.Addresses = "", nil })
@@ -23,9 +23,9 @@ func (l *learnLab) addOpenPod(name string) *wire {
 }
 
 // host gives a pod's own stack addresses that it never speaks of, and announces them.
-func (l *learnLab) host(p *lab.Pod, w *wire, n int) station {
+func (l *learnLab) host(p *lab.Pod, w *wire, n int) host {
 	l.t.Helper()
-	s := stationN(n)
+	s := hostN(n)
 	s.mac = l.deviceMAC(p)
 	for _, a := range []string{s.v4.String() + "/24", s.v6.String() + "/64"} {
 		_, err := p.Run(within(l.t, 10*time.Second), "ip", "addr", "add", a, "dev", lab.PodDevice, "nodad")
@@ -38,21 +38,21 @@ func (l *learnLab) host(p *lab.Pod, w *wire, n int) station {
 }
 
 // as is a host with another's addresses.
-func (s station) as(o station) station {
+func (s host) as(o host) host {
 	s.v4, s.v6 = o.v4, o.v6
 	return s
 }
 
-// stationOf is a pod as a host.
-func stationOf(t *testing.T, p *lab.Pod) station {
+// hostOf is a pod as a host.
+func hostOf(t *testing.T, p *lab.Pod) host {
 	t.Helper()
 	mac, err := net.ParseMAC(p.MAC)
 	testnet.Must(t, err)
-	return station{mac, p.IP4(), p.IP6()}
+	return host{mac, p.IP4(), p.IP6()}
 }
 
 // packets are ordinary packets to another host in both families.
-func (s station) packets(t *testing.T, to station) [][]byte {
+func (s host) packets(t *testing.T, to host) [][]byte {
 	t.Helper()
 	return [][]byte{s.udp(t, to.mac.String(), to.v4), s.icmp6(t, s.v6, to.v6, to.mac, 128, make([]byte, 4))}
 }
@@ -60,13 +60,13 @@ func (s station) packets(t *testing.T, to station) [][]byte {
 // questioner asks for addresses as a pod does, past its stack.
 type questioner struct {
 	*wire
-	station
+	host
 	answers chan []byte
 }
 
 func (l *learnLab) newQuestioner(p *lab.Pod) *questioner {
 	l.t.Helper()
-	a := &questioner{l.newWire(p), stationOf(l.t, p), make(chan []byte, 64)}
+	a := &questioner{l.newWire(p), hostOf(l.t, p), make(chan []byte, 64)}
 	a.onFrame(func(b []byte) {
 		if isAnswer(b) {
 			select {
@@ -118,7 +118,7 @@ func (a *questioner) answer(target netip.Addr, wait time.Duration) (net.Hardware
 }
 
 // wantUnmoved checks that a host's addresses have never changed hands.
-func (l *learnLab) wantUnmoved(s station) {
+func (l *learnLab) wantUnmoved(s host) {
 	l.t.Helper()
 	for _, ip := range []netip.Addr{s.v4, s.v6} {
 		n := l.neighbor(ip)
@@ -136,18 +136,18 @@ func TestPacketsTakeNoAddress(t *testing.T) {
 	l := newLearnLab(t)
 	w3 := l.addOpenPod("vm3")
 	a, d := l.host(l.vm1, l.w1, 40), l.host(l.vm2, l.w2, 41)
-	near, far := stationN(42), stationN(43)
+	near, far := hostN(42), hostN(43)
 	c := l.newQuestioner(l.c)
 	for range 40 {
-		for _, b := range [][][]byte{near.as(a).packets(t, c.station), near.as(d).packets(t, c.station)} {
+		for _, b := range [][][]byte{near.as(a).packets(t, c.host), near.as(d).packets(t, c.host)} {
 			w3.send(b[0])
 			w3.send(b[1])
 		}
-		for _, b := range far.as(a).packets(t, c.station) {
+		for _, b := range far.as(a).packets(t, c.host) {
 			l.w2.send(b)
 		}
 		time.Sleep(120 * time.Millisecond) // more than the short slot: each round claims again
-		for _, s := range []station{a, d} {
+		for _, s := range []host{a, d} {
 			for _, ip := range []netip.Addr{s.v4, s.v6} {
 				if mac, err := c.ask(ip, 10*time.Second); err != nil || mac.String() != s.mac.String() {
 					t.Fatalf("%s is said to be at %s (%v), want %s", ip, mac, err, s.mac)
@@ -167,13 +167,13 @@ func TestPacketsTakeNoAddress(t *testing.T) {
 // fails, the other router has MAC and addresses with its first announcement (S9).
 func TestTwoMACsOfOnePort(t *testing.T) {
 	l := newLearnLab(t, patient...)
-	v := stationN(50)
+	v := hostN(50)
 	v.mac = net.HardwareAddr{0, 0, 0x5e, 0, 1, 0x33}
-	base := stationN(51).as(v)
+	base := hostN(51).as(v)
 	for i := range 20 {
 		l.w1.send(v.garp(t))
 		l.w1.send(v.na(t, 0x20))
-		for _, b := range base.packets(t, stationOf(t, l.c)) {
+		for _, b := range base.packets(t, hostOf(t, l.c)) {
 			l.w1.send(b)
 		}
 		time.Sleep(150 * time.Millisecond)
@@ -202,7 +202,7 @@ func TestTwoMACsOfOnePort(t *testing.T) {
 // that. It is asked once it has them, and is reached (S10).
 func TestSilentHost(t *testing.T) {
 	l := newLearnLab(t)
-	s := stationN(60)
+	s := hostN(60)
 	s.mac = l.deviceMAC(l.vm1)
 	run := func(args ...string) {
 		t.Helper()
@@ -228,12 +228,12 @@ func TestFirstContact(t *testing.T) {
 	c := l.newQuestioner(l.c)
 	var took []time.Duration
 	for i := range 20 {
-		s, w, node := stationN(70+i), l.w1, "node1"
+		s, w, node := hostN(70+i), l.w1, "node1"
 		if i%2 == 1 {
 			w, node = l.w2, "node2"
 		}
 		// Not to the pod: its stack would answer, and so ask for the address itself until it gets it.
-		packets := s.packets(t, stationN(69))
+		packets := s.packets(t, hostN(69))
 		ip, speaks := s.v4, packets[0]
 		if i%4 > 1 {
 			ip, speaks = s.v6, packets[1]

@@ -37,7 +37,7 @@ func TestWatchExpired(t *testing.T) {
 	// A binding of another node that goes while no one looks.
 	c.plant(v1alpha1.SourceLearned, "node3", remoteMAC, remoteIPs...)
 	for _, n := range c.Nodes() {
-		c.eventually(20*time.Second, n.Name+" to know the learned station", func() error { return c.knows(n, remoteMAC, true) })
+		c.eventually(20*time.Second, n.Name+" to know the learned host", func() error { return c.knows(n, remoteMAC, true) })
 	}
 	floods := c.floods(a, pods[1], pods[2])
 	written := len(c.writes())

@@ -106,7 +106,7 @@ func (c *cluster) holder(mac net.HardwareAddr) string {
 
 // wantHolder waits until a host's MAC and the addresses named are learned on
 // node, and every node's table reports it.
-func (c *cluster) wantHolder(s station, node string, ips ...netip.Addr) {
+func (c *cluster) wantHolder(s host, node string, ips ...netip.Addr) {
 	c.t.Helper()
 	c.eventually(20*time.Second, fmt.Sprintf("%s %v on %s", s.mac, ips, node), func() error {
 		f := c.fdbEntry(s.mac)
@@ -146,7 +146,7 @@ func (c *cluster) forwards(n *lab.Node, mac net.HardwareAddr, node string) error
 }
 
 // wantNobody waits until nothing is left of a host.
-func (c *cluster) wantNobody(limit time.Duration, s station) {
+func (c *cluster) wantNobody(limit time.Duration, s host) {
 	c.t.Helper()
 	c.eventually(limit, s.mac.String()+" to be forgotten", func() error {
 		if c.fdbEntry(s.mac) != nil || c.neighbor(s.v4) != nil || c.neighbor(s.v6) != nil {
@@ -184,16 +184,16 @@ func TestMoves(t *testing.T) {
 	number := 0
 	for _, kind := range []struct {
 		name     string
-		announce func(station) []byte
+		announce func(host) []byte
 		v6       bool
 	}{
-		{"GARP", func(s station) []byte { return s.garp(t) }, false},
-		{"RARP", func(s station) []byte { return s.rarp(t) }, false},
-		{"NA", func(s station) []byte { return s.na(t, 0x20) }, true},
+		{"GARP", func(s host) []byte { return s.garp(t) }, false},
+		{"RARP", func(s host) []byte { return s.rarp(t) }, false},
+		{"NA", func(s host) []byte { return s.na(t, 0x20) }, true},
 	} {
 		var took []time.Duration
 		for range 8 {
-			s := stationN(number)
+			s := hostN(number)
 			number++
 			to := s.v4
 			l.w1.send(s.garp(t))
@@ -218,7 +218,7 @@ func TestMoves(t *testing.T) {
 
 // timeMove has c send to a host all the while and returns how long after the
 // announcement on w2 the first datagram is there.
-func (l *learnLab) timeMove(s station, to netip.Addr, announcement []byte) time.Duration {
+func (l *learnLab) timeMove(s host, to netip.Addr, announcement []byte) time.Duration {
 	l.t.Helper()
 	heard := func(w *wire) chan time.Time {
 		first := make(chan time.Time, 1)
@@ -285,14 +285,14 @@ func TestLivesAndEnds(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t)
 	// A real stack that no one has speak after its first word: it answers.
-	silent := station{mac: l.deviceMAC(l.vm2), v4: netip.MustParseAddr("10.0.0.90"), v6: netip.MustParseAddr("fd00:10::90")}
+	silent := host{mac: l.deviceMAC(l.vm2), v4: netip.MustParseAddr("10.0.0.90"), v6: netip.MustParseAddr("fd00:10::90")}
 	for _, a := range []string{"10.0.0.90/24", "fd00:10::90/64"} {
 		_, err := l.vm2.Run(within(t, 10*time.Second), "ip", "addr", "add", a, "dev", lab.PodDevice, "nodad")
 		testnet.Must(t, err)
 	}
 	l.w2.send(silent.garp(t))
 	l.w2.send(silent.na(t, 0x20))
-	steady, dead, tagged := stationN(1), stationN(2), stationN(5)
+	steady, dead, tagged := hostN(1), hostN(2), hostN(5)
 	tag := []byte{0x81, 0, 0, 100}
 	l.w1.answers(tagged, tag...)
 	l.w1.send(slices.Concat(tagged.garp(t)[:12], tag, tagged.garp(t)[12:]))
@@ -307,7 +307,7 @@ func TestLivesAndEnds(t *testing.T) {
 	l.wantHolder(tagged, "node1", tagged.v4)
 	began, written := time.Now(), len(l.writes())
 	l.wantNobody(20*time.Second, dead)
-	t.Logf("the dead station went %v after its last frame; the expiry is %v", time.Since(diedAt).Round(10*time.Millisecond), quickExpiry)
+	t.Logf("the dead host went %v after its last frame; the expiry is %v", time.Since(diedAt).Round(10*time.Millisecond), quickExpiry)
 	time.Sleep(time.Until(began.Add(3 * quickExpiry))) // the span is the test
 	l.wantHolder(steady, "node1", steady.v4)
 	l.wantHolder(silent, "node2", silent.v4, silent.v6)

@@ -61,7 +61,7 @@ func TestMACFlood(t *testing.T) {
 	}
 	t.Logf("other pods: %.0f frames/s under a flood from one MAC, %.0f from random ones (%.1f %%)",
 		slices.Max(single), slices.Max(random), 100*slices.Max(random)/slices.Max(single))
-	t.Logf("a million stations in %v: %d reported, %d times no room, %d held back; %d API writes, %d bindings made; %d KiB more memory",
+	t.Logf("a million hosts in %v: %d reported, %d times no room, %d held back; %d API writes, %d bindings made; %d KiB more memory",
 		span.Round(time.Millisecond), s.Learning.Reported, s.Learning.RingFull, s.Learning.Limited, len(spent), made, grown)
 	// The share is logged, not checked: the flood and other work take CPU time from the same machine.
 	if slices.Min(random) == 0 {
@@ -94,7 +94,7 @@ func TestMACFlood(t *testing.T) {
 // delivered a second meanwhile.
 func (l *learnLab) wave(frames int, random bool) float64 {
 	l.t.Helper()
-	s := stationN(20)
+	s := hostN(20)
 	frame := s.udp(l.t, "02:00:00:00:00:ee", netip.MustParseAddr("10.0.0.99"))
 	before, began := l.delivered(l.c), time.Now()
 	seed := uint64(began.UnixNano()) | 1

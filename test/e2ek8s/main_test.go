@@ -23,7 +23,7 @@ import (
 	"picot.dev/picot/k8s/client"
 )
 
-// picot is the binary under test, built once; the CNI plugin is beside it, in
+// picot is the binary under test, built once; the CNI plugin is alongside it, in
 // pluginDir, under the name by which runtimes call it.
 var picot, pluginDir string
 

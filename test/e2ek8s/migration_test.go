@@ -66,7 +66,7 @@ func TestMigrationOfStaticMAC(t *testing.T) {
 	c.wantReady(vm)
 	mac, err := net.ParseMAC(vm.MAC)
 	testnet.Must(t, err)
-	s := station{mac: mac, v4: vm.IP4(), v6: vm.IP6()}
+	s := host{mac: mac, v4: vm.IP4(), v6: vm.IP6()}
 	for _, m := range []struct {
 		name     string
 		to       *lab.Node

@@ -109,7 +109,7 @@ func TestScale(t *testing.T) {
 	m, err = c.metrics(c.n1)
 	testnet.Must(t, err)
 	slices.Sort(took)
-	t.Logf("one more change, from the create to the table: p50 %v, worst %v (polled every 20 ms), at most %.1f ms of the agent's CPU time, %d watches open beside",
+	t.Logf("one more change, from the create to the table: p50 %v, worst %v (polled every 20 ms), at most %.1f ms of the agent's CPU time, %d watches open alongside",
 		took[changes/2].Round(time.Millisecond), took[changes-1].Round(time.Millisecond), (m["process_cpu_seconds_total"]-used)/float64(changes)*1000, watches)
 }
 

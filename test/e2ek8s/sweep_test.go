@@ -96,24 +96,24 @@ func TestRefreshedAgainstSweep(t *testing.T) {
 		name  string
 		at    *wire
 		to    string
-		sweep func(s station) (stop func())
+		sweep func(s host) (stop func())
 		// meanwhile makes the change, and is what the delete waits for.
-		meanwhile func(s station)
+		meanwhile func(s host)
 	}{
-		{"the elected agent, a refresh", l.w2, "node2", func(s station) func() {
+		{"the elected agent, a refresh", l.w2, "node2", func(s host) func() {
 			stop := l.w2.repeat(50*time.Millisecond, s.garp(t))
 			l.server.Patch(t, "/api/v1/nodes/node2", `{"spec":{"taints":[{"key":"node.kubernetes.io/out-of-service","effect":"NoExecute"}]}}`)
 			return stop
-		}, func(station) {
+		}, func(host) {
 			l.server.Patch(t, "/api/v1/nodes/node2", `{"spec":{"taints":null}}`)
 			l.wantAlive(l.n2, l.n1, true)
 		}},
-		{"its own node, a takeover", l.w1, "node2", func(station) func() { return func() {} }, func(s station) {
+		{"its own node, a takeover", l.w1, "node2", func(host) func() { return func() {} }, func(s host) {
 			l.w2.repeat(50*time.Millisecond, s.garp(t))
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			s := stationN(40 + i)
+			s := hostN(40 + i)
 			from := "node1"
 			if tt.at == l.w2 {
 				from = "node2"

@@ -161,7 +161,7 @@ func takeOver(o *AttachOptions, dev *device, dir string, old *pinned) (*Program,
 	}
 	_, err = keepPins(dir, keep, old.link) // writes nothing where the same are pinned
 	if err == nil {
-		err = clearDir(dir, pinFiles...) // what an older build pinned beside them
+		err = clearDir(dir, pinFiles...) // what an older build pinned alongside them
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("attach %s: %w", dev.name, err), keep.close())

@@ -86,7 +86,7 @@ func TestUplinkPassesTheHostsOwnTraffic(t *testing.T) {
 	w.send(t, passed...)
 	wantCounters(t, p, Counters{Passed: 5})
 
-	stop := w.pushOffloaded(t, 0x8100, 5) // the same VLAN, tag beside the frame
+	stop := w.pushOffloaded(t, 0x8100, 5) // the same VLAN, tag outside the frame
 	w.send(t, inside)
 	stop()
 	wantCounters(t, p, Counters{Passed: 6})

@@ -162,7 +162,7 @@ func constants(info *ebpf.ProgramInfo) ([]byte, error) {
 		if info, err := m.Info(); err == nil {
 			name = info.Name
 		}
-		// An older build's program may have an array of its own beside it.
+		// An older build's program may have an array of its own alongside it.
 		if m.Type() != ebpf.Array || m.KeySize() != 4 || !strings.HasSuffix(name, rodata) {
 			m.Close()
 			continue

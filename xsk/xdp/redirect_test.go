@@ -187,25 +187,25 @@ func TestUplinkTakesPriorityTaggedFrames(t *testing.T) {
 	for _, tc := range []struct {
 		name      string
 		sent      []byte
-		tpid, tci uint16 // of the tag beside the frame; 0: none
+		tpid, tci uint16 // of the tag outside the frame; 0: none
 		taken     bool
 	}{
 		{"in the frame", tagged(inside, 0x8100, 0), 0, 0, true},
 		{"in the frame, priority 3", tagged(inside, 0x8100, 0x6000), 0, 0, true},
 		{"service tag", tagged(inside, 0x88a8, 0xe000), 0, 0, true},
 		{"two in the frame", tagged(tagged(inside, 0x8100, 0), 0x8100, 0x6000), 0, 0, true},
-		{"beside the frame", inside, 0x8100, 0x6000, true},
-		{"beside and in the frame", tagged(inside, 0x8100, 0), 0x8100, 0xe000, true},
+		{"outside the frame", inside, 0x8100, 0x6000, true},
+		{"outside and in the frame", tagged(inside, 0x8100, 0), 0x8100, 0xe000, true},
 		{"VLAN in the frame", tagged(inside, 0x8100, 7), 0, 0, false},
 		{"VLAN behind a priority", tagged(tagged(inside, 0x8100, 7), 0x8100, 0), 0, 0, false},
-		{"VLAN beside the frame", inside, 0x8100, 0xe007, false},
-		{"VLAN beside a priority", tagged(inside, 0x8100, 0), 0x88a8, 7, false},
+		{"VLAN outside the frame", inside, 0x8100, 0xe007, false},
+		{"VLAN alongside a priority", tagged(inside, 0x8100, 0), 0x88a8, 7, false},
 		{"outside", tagged(outside, 0x8100, 0), 0, 0, false},
 		{"cut", tagged(inside, 0x8100, 0)[:57], 0, 0, false},
 	} {
 		for _, generic := range []bool{false, true} {
 			if generic && tc.tpid != 0 {
-				continue // the _plain program cannot read a tag beside the frame
+				continue // the _plain program cannot read a tag outside the frame
 			}
 			t.Run(fmt.Sprintf("%s/generic=%t", tc.name, generic), func(t *testing.T) {
 				w := newWire(t, 1500, 1)
@@ -295,7 +295,7 @@ func TestInlineVLANTagsPassUnchanged(t *testing.T) {
 	if !bytes.Equal(got[0], one) || !bytes.Equal(got[1], two) {
 		t.Errorf("got %x and %x", got[0], got[1])
 	}
-	// The sending kernel or the veth may have moved a tag beside the frame;
+	// The sending kernel or the veth may have moved a tag outside the frame;
 	// then it was put back. Either way the frame is whole.
 	if c, err := p.Counters(); err != nil || c.Redirected != 2 || c.Errors != 0 {
 		t.Errorf("counters %+v, %v", c, err)
@@ -329,7 +329,7 @@ func TestControlWithoutReinsertionTheTagIsLost(t *testing.T) {
 	}
 }
 
-// Generic mode cannot see a tag beside the frame; its fix is to have the sender
+// Generic mode cannot see a tag outside the frame; its fix is to have the sender
 // put the tag into the frame.
 func TestGenericModeNeedsTheTagInTheFrame(t *testing.T) {
 	w := newWire(t, 1500, 1)

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// MoveHere moves to pinDir, from the other directories beside it, the pins of
+// MoveHere moves to pinDir, from the other directories alongside it, the pins of
 // devices of the calling thread's network namespace: those of an agent that had
 // another node name. A renamed node's ports stay closed, and its new agent takes
 // their programs over. A pin is of this namespace if the device with its index here

@@ -68,7 +68,7 @@ func TestRenamedNodeTakesItsPins(t *testing.T) {
 				t.Fatal(err)
 			}
 			if from, err := move(); err != nil || len(from) > 0 {
-				t.Errorf("beside a living agent: %q, %v", from, err)
+				t.Errorf("alongside a living agent: %q, %v", from, err)
 			}
 			_ = d.Close()
 			continue

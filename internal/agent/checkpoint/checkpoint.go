@@ -174,7 +174,7 @@ func (c *File) Note(d desired.Delta, s *desired.State) {
 	c.changes.Merge(d)
 }
 
-// Sync writes what changed if it is time. The encoding runs beside the loop:
+// Sync writes what changed if it is time. The encoding runs alongside the loop:
 // values are immutable.
 func (c *File) Sync(now time.Time, s desired.State) (next time.Time) {
 	if c.writing != nil {

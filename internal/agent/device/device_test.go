@@ -88,9 +88,9 @@ func TestRepresentors(t *testing.T) {
 	}
 }
 
-// TestPortTakesFramesToEveryStation: a representor would drop frames to a MAC that is not
+// TestPortTakesFramesToEveryHost: a representor would drop frames to a MAC that is not
 // its own, unless some program happened to make it promiscuous.
-func TestPortTakesFramesToEveryStation(t *testing.T) {
+func TestPortTakesFramesToEveryHost(t *testing.T) {
 	ns := testnet.New(t, "port")
 	ns.IP(t, "link add pod type veth peer name inside")
 	index := ns.Link(t, "pod").Attrs().Index

@@ -33,7 +33,7 @@ type Kernel interface {
 	// Attached are the IDs of the XDP programs on all devices, by index; 0: none.
 	Attached() (map[int]uint32, error)
 	// Pins lists what is pinned in a directory: [xdp.List]. What could be read
-	// comes beside an error.
+	// comes with an error.
 	Pins(dir string) ([]xdp.Pin, error)
 	// RemovePin takes a pin and its program away; a workload device that lives is
 	// set down first, unless the node uses it by now, and takes only its own frames

@@ -28,7 +28,7 @@ spec: {uplinkName: fast, nodeName: node2}
 status: {macAddress: "06:38:d6:00:00:03", ipAddresses: [172.19.0.3/16], ovsBridge: {name: br-up1}}
 `
 
-// What the gateway needs of a cluster is read beside our own kinds; the rest of a Node may stand.
+// What the gateway needs of a cluster is read alongside our own kinds; the rest of a Node may stand.
 func TestForeignKindsForTheGateway(t *testing.T) {
 	dir := t.TempDir()
 	write(t, dir, "nodes.yaml", foreign, "lab.yaml", lab)

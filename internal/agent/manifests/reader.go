@@ -48,7 +48,7 @@ func (s *State) At(ref desired.Ref) string {
 }
 
 // Load reads dir once. The errors are sorted by file and line; the State holds
-// all that is good beside them.
+// all that is good alongside them.
 func Load(dir string) (State, []Error) {
 	return newReader(dir).read()
 }

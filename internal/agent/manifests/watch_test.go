@@ -87,7 +87,7 @@ func TestWatchFollowsEditors(t *testing.T) {
 	write(t, dir, "red.yaml", red(2)) // in place
 	f.untilID(t, "a write in place", 2)
 
-	write(t, dir, ".red.yaml.swp", red(3)) // write beside, rename over
+	write(t, dir, ".red.yaml.swp", red(3)) // write alongside, rename over
 	testnet.Must(t, os.Rename(filepath.Join(dir, ".red.yaml.swp"), path))
 	f.untilID(t, "a rename over the file", 3)
 

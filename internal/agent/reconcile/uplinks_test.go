@@ -11,7 +11,7 @@ import (
 )
 
 // Other nodes keep the MAC of an uplink that was replaced for some time, so for that time frames to any
-// station are taken: a zero MAC.
+// host are taken: a zero MAC.
 func TestReplacedUplinkTakesFramesToItsOldMAC(t *testing.T) {
 	const first, second = "02:00:00:00:00:01", "02:00:00:00:00:02"
 	mac := func(s string) packet.MAC {

@@ -118,7 +118,7 @@ const startsFor = 30 * time.Second
 // acceptAgain is the pause after a connection that could not be accepted.
 const acceptAgain = time.Second
 
-// handOver is one conversation with a new process, beside others: one that
+// handOver is one conversation with a new process, alongside others: one that
 // waits for its sources keeps no one else waiting, and the first that is prepared
 // has the frames. On success the connection stays open until this one has released
 // everything.

@@ -29,7 +29,7 @@ type Config struct {
 // Mode is when to take over from a running agent.
 type Mode string
 
-// The ways to start beside a running agent.
+// The ways to start alongside a running agent.
 const (
 	Auto   Mode = "auto" // if it is of another build
 	Always Mode = "always"

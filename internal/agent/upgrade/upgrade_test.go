@@ -123,7 +123,7 @@ func TestLockOfThePins(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := lockPins(c, 0); !errors.Is(err, ErrRuns) {
-		t.Errorf("beside a living one: %v", err)
+		t.Errorf("alongside a living one: %v", err)
 	}
 	ending := held
 	time.AfterFunc(50*time.Millisecond, func() { _ = ending.Close() })
@@ -139,7 +139,7 @@ func TestLockOfThePins(t *testing.T) {
 		t.Fatalf("after a cleanup: %v", err)
 	}
 	if _, err := lockPins(c, 0); !errors.Is(err, ErrRuns) {
-		t.Errorf("beside it: %v", err)
+		t.Errorf("alongside it: %v", err)
 	}
 	if err := errors.Join(held.Close(), next.Close()); err != nil {
 		t.Error(err)
@@ -147,7 +147,7 @@ func TestLockOfThePins(t *testing.T) {
 }
 
 // What answers at the takeover socket and is no agent keeps none from starting,
-// and lets none start beside a running agent.
+// and lets none start alongside a running agent.
 func TestOtherProgramsAtTheTakeoverSocket(t *testing.T) {
 	for name, answer := range map[string]string{
 		"hangs up": "", "garbage": "garbage in, garbage out", "a huge message": "\x04\x00\x00\x00x", "an empty message": "\x00\x00\x00\x00",

@@ -135,7 +135,7 @@ func copyBinary(from, to string) error {
 	})
 }
 
-// replace writes a file beside path and renames it to path when it is complete. Its temporary name has no extension
+// replace writes a file next to path and renames it to path when it is complete. Its temporary name has no extension
 // that a runtime would read.
 func replace(path string, mode os.FileMode, write func(*os.File) error) error {
 	f, err := os.CreateTemp(filepath.Dir(path), "."+strings.ReplaceAll(filepath.Base(path), ".", "-")+"-")

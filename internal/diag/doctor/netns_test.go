@@ -30,7 +30,7 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 
-// node is a node's namespace beside its router's.
+// node is a node's namespace alongside its router's.
 type node struct {
 	t       *testing.T
 	ns, far *testnet.NS

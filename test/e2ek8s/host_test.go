@@ -90,7 +90,7 @@ func (c *cluster) newWireAt(inside func(func() error) error, device string) *wir
 }
 
 // withTag is a frame as it was on the wire: the kernel hands over the outermost tag
-// beside it (struct tpacket_auxdata, include/uapi/linux/if_packet.h).
+// alongside it (struct tpacket_auxdata, include/uapi/linux/if_packet.h).
 func withTag(frame, aux []byte) []byte {
 	all, err := unix.ParseSocketControlMessage(aux)
 	if err != nil {
@@ -129,15 +129,15 @@ func (w *wire) send(frame []byte) {
 	}
 }
 
-// station is a made-up host: what it is called on a wire.
-type station struct {
+// host is a made-up host: what it is called on a wire.
+type host struct {
 	mac    net.HardwareAddr
 	v4, v6 netip.Addr
 }
 
-// stationN is the n-th host of red, 0 to 99.
-func stationN(n int) station {
-	return station{
+// hostN is the n-th host of red, 0 to 99.
+func hostN(n int) host {
+	return host{
 		mac: net.HardwareAddr{2, 0, 0, 1, 0, byte(n)},
 		v4:  netip.AddrFrom4([4]byte{10, 0, 0, byte(100 + n)}),
 		v6:  netip.MustParseAddr(fmt.Sprintf("fd00:10::1:%x", n)),
@@ -158,7 +158,7 @@ func ethernet(dst, src net.HardwareAddr, typ layers.EthernetType) *layers.Ethern
 }
 
 // arp is a broadcast ARP request.
-func (s station) arp(t *testing.T, spa, tpa netip.Addr) []byte {
+func (s host) arp(t *testing.T, spa, tpa netip.Addr) []byte {
 	t.Helper()
 	return frameOf(t, ethernet(everybody, s.mac, layers.EthernetTypeARP), &layers.ARP{
 		AddrType: layers.LinkTypeEthernet, Protocol: layers.EthernetTypeIPv4, HwAddressSize: 6, ProtAddressSize: 4, Operation: 1,
@@ -166,10 +166,10 @@ func (s station) arp(t *testing.T, spa, tpa netip.Addr) []byte {
 	})
 }
 
-func (s station) garp(t *testing.T) []byte { return s.arp(t, s.v4, s.v4) }
+func (s host) garp(t *testing.T) []byte { return s.arp(t, s.v4, s.v4) }
 
 // rarp is what a hypervisor sends for a guest that has moved.
-func (s station) rarp(t *testing.T) []byte {
+func (s host) rarp(t *testing.T) []byte {
 	t.Helper()
 	return frameOf(t, ethernet(everybody, s.mac, 0x8035), &layers.ARP{
 		AddrType: layers.LinkTypeEthernet, Protocol: layers.EthernetTypeIPv4, HwAddressSize: 6, ProtAddressSize: 4, Operation: 3,
@@ -177,7 +177,7 @@ func (s station) rarp(t *testing.T) []byte {
 	})
 }
 
-func (s station) icmp6(t *testing.T, from, to netip.Addr, group net.HardwareAddr, typ uint8, body []byte) []byte {
+func (s host) icmp6(t *testing.T, from, to netip.Addr, group net.HardwareAddr, typ uint8, body []byte) []byte {
 	t.Helper()
 	ip := &layers.IPv6{Version: 6, HopLimit: 255, NextHeader: layers.IPProtocolICMPv6, SrcIP: from.AsSlice(), DstIP: to.AsSlice()}
 	i := &layers.ICMPv6{TypeCode: layers.CreateICMPv6TypeCode(typ, 0)}
@@ -186,7 +186,7 @@ func (s station) icmp6(t *testing.T, from, to netip.Addr, group net.HardwareAddr
 }
 
 // na is an unsolicited neighbour advertisement; flags 0x20: Override.
-func (s station) na(t *testing.T, flags byte) []byte {
+func (s host) na(t *testing.T, flags byte) []byte {
 	t.Helper()
 	body := append(append([]byte{flags, 0, 0, 0}, s.v6.AsSlice()...), 2, 1)
 	return s.icmp6(t, s.v6, netip.MustParseAddr("ff02::1"), net.HardwareAddr{0x33, 0x33, 0, 0, 0, 1}, 136, append(body, s.mac...))
@@ -194,7 +194,7 @@ func (s station) na(t *testing.T, flags byte) []byte {
 
 // dad is the neighbour solicitation by which a host checks whether its address is
 // free.
-func (s station) dad(t *testing.T) []byte {
+func (s host) dad(t *testing.T) []byte {
 	t.Helper()
 	b := s.v6.As16()
 	to := netip.AddrFrom16([16]byte{0: 0xff, 1: 2, 11: 1, 12: 0xff, 13: b[13], 14: b[14], 15: b[15]})
@@ -202,7 +202,7 @@ func (s station) dad(t *testing.T) []byte {
 }
 
 // ns asks for the owner of an address.
-func (s station) ns(t *testing.T, target netip.Addr) []byte {
+func (s host) ns(t *testing.T, target netip.Addr) []byte {
 	t.Helper()
 	b := target.As16()
 	to := netip.AddrFrom16([16]byte{0: 0xff, 1: 2, 11: 1, 12: 0xff, 13: b[13], 14: b[14], 15: b[15]})
@@ -211,7 +211,7 @@ func (s station) ns(t *testing.T, target netip.Addr) []byte {
 }
 
 // chatter is what a host that is not running yet may send: MLD, RS, a probe, DAD.
-func (s station) chatter(t *testing.T) [][]byte {
+func (s host) chatter(t *testing.T) [][]byte {
 	t.Helper()
 	ll := netip.MustParseAddr("fe80::1234")
 	return [][]byte{
@@ -222,7 +222,7 @@ func (s station) chatter(t *testing.T) [][]byte {
 }
 
 // udp is a datagram to a host whose MAC is known.
-func (s station) udp(t *testing.T, mac string, to netip.Addr) []byte {
+func (s host) udp(t *testing.T, mac string, to netip.Addr) []byte {
 	t.Helper()
 	dst, err := net.ParseMAC(mac)
 	testnet.Must(t, err)

@@ -363,7 +363,7 @@ func TestNoRemedyHarmsALivingAgent(t *testing.T) {
 
 // Without capabilities what is forbidden is not known, and one line names it all; the
 // queues of an agent elsewhere are not foreign.
-func TestWhatCannotBeJudged(t *testing.T) {
+func TestWhatCannotBeChecked(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		plant  func(*Config, *Facts)

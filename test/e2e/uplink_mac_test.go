@@ -15,7 +15,7 @@ import (
 
 // Case S4, after vpp 103, and its neighbour: an outer packet counts if its frame is for
 // the uplink's own MAC, with a priority tag or without a tag. Others are counted.
-func TestUplinkTakesItsOwnStationsFrames(t *testing.T) {
+func TestUplinkTakesFramesToItsOwnMAC(t *testing.T) {
 	c := fourPods(t)
 	pods := c.Pods()
 	from, to := pods[0], pods[2]
@@ -39,7 +39,7 @@ func TestUplinkTakesItsOwnStationsFrames(t *testing.T) {
 	tags := func(tags ...vlanTag) func([]byte) []byte {
 		return func(f []byte) []byte { return withTags(f, tags...) }
 	}
-	stations := func() uint64 {
+	hosts := func() uint64 {
 		return c.status(to.Node).Uplinks[0].Drops["outer_wrong_mac"]
 	}
 	for _, x := range []struct {
@@ -51,15 +51,15 @@ func TestUplinkTakesItsOwnStationsFrames(t *testing.T) {
 		{"VLAN 0", tags(vlanTag{cTag, 0}), true},
 		{"VLAN 0 with priority 3", tags(vlanTag{cTag, 0x6000}), true},
 		{"VLAN 0 twice", tags(vlanTag{cTag, 0x6000}, vlanTag{cTag, 0}), true},
-		{"another station", to48(packet.MAC{2, 0, 0, 0, 0x77, 0x77}), false},
+		{"another host", to48(packet.MAC{2, 0, 0, 0, 0x77, 0x77}), false},
 		{"broadcast", to48(packet.Broadcast), false},
 		{"all nodes", to48(packet.MAC{0x33, 0x33, 0, 0, 0, 1}), false},
-		{"another station, VLAN 0", func(f []byte) []byte {
+		{"another host, VLAN 0", func(f []byte) []byte {
 			return withTags(to48(packet.MAC{2, 0, 0, 0, 0x77, 0x77})(f), vlanTag{cTag, 0})
 		}, false},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			was, dropped := len(arrived(seen)), stations()
+			was, dropped := len(arrived(seen)), hosts()
 			for _, f := range outers {
 				sendRaw(t, underlay, device, x.change(f))
 			}
@@ -68,7 +68,7 @@ func TestUplinkTakesItsOwnStationsFrames(t *testing.T) {
 				wantArrived, wantDropped = was, dropped+uint64(len(outers))
 			}
 			testnet.Eventually(t, 10*time.Second, "the frames are decided about", func() error {
-				if a, d := len(arrived(seen)), stations(); a != wantArrived || d != wantDropped {
+				if a, d := len(arrived(seen)), hosts(); a != wantArrived || d != wantDropped {
 					return fmt.Errorf("%d arrived, want %d; %d dropped, want %d", a, wantArrived, d, wantDropped)
 				}
 				return nil
