@@ -64,7 +64,7 @@ func connect(ctx context.Context, o *options) (*cluster, error) {
 	}
 	pods, err := c.core.Pods(o.system).List(ctx, metav1.ListOptions{LabelSelector: agentLabel})
 	if err != nil {
-		return nil, fmt.Errorf("list the agents' pods: %w", err)
+		return nil, fmt.Errorf("ask the API server for the agents' pods: %w", err)
 	}
 	c.agents = agentsOf(pods.Items)
 	if len(c.agents) == 0 {

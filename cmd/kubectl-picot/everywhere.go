@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 )
@@ -18,6 +19,9 @@ func everywhereCommand(o *options, name, short string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: name + " [--nodes NODE,...] [-- ARGUMENT...]", Short: short,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if slices.ContainsFunc(args, func(a string) bool { return strings.HasPrefix(a, "--watch") }) {
+				return errors.New("--watch works on a node only: run watch kubectl picot instead")
+			}
 			c, err := connect(cmd.Context(), o)
 			if err != nil {
 				return err
@@ -50,6 +54,7 @@ func printAnswers(w io.Writer, answers []answer) (err error) {
 }
 
 func ipamCommand(o *options) *cobra.Command {
+	const tries = 5
 	cmd := &cobra.Command{Use: "ipam", Short: "Check the addresses that are allocated in the cluster", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
 	cmd.AddCommand(&cobra.Command{
@@ -61,8 +66,12 @@ exit status is 0 if nothing fails, 1 otherwise.`,
 			if err != nil {
 				return err
 			}
-			i := max(0, slices.IndexFunc(c.agents, func(a agent) bool { return a.problem == "" }))
-			out, err := c.run(cmd.Context(), c.agents[i], append([]string{"ipam", "check", "--in-cluster"}, args...)...)
+			var out []byte
+			for _, a := range c.agents[:min(len(c.agents), tries)] { // the pod of a dead node still counts as running
+				if out, err = c.run(cmd.Context(), a, append([]string{"ipam", "check", "--in-cluster"}, args...)...); len(out) > 0 {
+					break
+				}
+			}
 			_, werr := cmd.OutOrStdout().Write(out)
 			return errors.Join(err, werr)
 		},
