@@ -118,6 +118,9 @@ func configure(netns ns.NetNS, a *cni.Attachment, routes []*types.Route) error {
 				return fmt.Errorf("add the route to %s by %s in the pod: %w", &r.Dst, a.Interface, err)
 			}
 		}
+		if a.Standby {
+			return nil
+		}
 		return announce(l, a)
 	})
 }

@@ -59,8 +59,10 @@ type Attachment struct {
 	MTU       int    `json:"mtu"`
 	// Addresses with the prefix length of their network. In a plan: those asked for.
 	Addresses []netip.Prefix `json:"addresses,omitempty"`
-	// Assigned: an IPAM plugin assigned the addresses; the agent allocates none.
+	// Assigned: the addresses are from an IPAM plugin or an earlier pod; the agent allocates none.
 	Assigned bool `json:"assigned,omitempty"`
+	// Standby: the pod is the target of a live migration. Announcing its addresses would move them too early.
+	Standby bool `json:"standby,omitempty"`
 	// Gateways are the addresses of the network's gateway, which routes between Prefixes.
 	Gateways []netip.Addr   `json:"gateways,omitempty"`
 	Prefixes []netip.Prefix `json:"prefixes,omitempty"`

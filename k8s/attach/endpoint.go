@@ -89,7 +89,7 @@ func (s *Server) attach(ctx context.Context, r *cni.Request) (_ []cni.Attachment
 		}
 	}
 	for i, uid := range made {
-		if err := s.waitReady(ctx, binding.EndpointKey{Namespace: r.Pod.Namespace, Name: r.Attachments[i].Endpoint}, uid, endTurn); err != nil {
+		if r.Attachments[i].Standby, err = s.waitReady(ctx, binding.EndpointKey{Namespace: r.Pod.Namespace, Name: r.Attachments[i].Endpoint}, uid, endTurn); err != nil {
 			return nil, err
 		}
 	}
@@ -108,7 +108,7 @@ func (s *Server) create(ctx context.Context, r *cni.Request, a *cni.Attachment, 
 		}
 		if older == "" {
 			e := endpointOf(r, a, pod, s.o.Node, segment)
-			if err := s.allocate(ctx, key, a, e); err != nil {
+			if err := s.allocate(ctx, key, pod, a, e); err != nil {
 				return "", err
 			}
 			err := s.o.Client.Create(ctx, endpoints(key.Namespace), e)
@@ -129,13 +129,16 @@ func (s *Server) create(ctx context.Context, r *cni.Request, a *cni.Attachment, 
 
 // allocate sets the addresses that an attachment gets: those that it asks for, and
 // without an IPAM plugin what the allocator adds to them.
-func (s *Server) allocate(ctx context.Context, key types.NamespacedName, a *cni.Attachment, e *v1alpha1.NetworkEndpoint) error {
+func (s *Server) allocate(ctx context.Context, key types.NamespacedName, pod *metav1.PartialObjectMetadata, a *cni.Attachment, e *v1alpha1.NetworkEndpoint) error {
+	if err := s.inherit(ctx, pod, a); err != nil {
+		return later("%v", err)
+	}
 	if !a.Assigned {
 		var wanted []netip.Addr
 		for _, p := range a.Addresses {
 			wanted = append(wanted, p.Addr())
 		}
-		got, err := s.o.Allocator.Allocate(ctx, a.Network, key, wanted)
+		got, err := s.o.Allocator.AllocateAs(ctx, a.Network, key, identity(pod, a.Interface), wanted)
 		if err != nil {
 			return later("%v", err)
 		}
@@ -156,10 +159,14 @@ func (s *Server) release(ctx context.Context, key types.NamespacedName, a *cni.A
 }
 
 func endpointOf(r *cni.Request, a *cni.Attachment, pod *metav1.PartialObjectMetadata, node string, segment v1alpha1.Segment) *v1alpha1.NetworkEndpoint {
+	labels := map[string]string{cni.Label: r.ID}
+	if name := pod.Annotations[identityKey]; name != "" {
+		labels[identityKey] = name
+	}
 	return &v1alpha1.NetworkEndpoint{
 		TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetworkEndpoint},
 		ObjectMeta: metav1.ObjectMeta{
-			Namespace: r.Pod.Namespace, Name: a.Endpoint, Labels: map[string]string{cni.Label: r.ID},
+			Namespace: r.Pod.Namespace, Name: a.Endpoint, Labels: labels,
 			OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Pod", Name: pod.Name, UID: pod.UID}},
 		},
 		Spec: v1alpha1.NetworkEndpointSpec{
@@ -196,8 +203,8 @@ func (s *Server) displace(ctx context.Context, key types.NamespacedName, endTurn
 	return "it is being deleted", s.remove(ctx, &old)
 }
 
-// waitReady waits until the endpoint with that UID is ready and holds all it claims.
-func (s *Server) waitReady(ctx context.Context, key binding.EndpointKey, uid string, endTurn func()) error {
+// waitReady waits until the endpoint with that UID is ready and holds all it claims, or stands by.
+func (s *Server) waitReady(ctx context.Context, key binding.EndpointKey, uid string, endTurn func()) (standby bool, err error) {
 	for {
 		reason := "its status is not written yet"
 		if e, ok := s.o.Source.Endpoint(key); ok && e.UID == uid {
@@ -208,7 +215,7 @@ func (s *Server) waitReady(ctx context.Context, key binding.EndpointKey, uid str
 				reason = conflict.Message
 				endTurn()
 			case ready != nil && ready.Status == metav1.ConditionTrue:
-				return nil
+				return ready.Reason == v1alpha1.ReasonStandby, nil
 			case ready != nil:
 				reason = ready.Message
 				endTurn()
@@ -216,7 +223,7 @@ func (s *Server) waitReady(ctx context.Context, key binding.EndpointKey, uid str
 		}
 		select {
 		case <-ctx.Done():
-			return later("NetworkEndpoint %s is not ready: %s", key, reason)
+			return false, later("NetworkEndpoint %s is not ready: %s", key, reason)
 		case <-time.After(pollEvery):
 		}
 	}

@@ -31,8 +31,11 @@ func (s *Server) plan(ctx context.Context, r *cni.Request) ([]cni.Attachment, er
 	if err != nil {
 		return nil, err
 	}
+	if err := checkIdentity(pod); err != nil {
+		return nil, err
+	}
 	if r.Network != "" {
-		a, err := s.asked(r)
+		a, err := s.asked(r, pod)
 		return []cni.Attachment{a}, err
 	}
 	wants, err := parseNetworks(pod.Annotations[networksKey])
@@ -41,7 +44,7 @@ func (s *Server) plan(ctx context.Context, r *cni.Request) ([]cni.Attachment, er
 	}
 	all := make([]cni.Attachment, len(wants))
 	for i, w := range wants {
-		if all[i], err = s.attachment(r, w.network, w.ifname); err != nil {
+		if all[i], err = s.attachment(r, pod, w.network, w.ifname); err != nil {
 			return nil, err
 		}
 	}
@@ -50,8 +53,8 @@ func (s *Server) plan(ctx context.Context, r *cni.Request) ([]cni.Attachment, er
 
 // asked returns the attachment to the network that the request names, with the MAC and
 // the addresses that it wants.
-func (s *Server) asked(r *cni.Request) (cni.Attachment, error) {
-	a, err := s.attachment(r, r.Network, r.Interface)
+func (s *Server) asked(r *cni.Request, pod *metav1.PartialObjectMetadata) (cni.Attachment, error) {
+	a, err := s.attachment(r, pod, r.Network, r.Interface)
 	if err != nil {
 		return a, err
 	}
@@ -74,15 +77,14 @@ func (s *Server) asked(r *cni.Request) (cni.Attachment, error) {
 }
 
 // attachment returns a pod's interface in a network, without addresses.
-func (s *Server) attachment(r *cni.Request, network, ifname string) (cni.Attachment, error) {
+func (s *Server) attachment(r *cni.Request, pod *metav1.PartialObjectMetadata, network, ifname string) (cni.Attachment, error) {
 	n, ok := s.o.Source.Network(network)
 	if !ok {
 		return cni.Attachment{}, later("Network %s does not exist: create it, or correct the name", network)
 	}
-	name := endpointName(r.Pod.Name, ifname)
 	a := cni.Attachment{
-		Endpoint: name, Network: network, Interface: ifname, Device: cni.DeviceName(r.ID, ifname),
-		MAC: macOf(network, r.Pod.Namespace, name).String(), MTU: n.MTU, Gateways: n.Gateway.Addresses, Prefixes: n.Prefixes,
+		Endpoint: endpointName(r.Pod.Name, ifname), Network: network, Interface: ifname, Device: cni.DeviceName(r.ID, ifname),
+		MAC: macOf(network, r.Pod.Namespace, identity(pod, ifname)).String(), MTU: n.MTU, Gateways: n.Gateway.Addresses, Prefixes: n.Prefixes,
 	}
 	if a.MTU == 0 {
 		var err error

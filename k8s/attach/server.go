@@ -25,9 +25,9 @@ import (
 
 // Allocator assigns addresses to endpoints.
 type Allocator interface {
-	// Allocate returns the wanted addresses, and one of each other family that the
+	// AllocateAs returns the wanted addresses, and one of each other family that the
 	// network allocates, with the network's prefix length.
-	Allocate(ctx context.Context, network string, endpoint types.NamespacedName, wanted []netip.Addr) ([]netip.Prefix, error)
+	AllocateAs(ctx context.Context, network string, endpoint types.NamespacedName, name string, wanted []netip.Addr) ([]netip.Prefix, error)
 	// Release gives back the addresses of an endpoint that was not created. Those of
 	// others are released with the endpoint.
 	Release(ctx context.Context, network string, endpoint types.NamespacedName) error

@@ -72,7 +72,7 @@ func (p *Static) status(k source.Key, e *source.Endpoint) writer.Op {
 	next.Port = port
 	ready, conflict := conditions(problems, whole, why)
 	if holder := p.migratesFrom(e); holder != nil && ready.Status == metav1.ConditionTrue {
-		ready.Reason, ready.Message = "Standby", fmt.Sprintf(
+		ready.Reason, ready.Message = v1alpha1.ReasonStandby, fmt.Sprintf(
 			"the port is open; endpoint %s on node %s keeps the MAC until the workload sends its first frame here", holder.Endpoint.EndpointKey, holder.Node)
 	}
 	now := metav1.NewTime(time.Now())

@@ -61,6 +61,11 @@ func New(api API, node string) (*Allocator, error) {
 // Errors wrap ErrFull, ErrTaken or ErrReleasing, or are the API server's. After an
 // error nothing new is reserved.
 func (a *Allocator) Allocate(ctx context.Context, network string, endpoint types.NamespacedName, wanted []netip.Addr) ([]netip.Prefix, error) {
+	return a.AllocateAs(ctx, network, endpoint, endpoint.Name, wanted)
+}
+
+// AllocateAs is Allocate, but tries the addresses that an endpoint with another name would get.
+func (a *Allocator) AllocateAs(ctx context.Context, network string, endpoint types.NamespacedName, name string, wanted []netip.Addr) ([]netip.Prefix, error) {
 	var n v1alpha1.Network
 	if err := a.api.Get(ctx, client.Resource{Name: v1alpha1.ResourceNetworks}, network, &n); err != nil {
 		return nil, fmt.Errorf("allocate for endpoint %s: read network %s: %w", endpoint, network, err)
@@ -69,7 +74,7 @@ func (a *Allocator) Allocate(ctx context.Context, network string, endpoint types
 	if err != nil {
 		return nil, fmt.Errorf("allocate in network %s: %w", network, err)
 	}
-	r := &request{Allocator: a, pool: p, endpoint: endpoint}
+	r := &request{Allocator: a, pool: p, endpoint: endpoint, seed: network + "/" + endpoint.Namespace + "/" + name}
 	addresses, err := r.all(ctx, wanted)
 	if err != nil {
 		r.undo(ctx)
@@ -126,7 +131,7 @@ const attempts = 8
 // any reserves any address of a family.
 func (r *request) any(ctx context.Context, f *family) (netip.Addr, error) {
 	for i := range uint64(attempts) {
-		ip := f.candidate(r.pool.network+"/"+r.endpoint.String(), i)
+		ip := f.candidate(r.seed, i)
 		if err := r.one(ctx, ip); !errors.Is(err, ErrTaken) {
 			return ip, err
 		}

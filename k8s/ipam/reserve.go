@@ -21,6 +21,7 @@ type request struct {
 	*Allocator
 	pool     *Pool
 	endpoint types.NamespacedName
+	seed     string    // of the addresses to try
 	uid      types.UID // of the endpoint that lives; empty: none
 	made     []*v1alpha1.Neighbor
 }

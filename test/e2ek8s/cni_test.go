@@ -129,7 +129,7 @@ func TestCNIPodsReachOtherPrefixes(t *testing.T) {
 	}
 }
 
-// wantNothing waits until no endpoint, binding or device of a pod is left.
+// wantNothing waits until no endpoint, binding, device or chunk of a pod is left.
 func (c *cluster) wantNothing() {
 	c.t.Helper()
 	c.eventually(30*time.Second, "endpoints, bindings and devices to go", func() error {
@@ -144,6 +144,9 @@ func (c *cluster) wantNothing() {
 			}
 			if strings.Contains(out, "picot") {
 				return fmt.Errorf("devices of %s:\n%s", n.Name, out)
+			}
+			if s, err := n.Status(c.t.Context()); err != nil || len(s.Ports) > 0 || s.Frames.Free+s.Frames.Fill != s.Frames.Total {
+				return errors.Join(fmt.Errorf("%s has %d ports, and chunks %+v", n.Name, len(s.Ports), s.Frames), err)
 			}
 		}
 		return nil
@@ -357,7 +360,7 @@ func TestCNINetworksByAnnotation(t *testing.T) {
 	if endpoints, _, _ := c.lists(); len(endpoints) != 4 {
 		t.Errorf("%d endpoints after a GC that knows all pods, want 4", len(endpoints))
 	}
-	testnet.Must(t, one.gc(list1, plain))
+	testnet.Must(t, c.runtime(c.n1).gc(list1, plain)) // a new one: libcni sends DEL for what it remembers
 	c.eventually(20*time.Second, "GC to delete the endpoints of a", func() error {
 		endpoints, _, _ := c.lists()
 		if len(endpoints) != 2 || endpoints[0].Spec.NodeName != c.n2.Name {
@@ -381,6 +384,66 @@ func TestCNINetworksByAnnotation(t *testing.T) {
 		}
 		s.conf.NetNS = "" // the namespace is gone
 		testnet.Must(t, r.del(l, s))
+	}
+	c.wantNothing()
+}
+
+// Pods of one virtual machine have its MAC and addresses: one after the other, and both during a migration.
+func TestCNIPodsOfAVirtualMachine(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	c.addRed()
+	c.start(0)
+	launch := func(n *lab.Node, name string) (m *member, identity []string) {
+		r := c.runtime(n)
+		m = &member{cri: r, list: r.list("1.1.0", `"network": "red"`), sandbox: r.sandbox(name, "picot.dev/endpoint: vm")}
+		result, err := m.add(m.list, m.sandbox)
+		testnet.Must(t, err)
+		return m, append(addressesOf(result), result.Interfaces[1].Mac)
+	}
+	first, want := launch(c.n2, "first")
+	c.detachAll([]*member{first})
+	c.wantNothing()
+	source, restarted := launch(c.n1, "source")
+	c.server.Patch(t, "/apis/picot.dev/v1alpha1/namespaces/default/networkendpoints/source.net1", `{"spec": {"migrationTargetNode": "node2"}}`)
+	target, migrated := launch(c.n2, "target")
+	if !slices.Equal(restarted, want) || !slices.Equal(migrated, want) {
+		t.Errorf("%v at first, %v after a restart, %v after a migration", want, restarted, migrated)
+	}
+	peers := c.members(1)
+	c.attachAll(peers)
+	c.wantReason("target.net1", "Standby") // the plugin did not announce the addresses
+	c.detachAll([]*member{source})
+	address, _, _ := strings.Cut(want[0], "/")
+	c.pings(peers[0].sandbox, address)
+	c.detachAll(append(peers, target))
+	c.wantNothing()
+}
+
+// An IPAM plugin gives addresses and routes. DEL returns them to it, also if Pod and Network were deleted.
+func TestCNIDelegatesAddresses(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	c.addRed()
+	c.start(0)
+	all, dir := c.members(2), t.TempDir()
+	for _, m := range all {
+		m.list = m.cri.list("1.1.0", fmt.Sprintf(`"network": "red", "ipam": {"type": "host-local", "dataDir": %q,
+			"subnet": "10.0.0.0/24", "rangeStart": "10.0.0.50", "routes": [{"dst": "10.9.0.0/16"}]}`, dir))
+		c.attachAll([]*member{m})
+		testnet.Must(t, m.check(m.list, m.sandbox))
+	}
+	c.pings(all[0].sandbox, "10.0.0.51")
+	if out := all[0].IP(t, "route show 10.9.0.0/16"); !strings.Contains(out, "via 10.0.0.1 ") {
+		t.Errorf("route of the IPAM plugin: %q", out)
+	}
+	leases := func() int { files, _ := filepath.Glob(dir + "/lab/10.*"); return len(files) }
+	before := leases()
+	c.server.Delete(t, "/api/v1/namespaces/default/pods/p0")
+	c.server.Delete(t, "/apis/picot.dev/v1alpha1/networks/red")
+	c.detachAll(all)
+	if after := leases(); before != 2 || after != 0 {
+		t.Errorf("%d leases before DEL and %d after, want 2 and 0", before, after)
 	}
 	c.wantNothing()
 }

@@ -107,9 +107,9 @@ func TestCNIBurst(t *testing.T) {
 	if len(endpoints) != len(all) || len(seen) != 2*len(all) {
 		t.Errorf("%d endpoints with %d addresses, want %d and %d", len(endpoints), len(seen), len(all), 2*len(all))
 	}
+	c.pings(all[1].sandbox, string(endpoints[0].Spec.Addresses[0])) // p0, on the other node
 	slices.SortFunc(all, func(a, b *member) int { return int(a.took - b.took) })
 	t.Logf("ADD took %v, 99 of 100 at most %v", all[len(all)/2].took, all[len(all)*99/100].took)
-	c.pings(all[0].sandbox, string(endpoints[0].Spec.Addresses[0]))
 	c.detachAll(all)
 	c.wantNothing()
 }

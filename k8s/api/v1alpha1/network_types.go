@@ -213,3 +213,6 @@ type NetworkList struct {
 	metav1.ListMeta `json:"metadata,omitempty"`
 	Items           []Network `json:"items"`
 }
+
+// ReasonStandby is the reason of the condition Ready at the target of a live migration.
+const ReasonStandby = "Standby"
