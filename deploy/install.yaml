@@ -1663,6 +1663,8 @@ subjects:
 ---
 apiVersion: v1
 data:
+  agent.yaml: |
+    log-level: info
   locatorPool: fd70:6963:6f74::/48
   uplink: eth0
 kind: ConfigMap
@@ -2029,6 +2031,7 @@ spec:
       - args:
         - agent
         - --in-cluster
+        - --config=/etc/picot/agent.yaml
         - --takeover=always
         - --node-name=$(NODE_NAME)
         - --uplink=$(UPLINK)
@@ -2094,6 +2097,9 @@ spec:
           periodSeconds: 2
           timeoutSeconds: 10
         volumeMounts:
+        - mountPath: /etc/picot
+          name: config
+          readOnly: true
         - mountPath: /run/picot
           name: run
         - mountPath: /sys/fs/bpf
@@ -2131,6 +2137,9 @@ spec:
       tolerations:
       - operator: Exists
       volumes:
+      - configMap:
+          name: picot
+        name: config
       - hostPath:
           path: /run/picot
           type: DirectoryOrCreate

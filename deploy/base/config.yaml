@@ -9,3 +9,6 @@ data:
   uplink: eth0
   # Each node gets a /64 of it as its locator (docs/underlay.md): an IPv6 prefix that nothing else uses.
   locatorPool: fd70:6963:6f74::/48
+  # Further settings, by the names of the agent's flags (docs/operations.md).
+  agent.yaml: |
+    log-level: info

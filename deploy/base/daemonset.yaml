@@ -34,7 +34,7 @@ spec:
       containers:
       - name: agent
         image: picot.dev/picot:dev
-        args: [agent, --in-cluster, --takeover=always, --node-name=$(NODE_NAME), --uplink=$(UPLINK), --locator-pool=$(LOCATOR_POOL)]
+        args: [agent, --in-cluster, --config=/etc/picot/agent.yaml, --takeover=always, --node-name=$(NODE_NAME), --uplink=$(UPLINK), --locator-pool=$(LOCATOR_POOL)]
         env:
         - name: NODE_NAME
           valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
@@ -73,11 +73,14 @@ spec:
         resources:
           requests: {cpu: 500m, memory: 450Mi}
         volumeMounts:
+        - {name: config, mountPath: /etc/picot, readOnly: true}
         - {name: run, mountPath: /run/picot}
         - {name: bpffs, mountPath: /sys/fs/bpf, mountPropagation: HostToContainer}
         - {name: sysctls, mountPath: /host/proc/sys/net}
         - {name: tmp, mountPath: /tmp}
       volumes:
+      - name: config
+        configMap: {name: picot}
       - name: run
         hostPath: {path: /run/picot, type: DirectoryOrCreate}
       - name: bpffs

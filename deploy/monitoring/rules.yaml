@@ -53,6 +53,20 @@ spec:
       annotations:
         summary: "{{ $labels.device }} on {{ $labels.instance }} loses {{ $value | humanize }} frames per second: {{ $labels.cause }}."
         description: The workload sends faster than the agent's worker forwards. Give the agent more CPU time or more workers.
+    - alert: PicotFramePoolLow
+      expr: picot_port_fill_chunks < 64
+      for: 10m
+      labels: {severity: warning}
+      annotations:
+        summary: "{{ $labels.device }} on {{ $labels.instance }} has memory for only {{ $value }} frames."
+        description: Longer bursts are lost. "kubectl picot show workers" shows where the chunks are; a higher --max-ports adds more.
+    - alert: PicotWritesWait
+      expr: sum by (instance) (picot_api_queued) > 100 or sum by (instance) (picot_learning_refreshes_waiting) > 100
+      for: 15m
+      labels: {severity: warning}
+      annotations:
+        summary: "{{ $value }} writes of {{ $labels.instance }} wait for the write budget or the API server."
+        description: Other nodes learn of new addresses late. Check the API server's load, and "kubectl picot show moves" for addresses that flap.
     - alert: PicotHasProblems
       expr: picot_problems > 0
       for: 30m
@@ -68,7 +82,7 @@ spec:
         summary: The OVN gateway of the picot agent on {{ $labels.instance }} is not ready.
         description: '"picot show gateway" on the node has the reason. Networks may lose new neighbours outside; the L2 networks are not affected.'
     - alert: PicotVersionsDiffer
-      expr: count(count by (version) (go_build_info{path="picot.dev/picot/cmd/picot"})) > 1
+      expr: count(count by (version) (go_build_info{path="picot.dev/picot"})) > 1
       for: 2h
       labels: {severity: warning}
       annotations:

@@ -30,8 +30,8 @@ tests:
 - interval: 1m
   input_series:
   - {series: 'picot_problems{instance="node1"}', values: 2x180 0x20}
-  - {series: 'go_build_info{path="picot.dev/picot/cmd/picot", version="v1", instance="node1"}', values: 1x200}
-  - {series: 'go_build_info{path="picot.dev/picot/cmd/picot", version="v2", instance="node2"}', values: 1x180}
+  - {series: 'go_build_info{path="picot.dev/picot", version="v1", instance="node1"}', values: 1x200}
+  - {series: 'go_build_info{path="picot.dev/picot", version="v2", instance="node2"}', values: 1x180}
   promql_expr_test:
   - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 170m, exp_samples: [{labels: '{}', value: 2}]}
   - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 200m}
@@ -39,13 +39,22 @@ tests:
   input_series:
   - {series: 'picot_node_probes_total{node="node2", instance="node1", result="answered"}', values: 0+6x20 120x20 120+6x20}
   - {series: 'picot_node_probes_total{node="node2", instance="node1", result="lost"}', values: 0x20 0+6x20 120x20}
-  - {series: 'picot_node_probes_total{node="node3", instance="node1", result="answered"}', values: 0+9x100}
-  - {series: 'picot_node_probes_total{node="node3", instance="node1", result="lost"}', values: 0+1x100}
+  - {series: 'picot_node_probes_total{node="node3", instance="node1", result="answered"}', values: 0+9x140}
+  - {series: 'picot_node_probes_total{node="node3", instance="node1", result="lost"}', values: 0+1x100 100x40}
   promql_expr_test:
   - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 14m}
   - {expr: 'count by (node) (ALERTS{alertname="PicotNodeUnreachable", alertstate="firing"})', eval_time: 35m, exp_samples: [{labels: '{node="node2"}', value: 1}]}
   - {expr: 'count(ALERTS{alertname="PicotNodeUnreachable", alertstate="firing"})', eval_time: 50m}
   - {expr: 'ALERTS{alertname="PicotUnderlayLosesPackets", alertstate="firing", node="node3"}', eval_time: 60m, exp_samples: [{labels: '{__name__="ALERTS", alertname="PicotUnderlayLosesPackets", alertstate="firing", severity="warning", node="node3", instance="node1"}', value: 1}]}
+  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 135m}
+- interval: 1m
+  input_series:
+  - {series: 'picot_port_fill_chunks{instance="node1", device="v-a"}', values: 513x5 10x20 513x10}
+  - {series: 'picot_api_queued{instance="node1", class="learned"}', values: 0x5 500x20 0x10}
+  promql_expr_test:
+  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 10m}
+  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 25m, exp_samples: [{labels: '{}', value: 2}]}
+  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 30m}
 - interval: 1m
   input_series:
   - {series: 'picot_gateway_ready{instance="node1"}', values: 1x10 0x20 1x20}

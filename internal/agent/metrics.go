@@ -28,7 +28,7 @@ type metrics struct {
 	frames, bytes, drops, kernel, xdp, icmp *prometheus.Desc
 	up, ready, snapshot, rounds, handed     *prometheus.Desc
 	fdb, neighbors, nextHops, rtt, probes   *prometheus.Desc
-	problems, problem                       *prometheus.Desc
+	problems, problem, fill                 *prometheus.Desc
 	learning                                learningMetrics
 	api                                     apiMetrics
 }
@@ -52,6 +52,7 @@ func newMetrics(a *Agent, desc describe) *metrics {
 		xdp:       desc("xdp_frames_total", "Frames by action of the XDP program.", "device", "network", "action"),
 		icmp:      desc("icmp_errors_total", "ICMP errors sent to a port.", "device", "network"),
 		up:        desc("port_up", "1 if the port is up.", "device", "network"),
+		fill:      desc("port_fill_chunks", "Chunks in the fill rings of a port: the frames it can receive before its worker runs.", "device", "network"),
 		ready:     desc("ready", "1 if the agent is ready."),
 		snapshot:  desc("snapshot_version", "Version of the tables that the workers use."),
 		rounds:    desc("worker_rounds_total", "Polling rounds of each worker.", "worker"),
@@ -114,6 +115,13 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	}
 	for _, p := range s.Ports {
 		port(p.Device, p.Network, p.Up, p.Traffic)
+		filled := 0
+		for _, k := range p.Sockets {
+			filled += k.Filled
+		}
+		if len(p.Sockets) > 0 {
+			gauge(m.fill, float64(filled), p.Device, p.Network)
+		}
 	}
 	for _, u := range s.Uplinks {
 		port(u.Device, "", u.Up, u.Traffic)

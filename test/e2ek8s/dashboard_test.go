@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -19,16 +20,18 @@ import (
 	"picot.dev/picot/k8s/apitest"
 )
 
-// Each panel of the Grafana dashboard has data of a real agent, by a real Prometheus.
-func TestDashboardHasData(t *testing.T) {
+// Each panel of the Grafana dashboard and each alert has data of a real agent, by a real Prometheus.
+// Alerts fire while the other node is away, and clear when it is back.
+func TestDashboardAndAlerts(t *testing.T) {
 	t.Parallel()
 	testnet.RequireTool(t, "prometheus", "promtool")
 	const metrics, server = "127.0.0.1:9415", "127.0.0.1:9090"
 	c := newClusterWith(t, apitest.Options{}, "--metrics-addr", metrics)
 	pods := c.fourPods()
-	dir := t.TempDir()
+	dir, rules := t.TempDir(), quickRules(t)
+	testnet.Must(t, os.WriteFile(filepath.Join(dir, "rules.yaml"), []byte(rules), 0o600))
 	testnet.Must(t, os.WriteFile(filepath.Join(dir, "prometheus.yml"), []byte(
-		"global: {scrape_interval: 1s}\nscrape_configs:\n- {job_name: picot, static_configs: [{targets: ['"+metrics+"']}]}\n"), 0o600))
+		"global: {scrape_interval: 1s, evaluation_interval: 1s}\nrule_files: [rules.yaml]\nscrape_configs:\n- {job_name: picot, static_configs: [{targets: ['"+metrics+"']}]}\n"), 0o600))
 	prometheus := c.n1.Command(t.Context(), "prometheus", "--config.file="+dir+"/prometheus.yml", "--storage.tsdb.path="+dir+"/data", "--web.listen-address="+server)
 	testnet.Must(t, prometheus.Start())
 	defer func() { _ = prometheus.Process.Kill(); _ = prometheus.Wait() }()
@@ -60,6 +63,13 @@ func TestDashboardHasData(t *testing.T) {
 		}
 	}
 	testnet.Must(t, json.Unmarshal(text, &dashboard))
+	hasData := func(expr string) error {
+		out, err := c.n1.Run(within(t, 20*time.Second), "promtool", "query", "instant", "http://"+server, expr)
+		if err == nil && strings.TrimSpace(out) == "" {
+			err = fmt.Errorf("no data: %s", expr)
+		}
+		return err
+	}
 	for _, p := range dashboard.Panels {
 		for _, x := range p.Targets {
 			expr := strings.NewReplacer("$__rate_interval", "1m", "$node", ".*").Replace(x.Expr)
@@ -67,12 +77,27 @@ func TestDashboardHasData(t *testing.T) {
 				if p.Title == "Frames lost at sockets" {
 					overflow()
 				}
-				out, err := c.n1.Run(within(t, 20*time.Second), "promtool", "query", "instant", "http://"+server, expr)
-				if err == nil && strings.TrimSpace(out) == "" {
-					err = fmt.Errorf("no data: %s", expr)
-				}
-				return err
+				return hasData(expr)
 			})
 		}
 	}
+
+	await := func(expr string) { c.eventually(3*time.Minute, expr, func() error { return hasData(expr) }) }
+	for _, selector := range regexp.MustCompile(`\b(picot|go)_\w+(\{.*?\})?`).FindAllString(rules, -1) {
+		if !strings.HasPrefix(selector, "picot_gateway_") { // this agent has none
+			await(strings.Replace(selector, "!~", "=~", 1)) // the drops here are those that raise no alert
+		}
+	}
+	const incident = `ALERTS{alertstate="firing", alertname=~"PicotNodeUnreachable|PicotHasProblems"}`
+	await("count(" + incident + ") == 2")
+	testnet.Must(t, c.n2.Start(t.Context()))
+	await("picot_ready == 1 unless on () " + incident)
+}
+
+// quickRules returns the alerts as a rule file of Prometheus, with seconds instead of minutes.
+func quickRules(t *testing.T) string {
+	text, err := os.ReadFile("../../deploy/monitoring/rules.yaml")
+	testnet.Must(t, err)
+	_, rules, _ := strings.Cut(string(text), "\nspec:\n")
+	return regexp.MustCompile(`for: \w+`).ReplaceAllString(strings.ReplaceAll(rules, "[5m]", "[25s]"), "for: 1s")
 }
