@@ -8,6 +8,7 @@
 package e2e
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -80,7 +81,7 @@ func TestKernelVLANDevices(t *testing.T) {
 	fact(t, "VLAN devices in pods", needed)
 }
 
-// Agents forward over real drivers, through an upgrade, a kill and a change of the MTU. The
+// Agents forward over real drivers, through an upgrade, a kill under load and a change of the MTU. The
 // node's own packets pass all the while, and no chunk gets lost.
 func TestKernelDrivers(t *testing.T) {
 	for _, driver := range strings.Fields(os.Getenv("DRIVERS")) {
@@ -101,9 +102,16 @@ func TestKernelDrivers(t *testing.T) {
 			c.must(node.TakeOver(c.ctx))
 			c.carries("upgrade", 1500)
 			fact(t, "upgrade of the agent", map[bool]string{true: "cold start", false: "in place"}[strings.Contains(node.Log(), "no takeover")])
+			flood := c.Pods()[1].Command(c.ctx, "ping", "-qf", "-l", "64", "-w", "60", c.Pods()[0].IP4().String())
+			c.must(flood.Start())
+			c.ping(c.Pods()[0], 3, "-i", "0.05", c.Pods()[1].IP4().String())
 			c.must(node.Kill())
 			c.must(node.Start(c.ctx))
+			_, _ = flood.Process.Kill(), flood.Wait()
 			c.carries("kill", 1500)
+			if got, want := c.status(node).Uplinks[0].Sockets[0].Mode(), cmp.Or(os.Getenv("MODE"), "copy"); got != want {
+				t.Errorf("the uplink is in %s mode, want %s", got, want)
+			}
 			if driver == "igb" {
 				return // it refuses a larger MTU under XDP
 			}

@@ -3,16 +3,11 @@
 package e2e
 
 import (
-	"bytes"
 	"errors"
-	"fmt"
-	"io"
-	"net"
 	"net/netip"
 	"os"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -89,47 +84,6 @@ func virtualize(c *cluster, p *lab.Pod, offloads int) (whole *atomic.Int64) {
 	return whole
 }
 
-// uploads sends n bytes by TCP from a to an address of b.
-func uploads(a, b *lab.Pod, to netip.Addr, n int) error {
-	var l net.Listener
-	if err := b.Do(func() (err error) {
-		l, err = net.Listen("tcp", netip.AddrPortFrom(to, 0).String())
-		return err
-	}); err != nil {
-		return err
-	}
-	defer l.Close()
-	sent := make([]byte, n)
-	for i := range sent {
-		sent[i] = byte(i * i >> 8)
-	}
-	failed := make(chan error, 1)
-	go func() {
-		failed <- a.Do(func() error {
-			s, err := net.DialTimeout("tcp", l.Addr().String(), time.Minute)
-			if err != nil {
-				return err
-			}
-			defer s.Close()
-			_ = s.SetDeadline(time.Now().Add(2 * time.Minute))
-			_, err = s.Write(sent)
-			return err
-		})
-	}()
-	_ = l.(*net.TCPListener).SetDeadline(time.Now().Add(time.Minute))
-	s, err := l.Accept()
-	if err != nil {
-		return err
-	}
-	defer s.Close()
-	_ = s.SetDeadline(time.Now().Add(2 * time.Minute))
-	got, err := io.ReadAll(s)
-	if err == nil && !bytes.Equal(got, sent) {
-		err = fmt.Errorf("%d of %d bytes arrived, or others", len(got), n)
-	}
-	return errors.Join(err, <-failed)
-}
-
 // A virtual machine leaves the segmentation of TCP to its host (TSO): its uploads arrive
 // at pods of both nodes, in both families, as do downloads.
 func TestVirtualMachineWithSegmentationOffload(t *testing.T) {
@@ -145,13 +99,13 @@ func TestVirtualMachineWithSegmentationOffload(t *testing.T) {
 	for name, p := range map[string]*lab.Pod{"local": local, "remote": remote} {
 		for _, f := range families {
 			before := whole.Load()
-			if err := uploads(vm, p, f.of(p), 4<<20); err != nil {
+			if err := lab.Upload(vm, p, f.of(p), 4<<20); err != nil {
 				t.Errorf("upload, %s %s: %v", name, f.name, err)
 			}
 			if whole.Load() == before {
 				t.Errorf("%s %s: the guest sent no long packet, so nothing is shown", name, f.name)
 			}
-			if err := uploads(p, vm, f.of(vm), 1<<20); err != nil {
+			if err := lab.Upload(p, vm, f.of(vm), 1<<20); err != nil {
 				t.Errorf("download, %s %s: %v", name, f.name, err)
 			}
 		}

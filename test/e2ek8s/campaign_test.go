@@ -30,6 +30,7 @@ var (
 type campaign struct {
 	*cluster
 	pods   []*witness
+	steady int // how many of the last pods get no faults
 	ledger ledger
 	kernel map[*lab.Node]string // as it was before the first fault
 	count  map[string]int       // of faults by name
@@ -75,7 +76,7 @@ func (c *campaign) schedule(seed int, first, choices func(*witness) []fault) {
 	var undos []func()
 	broken := map[string]bool{}
 	for want := 2 + r.IntN(3); len(undos) < want; {
-		p := c.pods[r.IntN(len(c.pods))]
+		p := c.pods[r.IntN(len(c.pods)-c.steady)]
 		all := choices(p)
 		if len(undos) == 0 {
 			all = first(p)
@@ -198,10 +199,12 @@ func (c *campaign) usageOf(n *lab.Node) (u usage) {
 	return u
 }
 
-// Agents under traffic do not grow while pods come and go.
+// While the pods of one network come and go the agents do not grow, and the other network loses nothing.
 func TestSoak(t *testing.T) {
 	t.Parallel()
 	c := newCampaign(t)
+	c.steady = 3
+	wantNoLoss := c.mixedTraffic(c.pods[len(c.pods)-c.steady:])
 	seed := 0
 	run := func(d time.Duration) {
 		for end := time.Now().Add(d); time.Now().Before(end); seed++ {
@@ -211,6 +214,7 @@ func TestSoak(t *testing.T) {
 	run(*soakFor / 10)
 	before := []usage{c.usageOf(c.n1), c.usageOf(c.n2)}
 	run(*soakFor * 9 / 10)
+	wantNoLoss()
 	for i, n := range c.Nodes() {
 		c.eventually(time.Minute, n.Name+" to hold no more than before", func() error {
 			// The margins are for garbage, and for the watches of an agent that became the leader.

@@ -4,10 +4,14 @@ package e2ek8s
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -53,7 +57,7 @@ func (c *campaign) startTraffic() {
 		testnet.Must(c.t, w.Do(func() error { // bound to no device, it outlives them
 			fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, int(protocol))
 			sockets = append(sockets, fd)
-			return err
+			return errors.Join(err, unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 8<<20))
 		}))
 		file := os.NewFile(uintptr(sockets[len(sockets)-1]), w.Name)
 		c.t.Cleanup(func() { file.Close() })
@@ -135,4 +139,46 @@ func (c *campaign) wantTraffic() {
 		}
 		return nil
 	})
+}
+
+// mixedTraffic adds ARP, NDP, ping and TCP from the first pod to the others. stop ends it, and checks that
+// these pods got each other's tagged frames without a gap.
+func (c *campaign) mixedTraffic(pods []*witness) (stop func()) {
+	l := &c.ledger
+	round := func() int { l.Lock(); defer l.Unlock(); return l.round }
+	first, exchanges := round(), 0
+	ctx, cancel := context.WithCancel(c.t.Context())
+	var group sync.WaitGroup
+	c.t.Cleanup(group.Wait)
+	group.Go(func() {
+		for ; ctx.Err() == nil; exchanges++ {
+			to := pods[1+exchanges/2%(len(pods)-1)]
+			if err := exchange(pods[0].Pod, to.Pod, to.Addresses[exchanges%2]); err != nil {
+				c.t.Errorf("%s to %s: %v", pods[0].Name, to.Name, err)
+			}
+			time.Sleep(200 * time.Millisecond)
+		}
+	})
+	return func() {
+		cancel()
+		group.Wait()
+		last := round()
+		c.wantTraffic()
+		l.Lock()
+		defer l.Unlock()
+		for pair, got := range l.got {
+			if i := slices.Index(got[first:last], false); i >= 0 && slices.Contains(pods, pair[0]) {
+				c.t.Errorf("%s did not get frame %d of %s", pair[1].Name, first+i, pair[0].Name)
+			}
+		}
+		c.t.Logf("between the steady pods: %d tagged frames, %d pings and TCP connections", (last-first)*len(pods)*(len(pods)-1), exchanges)
+	}
+}
+
+// exchange resolves an address, pings it, and sends 64 KiB to it by TCP.
+func exchange(from, to *lab.Pod, a netip.Addr) error {
+	if _, err := from.Run(context.Background(), "sh", "-ec", "ip neigh flush all; ping -c 1 -W 60 "+a.String()); err != nil {
+		return err
+	}
+	return lab.Upload(from, to, a, 64<<10)
 }

@@ -13,8 +13,11 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"picot.dev/picot/internal/binding"
 	"picot.dev/picot/internal/desired"
+	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -249,3 +252,26 @@ func someState() desired.State {
 }
 
 var someEndpoint = binding.EndpointKey{Namespace: "default", Name: "p1"}
+
+// On a full disk the checkpoint stays readable, and is complete again once there is room.
+func TestCheckpointOnAFullDisk(t *testing.T) {
+	testnet.RequireRoot(t)
+	dir := t.TempDir()
+	testnet.Must(t, unix.Mount("tmpfs", dir, "tmpfs", 0, "size=32k"))
+	t.Cleanup(func() { testnet.Must(t, unix.Unmount(dir, unix.MNT_DETACH)) })
+	c, s := testCheckpoint(dir), someState()
+	defer c.close()
+	c.change(t, &s, manyEntries(0, 10))
+	before := len(s.FDB)
+	for _, d := range []desired.Delta{manyEntries(10, 320), manyEntries(320, 1000)} { // appended, then written whole
+		c.change(t, &s, d)
+		if got := len(mustLoad(t, dir).FDB); !c.failing || got < before || len(Incomplete(dir)) > 0 {
+			t.Fatalf("failing: %t, %d entries of %d before, left over: %v", c.failing, got, before, Incomplete(dir))
+		}
+	}
+	testnet.Must(t, unix.Mount("", dir, "", unix.MS_REMOUNT, "size=4m"))
+	c.change(t, &s, desired.Delta{})
+	if got := len(mustLoad(t, dir).FDB); c.failing || got != len(s.FDB) {
+		t.Errorf("failing: %t, %d of %d entries", c.failing, got, len(s.FDB))
+	}
+}
