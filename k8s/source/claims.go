@@ -29,7 +29,7 @@ func (c *idClaims) take() []string {
 	for id := range c.dirty {
 		names = slices.AppendSeq(names, maps.Keys(c.names[id]))
 	}
-	clear(c.dirty)
+	c.dirty = map[uint32]bool{} // a cleared map keeps its size, and the time to iterate it
 	c.changed = nil
 	slices.Sort(names)
 	return slices.Compact(names)
@@ -67,7 +67,7 @@ func (c *locatorClaims) take() []string {
 		inAreas[top.Bits()]++
 		names = slices.AppendSeq(names, maps.Keys(c.names[top]))
 	}
-	clear(c.dirty)
+	c.dirty = map[netip.Prefix]bool{}
 	c.changed = nil
 	if c.nested(&inAreas) {
 		for p, claims := range c.names {
