@@ -166,10 +166,7 @@ func (c *Core) none(e *entry) {
 	}
 	old := e.b
 	c.unindex(e)
-	e.have, e.b = false, binding.Binding{}
-	if e.thaw != 0 {
-		e.thaw = 0
-	}
+	e.have, e.b, e.thaw = false, binding.Binding{}, 0
 	if old.Node == c.node && !old.Static {
 		c.lost(e, old)
 	}

@@ -36,6 +36,7 @@ func TestAllowed(t *testing.T) {
 		{"IPv4 group", with(udp4(9), func(o *offence) { o.to = addr("224.0.0.251") }), false},
 		{"IPv6 group", with(udp6(9), func(o *offence) { o.to = addr("ff02::fb") }), false},
 		{"Ethernet broadcast", with(udp4(9), func(o *offence) { o.dst = packet.Broadcast }), false},
+		{"Ethernet group4", with(udp4(9), func(o *offence) { o.dst = packet.MAC{1, 0, 0x5e, 0, 0, 1} }), false},
 		{"Ethernet group6", with(udp6(9), func(o *offence) { o.dst = packet.MAC{0x33, 0x33, 0, 0, 0, 1} }), false},
 		{"group as source MAC", with(udp4(9), func(o *offence) { o.src = packet.MAC{1} }), false},
 		{"zero source MAC", with(udp4(9), func(o *offence) { o.src = packet.MAC{} }), false},
