@@ -30,7 +30,7 @@ func benchManyPorts(ctx context.Context, s *session) (err error) {
 	if err != nil {
 		return err
 	}
-	f := &fanIn{agent: p.cmd.Process.Pid}
+	f := &fanIn{agent: p.cmd.Process.Pid, lost: map[int]int{}}
 	defer func() { err = errors.Join(err, f.close()) }()
 	if err := a.pods.do(func() error { return f.open(a.pods, ports) }); err != nil {
 		return err
@@ -48,7 +48,7 @@ func benchManyPorts(ctx context.Context, s *session) (err error) {
 	}
 	r := compared("manyports", name, "ns/frame", costs[0], costs[1], atMost(1.3))
 	r.OursName, r.PeerName = "many", "one"
-	r.Note = fmt.Sprintf("%.0f and %.0f frames/s arrived", spreadOf(rates[0]).Median, spreadOf(rates[1]).Median)
+	r.Note = fmt.Sprintf("%.0f and %.0f frames/s arrived; %d and %d frames lost", spreadOf(rates[0]).Median, spreadOf(rates[1]).Median, f.lost[ports], f.lost[1])
 	s.add(r)
 	return nil
 }
@@ -58,6 +58,7 @@ type fanIn struct {
 	agent   int // process ID
 	sources []*gen.Ring
 	sink    *gen.Sink
+	lost    map[int]int // frames, by the number of ports that sent
 }
 
 func (f *fanIn) open(pods *space, ports int) error {
@@ -95,6 +96,7 @@ func (f *fanIn) run(ctx context.Context, ports int, d time.Duration) (cost, rate
 				return 0, 0, err
 			}
 		}
+		f.lost[ports] += len(f.sources)
 		due = due.Add(time.Millisecond)
 		time.Sleep(time.Until(due))
 		if after, err = f.sink.Counts(); ctx.Err() != nil || time.Since(began) > d+time.Minute {
@@ -103,7 +105,11 @@ func (f *fanIn) run(ctx context.Context, ports int, d time.Duration) (cost, rate
 	}
 	cpu, cpuErr := cpuOf(f.agent)
 	frames := float64(after.Frames - before.Frames)
-	return float64(cpu-cpuBefore) / frames, frames / time.Since(began).Seconds(), errors.Join(err, cpuErr)
+	rate = frames / time.Since(began).Seconds()
+	time.Sleep(20 * time.Millisecond) // for the frames under way
+	end, endErr := f.sink.Counts()
+	f.lost[ports] -= int(end.Frames - before.Frames)
+	return float64(cpu-cpuBefore) / frames, rate, errors.Join(err, cpuErr, endErr)
 }
 
 func (f *fanIn) close() (err error) {

@@ -213,7 +213,7 @@ func (e *Engine) newWorker(id int) (*worker, error) {
 		woke:  make([]bool, c.Workers, max(c.Workers, 128)), // cache lines of its own
 		descs: make([]xsk.Desc, batch), frames: make([]walk.Frame, 0, batch), sources: make([]xsk.Desc, batch),
 		addrs: make([]xsk.Addr, batch), parcels: make([]parcel, handoffRing), one: make([]parcel, 0, 32),
-		scattered: make([]parcel, 0, 32), linear: make([]byte, room+walk.MaxLen), events: make([]unix.EpollEvent, 64),
+		scattered: make([]parcel, 0, 32), linear: make([]byte, room+walk.MaxLen), events: make([]unix.EpollEvent, burst),
 		pieces: make([][]byte, 0, 32), snap: e.snapshot.Load(), releasing: e.shards[0],
 	}
 	if c.CPUs != nil {

@@ -151,6 +151,9 @@ func (w *worker) run(ready chan<- error) {
 		}
 		now := w.walk.Now
 		switch {
+		case w.trickles(did):
+			idle = 0
+			w.coalesce()
 		case did > 0:
 			idle = 0
 			if now-looked > int64(pollIdleEvery) {
