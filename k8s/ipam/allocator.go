@@ -56,7 +56,7 @@ func New(api API, node string) (*Allocator, error) {
 // prefix: the wanted ones, and one of each other family that the network allocates. An
 // endpoint that has addresses keeps them, so Allocate may be called again. Create the
 // endpoint with these addresses, or call Release: what is not claimed is deleted after
-// some minutes.
+// [Unclaimed].
 //
 // Errors wrap ErrFull, ErrTaken or ErrReleasing, or are the API server's. After an
 // error nothing new is reserved.

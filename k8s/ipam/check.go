@@ -17,9 +17,9 @@ import (
 )
 
 // Unclaimed is how long an address stays reserved for an endpoint that is not created:
-// then the elected agent deletes the reservation. It is much longer than a kubelet waits
-// for a CNI plugin.
-const Unclaimed = 10 * time.Minute
+// then the elected agent deletes the reservation. It is twice as long as an agent may take
+// to attach a pod.
+const Unclaimed = time.Minute
 
 // Outcomes of a Finding.
 const (
@@ -176,7 +176,7 @@ func (c *checker) neighbor(o *v1alpha1.Neighbor) {
 	e := c.endpoints[name]
 	remedy := "kubectl delete neigh " + o.Name
 	switch {
-	case Reserved(o) && (e != nil || c.now.Sub(o.CreationTimestamp.Time) < 2*Unclaimed):
+	case Reserved(o) && (e != nil || c.now.Sub(o.CreationTimestamp.Time) < 5*Unclaimed):
 		return // it is about to be claimed, or to be deleted
 	case Reserved(o):
 		c.find(Fail, network, ip.String(), name, "leaked: reserved for an endpoint that was never created", remedy)

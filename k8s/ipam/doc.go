@@ -10,7 +10,7 @@
 //	endpoint is created its node claims the Neighbor and fills in the MAC (k8s/bindings)
 //	endpoint goes       its node deletes the Neighbor (k8s/bindings)
 //	Release             deletes what is reserved and was not claimed
-//	it is not claimed   the elected agent deletes it after some minutes (k8s/leader)
+//	it is not claimed   the elected agent deletes it after a minute (k8s/leader)
 //
 // An endpoint's name decides which address is tried first, so that an endpoint that
 // is created again gets the address it had, unless another has it by now.
