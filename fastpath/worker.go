@@ -84,7 +84,8 @@ type worker struct {
 	events    []unix.EpollEvent
 	fetched   byte // keeps the reads of fetch
 
-	stop bool
+	slept int64 // when it last did
+	stop  bool
 }
 
 const (
@@ -314,6 +315,7 @@ func (w *worker) sleep(tick time.Duration) {
 	if w.waiting() {
 		return
 	}
+	w.slept = w.walk.Now
 	w.seen.Store(offline)
 	w.discover(int(w.bounded(tick) / time.Millisecond))
 	w.seen.Store(online)
