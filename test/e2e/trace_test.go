@@ -300,7 +300,6 @@ func (d *tracing) capturesAndErrors(t *testing.T) {
 		"--in nowhere --dst 10.0.0.10":            "no such device or endpoint on node node1",
 		"--in default/aa --dst 10.0.0.10":         "did you mean default/a",
 		"--in up0 --frame 0g":                     "not a hex digit",
-		"--in default/a --dst 10.0.0.77":          "give --dst-mac, or trace the request for it with --arp-for 10.0.0.77",
 	} {
 		out, err := d.picot(strings.Fields(args)...)
 		if err == nil || !strings.Contains(out+err.Error(), say) {

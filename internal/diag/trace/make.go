@@ -61,11 +61,15 @@ func frameOf(w *frameSpec, st *host, s *table.Snapshot) ([]byte, error) {
 		b := ether(*w.dstMAC, st.mac, etherTypeLocal)
 		return append(b, make([]byte, max(minFrame-len(b), w.size))...), nil
 	}
-	dst, err := w.destinationMAC(st, s)
-	if err != nil {
-		return nil, err
+	switch dst, known := w.destinationMAC(st, s); {
+	case known:
+		return ipPacket(w, ether(dst, st.mac, 0), src)
+	case w.fromNode != "":
+		return nil, fmt.Errorf("%w: --dst %s: the network has no binding for it: give --dst-mac", ErrRequest, w.dst)
+	case w.dst.Is4(): // the sender's stack gets no further than asking
+		return arpRequest(&frameSpec{arpFor: w.dst}, st, src), nil
 	}
-	return ipPacket(w, ether(dst, st.mac, 0), src)
+	return solicitation(&frameSpec{ndFor: w.dst}, st, src), nil
 }
 
 // source is the sender's address: as given, or the host's own.
@@ -88,37 +92,30 @@ func (w *frameSpec) source(st *host) (netip.Addr, error) {
 
 // destinationMAC is where the sender's stack would send a packet for w.dst, were its
 // ARP or ND answered from the tables.
-func (w *frameSpec) destinationMAC(st *host, s *table.Snapshot) (packet.MAC, error) {
+func (w *frameSpec) destinationMAC(st *host, s *table.Snapshot) (packet.MAC, bool) {
 	d := w.dst
 	switch {
 	case w.dstMAC != nil:
-		return *w.dstMAC, nil
+		return *w.dstMAC, true
 	case d == netip.AddrFrom4([4]byte{255, 255, 255, 255}):
-		return packet.Broadcast, nil
+		return packet.Broadcast, true
 	case d.IsMulticast() && d.Is4(): // RFC 1112 section 6.4
 		a := d.As4()
-		return packet.MAC{1, 0, 0x5e, a[1] & 0x7f, a[2], a[3]}, nil
+		return packet.MAC{1, 0, 0x5e, a[1] & 0x7f, a[2], a[3]}, true
 	case d.IsMulticast(): // RFC 2464 section 7
 		a := d.As16()
-		return packet.MAC{0x33, 0x33, a[12], a[13], a[14], a[15]}, nil
+		return packet.MAC{0x33, 0x33, a[12], a[13], a[14], a[15]}, true
 	}
 	if n, ok := s.Neighbor(st.net, packet.IPFromAddr(d)); ok {
-		return n.MAC(), nil
+		return n.MAC(), true
 	}
-	name := "the network"
 	if int(st.net) < len(s.Networks) && s.Networks[st.net].Known {
 		v := &s.Networks[st.net]
-		name = "network " + v.Name
 		if !v.Contains(packet.IPFromAddr(d)) && !v.Gateway.MAC.IsZero() {
-			return v.Gateway.MAC, nil
+			return v.Gateway.MAC, true
 		}
 	}
-	question := "--arp-for"
-	if d.Is6() {
-		question = "--nd-for"
-	}
-	return packet.MAC{}, fmt.Errorf("%w: --dst %s: %s has no binding for it, so its MAC is unknown: give --dst-mac, or trace the request for it with %s %s",
-		ErrRequest, d, name, question, d)
+	return packet.MAC{}, false
 }
 
 func ether(dst, src packet.MAC, etherType uint16) []byte {

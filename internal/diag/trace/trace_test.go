@@ -264,8 +264,6 @@ func TestWrongRequestsNameTheFieldAndTheRemedy(t *testing.T) {
 		{Request{In: "va", Dst: "10.0.0.11", Proto: "icmp", Dport: "1"}, []string{"--dport with --proto icmp"}},
 		{Request{In: "va", Dst: "10.0.0.11", Dport: "65536"}, []string{`--dport "65536"`, "0 to 65535"}},
 		{Request{In: "va", Dst: "10.0.0.11", Size: "27"}, []string{"--size 27", "28 to 65535"}},
-		{Request{In: "va", Dst: "10.0.0.99"}, []string{"--dst 10.0.0.99", "give --dst-mac", "--arp-for 10.0.0.99"}},
-		{Request{In: "va", Dst: "fd00:10::99"}, []string{"--dst fd00:10::99", "give --dst-mac", "--nd-for fd00:10::99"}},
 		{Request{In: "va", Dst: "10.0.0.11", Network: "red"}, []string{"--network without --from-node"}},
 		{Request{In: "va", Dst: "10.0.0.11", FromNode: "node2", Network: "red"}, []string{"--from-node with --in va", "up0"}},
 		{Request{In: "up0", Dst: "10.0.0.11"}, []string{"--in up0 is an uplink", "--from-node"}},
@@ -287,6 +285,17 @@ func TestWrongRequestsNameTheFieldAndTheRemedy(t *testing.T) {
 		}
 		if strings.Contains(err.Error(), "\n") {
 			t.Errorf("%+v: more than one error: %q", c.request, err)
+		}
+	}
+}
+
+// For a destination without a binding the verdict is that of the sender's ARP or ND request.
+func TestUnknownDestinationIsAVerdict(t *testing.T) {
+	n := testNode(t)
+	for _, question := range []Request{{In: "va", ARPFor: "10.0.0.99"}, {In: "va", NDFor: "fd00:10::99"}} {
+		want, _ := Run(n, question)
+		if got, err := Run(n, Request{In: "va", Dst: question.ARPFor + question.NDFor}); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%+v, %v, want %+v", got, err, want)
 		}
 	}
 }
