@@ -5,6 +5,8 @@ package attach
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"slices"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -41,6 +43,11 @@ func (s *Server) inherit(ctx context.Context, pod *metav1.PartialObjectMetadata,
 	for _, e := range earlier {
 		if string(e.Spec.Network) != a.Network || string(e.Spec.MAC) != a.MAC {
 			continue
+		}
+		for _, p := range a.Addresses {
+			if !slices.Contains(e.Spec.Addresses, v1alpha1.IPAddress(p.Addr().String())) {
+				return fmt.Errorf("NetworkEndpoint %s of an earlier pod has this MAC but not %s: end that pod", e.Name, p.Addr())
+			}
 		}
 		a.Assigned, a.Addresses = true, nil
 		for _, ip := range e.Spec.Addresses {

@@ -146,6 +146,7 @@ func (c *campaign) wantTraffic() {
 func (c *campaign) mixedTraffic(pods []*witness) (stop func()) {
 	l := &c.ledger
 	round := func() int { l.Lock(); defer l.Unlock(); return l.round }
+	c.sh(pods[0], "sysctl -w net.ipv4.neigh.eth0.mcast_solicit=60 net.ipv6.neigh.eth0.mcast_solicit=60") // on a slow machine
 	first, exchanges := round(), 0
 	ctx, cancel := context.WithCancel(c.t.Context())
 	var group sync.WaitGroup

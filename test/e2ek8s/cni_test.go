@@ -405,6 +405,10 @@ func TestCNIPodsOfAVirtualMachine(t *testing.T) {
 	c.detachAll([]*member{first})
 	c.wantNothing()
 	source, restarted := launch(c.n1, "source")
+	other := source.cri.sandbox("other", "picot.dev/endpoint: vm")
+	other.conf.CapabilityArgs = map[string]any{"ips": []string{"fd00:10::77"}}
+	_, err := source.add(source.list, other)
+	wantCode(t, "a second pod that wants another address", err, types.ErrTryAgainLater, "but not fd00:10::77")
 	c.server.Patch(t, "/apis/picot.dev/v1alpha1/namespaces/default/networkendpoints/source.net1", `{"spec": {"migrationTargetNode": "node2"}}`)
 	target, migrated := launch(c.n2, "target")
 	if !slices.Equal(restarted, want) || !slices.Equal(migrated, want) {
