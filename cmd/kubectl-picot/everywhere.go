@@ -67,6 +67,7 @@ exit status is 0 if nothing fails, 1 otherwise.`,
 				return err
 			}
 			var out []byte
+			slices.SortStableFunc(c.agents, func(a, b agent) int { return strings.Compare(a.problem, b.problem) })
 			for _, a := range c.agents[:min(len(c.agents), tries)] { // the pod of a dead node still counts as running
 				if out, err = c.run(cmd.Context(), a, append([]string{"ipam", "check", "--in-cluster"}, args...)...); len(out) > 0 {
 					break

@@ -30,7 +30,7 @@ const (
 	maxFile    = 10 << 20
 	maxDump    = 1 << 30
 	maxLines   = 20_000 // the last ones of a log
-	maxObjects = 5000   // of each kind
+	maxObjects = 2000   // of each kind
 )
 
 // nodeFiles are the commands whose output a dump has of each node.
