@@ -12,6 +12,7 @@ patches:
   patch: |
     - {op: replace, path: /data/uplink, value: "{{ .Values.uplink }}"}
     - {op: replace, path: /data/locatorPool, value: "{{ .Values.locatorPool }}"}
+    - {op: replace, path: /data/agent.yaml, value: "{{ toYaml .Values.settings | indent 4 | trim }}\n"}
 - target: {kind: DaemonSet, name: picot-agent}
   patch: |
     - {op: replace, path: /spec/template/spec/initContainers/0/args/4, value: "--chain={{ not .Values.multus }}"}

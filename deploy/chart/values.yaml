@@ -10,3 +10,6 @@ multus: false
 # What the agent of each node requests, and during an upgrade twice.
 cpu: 500m
 memory: 450Mi
+# Further settings, by the names of the agent's flags (docs/operations.md).
+settings:
+  log-level: info

@@ -69,6 +69,7 @@ func TestChart(t *testing.T) {
 	for _, c := range []struct{ values, want string }{
 		{"", "cat deploy/install.yaml"},
 		{"--set multus=true", "kustomize build deploy/overlays/multus"},
+		{"--set settings.workers=2", `sed 's/log-level: info/&\n    workers: 2/' deploy/install.yaml`},
 		{"--set uplink=ens3,image.tag=v1", "sed 's/uplink: eth0/uplink: ens3/; s/picot:dev/picot:v1/' deploy/install.yaml"},
 	} {
 		got := objects(t, run(t, bin, "helm template picot $BIN/picot-*.tgz "+c.values))
