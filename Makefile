@@ -40,7 +40,7 @@ chart:
 	$(GO) run sigs.k8s.io/kustomize/kustomize/v5@v5.8.1 build deploy/chart -o $(BIN)/chart/templates/picot.yaml
 	$(GO) tool -modfile=scripts/tools/packages.mod helm package $(BIN)/chart -d $(BIN) --version $(VERSION)
 
-# A Kubernetes cluster of two nodes on this machine, with picot on it (test/lab/cluster).
+# A Kubernetes cluster of two nodes on this machine, with picot's image on it (test/lab/cluster).
 cluster: deps
 	$(MAKE) image ARCHS=$$($(GO) env GOARCH)
 	test/lab/cluster/cluster up
@@ -50,9 +50,9 @@ cluster-down:
 	test/lab/cluster/cluster down
 
 # Follows docs/install.md line by line on a cluster of its own, then tests outages there. Not part of make test-all: it
-# takes about twenty minutes.
+# takes about twenty minutes and needs an idle machine.
 test-cluster: deps
-	PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 1h
+	PICOT_RATE=$${PICOT_RATE:-60000} PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 1h
 
 # Measures that profile again. Run it after a change to the data path: it names functions and lines.
 profile:

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"testing"
+	"time"
 )
 
 // root is the repository, as seen from this package.
@@ -17,7 +18,8 @@ var nodes = []string{"node1", "node2"}
 
 // cluster is a running lab.
 type cluster struct {
-	name string
+	killed time.Time // when a test that kills programs last did so
+	name   string
 	// running is whether it ran before, and stays: PICOT_CLUSTER names one.
 	running bool
 	// files is a directory with kubectl-picot, the images, and a copy of deploy, which the guide's commands may change.

@@ -5,6 +5,7 @@ package e2ecluster
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -17,6 +18,8 @@ import (
 
 	"k8s.io/apimachinery/pkg/api/meta"
 
+	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/ipam"
 )
@@ -27,6 +30,36 @@ func TestFortyPodsOnTwoNetworks(t *testing.T) {
 	c.install(t)
 	c.scale(t, 38, 2)
 	c.checkPeers(t, 40)
+}
+
+// Pods that start and end all at once leave no device, network namespace, endpoint, binding or chunk.
+func TestTwoHundredPodsLeaveNothing(t *testing.T) {
+	c := start(t)
+	c.install(t)
+	c.scale(t, 0, 0)
+	namespaces := func() string { return c.on(t, "node1", "ip netns") + c.on(t, "node2", "ip netns") }
+	before := namespaces()
+	c.scale(t, 200, 0)
+	c.checkPorts(t, 200)
+	c.checkBindings(t, c.peers(t))
+	c.scale(t, 0, 0)
+	c.checkPorts(t, 0)
+	c.checkBindings(t, nil)
+	testnet.Eventually(t, 3*time.Minute, "network namespaces and chunks", func() error {
+		for _, node := range nodes {
+			var s status.Status
+			err := json.Unmarshal([]byte(c.run(t, "kubectl picot show status --nodes "+node+" -- -o json | tail -n +2")), &s)
+			if f := s.Frames; err != nil || len(s.Ports) > 0 || f.Free+f.Fill != f.Total {
+				return errors.Join(fmt.Errorf("%s has %d ports, and chunks %+v", node, len(s.Ports), f), err)
+			}
+		}
+		for line := range strings.Lines(namespaces()) {
+			if !strings.Contains(before, line) {
+				return fmt.Errorf("network namespace %s", line)
+			}
+		}
+		return nil
+	})
 }
 
 // A pod of a StatefulSet that moves to the other node keeps its MAC and addresses, and the others reach it there.
@@ -96,13 +129,17 @@ func TestUpgradeUnderNumberedPackets(t *testing.T) {
 		kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m`)
 	c.upgradeToBroken(t)
 	end.Close()
+	took := time.Since(began)
 	err = stream.Wait()
 	var sent, returned, twice int
 	if _, scan := fmt.Sscan(out.String(), &sent, &returned, &twice); err != nil || scan != nil {
 		t.Fatalf("the stream ended with %v: %s", err, out.String())
 	}
 	atSockets := dropped() - before
-	t.Logf("%d packets in %v, %d came back, %d twice, sockets dropped %d", sent, time.Since(began).Round(time.Second), returned, twice, atSockets)
+	t.Logf("%d packets in %v, %d came back, %d twice, sockets dropped %d", sent, took.Round(time.Second), returned, twice, atSockets)
+	if rate, _ := strconv.ParseFloat(os.Getenv("PICOT_RATE"), 64); float64(sent) < rate*5/6*took.Seconds() {
+		t.Error("less than five sixths of PICOT_RATE were sent: lower it, or use an idle machine")
+	}
 	if sent == 0 || returned+atSockets < sent || twice > 0 {
 		t.Errorf("%d packets were lost:\n%s", sent-returned-atSockets, c.try("kubectl picot show drops"))
 	}
@@ -236,8 +273,8 @@ func (c *cluster) checkBindings(t *testing.T, pods map[string][]v1alpha1.Network
 		got[m.Name] = fmt.Sprintf("%s at %s, %s", m.Spec.MAC, m.Status.ManagingNode, m.Status.Endpoint.Name)
 	}
 	for _, n := range ips.Items {
-		if ipam.Reserved(&n) {
-			continue // by an agent that was killed before it created the endpoint: deleted after 10 minutes
+		if ipam.Reserved(&n) && time.Since(n.CreationTimestamp.Time) < 4*time.Minute && n.CreationTimestamp.Time.Before(c.killed.Add(30*time.Second)) {
+			continue // by an agent that was killed before it created the endpoint: deleted after a minute or two
 		}
 		got[n.Name] = fmt.Sprintf("%s at %s, %s", n.Status.MAC, n.Status.ManagingNode, n.Status.Endpoint.Name)
 	}

@@ -49,7 +49,7 @@ func TestConnectivityTestNamesTheCause(t *testing.T) {
 		{"duplicate address", `kubectl apply -f test/e2ecluster/testdata/duplicate.yaml
 			timeout 60 bash -c 'until kubectl get nep -o yaml | grep -B1 "type: Conflict" | grep True; do sleep 1; done'`,
 			"--network twice", "kubectl delete -f test/e2ecluster/testdata/duplicate.yaml", "has a duplicate address"},
-		{"agent stopped", node2 + "pkill -STOP -f '^/picot agent'", "", node2 + "pkill -CONT -f '^/picot agent'", "FAIL start of the pod on node2"},
+		{"agent stopped", node2 + "pkill -STOP -f '^/picot agent'", "", node2 + "pkill -CONT -f '^/picot agent'", "cause: agent on node2"},
 		{"SRv6Node wrong", nextHop(`"fd00:30::99"`), "", restoreNextHop, "fd00:30::99"},
 		{"segment denied", `kubectl apply -f - <<<'{"apiVersion": "picot.dev/v1alpha1", "kind": "Network", "metadata": {"name": "closed"}, "spec": {"id": 7, "prefixes": ["10.7.0.0/24"], "isolation": {"default": "deny"}}}'`,
 			"--network closed", "kubectl delete network closed", "segment_denied"},
@@ -64,6 +64,15 @@ func TestConnectivityTestNamesTheCause(t *testing.T) {
 			c.run(t, x.repaired+"; kubectl picot status --wait 2m")
 		})
 	}
+	t.Run("API server away", func(t *testing.T) {
+		const rule = " INPUT -p tcp --dport 443 -j REJECT --reject-with tcp-reset; "
+		c.run(t, control+"iptables -A"+rule)
+		out := c.try("timeout 100 " + test + " && echo succeeded")
+		c.run(t, control+"iptables -D"+rule+"kubectl picot status --wait 2m")
+		if t.Log(out); !strings.Contains(out, "the API server") || strings.Contains(out, "succeeded") {
+			t.Error("want a failure that names the API server")
+		}
+	})
 	good()
 	c.try("timeout -s INT 3 " + test)
 	if after := c.run(t, objects); after != before {
@@ -85,10 +94,11 @@ func TestPluginCommands(t *testing.T) {
 		{"status", `node2 +true`, `node1 +\w+.*node2 +unknown`},
 		{"show ports", on["node1"] + ".*" + on["node2"], on["node1"] + ".*node2"},
 		{"doctor", `node1.* 0 fail.*node2.* 0 fail`, `node1.*kernel.*node2`},
-		{"ipam check", `0 fail`, `0 fail`},
+		{"ipam check", `\b0 fail`, `\b0 fail`},
 		{"trace -n peers --network west " + on["node1"] + " " + on["node2"], `VERDICT +remote.*VERDICT +local`, `at node node2.*VERDICT`},
 		{"pcap -n peers --network west " + on["node1"] + " -- --duration 1s", `frames received by node node1`, `frames received by node node1`},
-		{"sysdump", `\.tar\.gz`, `\.tar\.gz`},
+		{"trace -n peers --network west " + on["node1"] + " " + string(c.peers(t)[on["node2"]][1].Spec.Addresses[0]), `VERDICT +remote`, `VERDICT`},
+		{"sysdump -f d.tgz && tar tf d.tgz | sort && rm d.tgz", `node1/agent.log.*node2/status.json.*networks.yaml`, `errors.txt.*node1/status.json`},
 		{"connectivity test --nodes node1", ` 0 failed`, ` 0 failed`},
 	}
 	want := func(args, pattern string) {
@@ -98,10 +108,11 @@ func TestPluginCommands(t *testing.T) {
 		}
 	}
 	for _, x := range commands {
-		want(x.args, x.good)
+		want(x.args+" && echo succeeded", x.good+".*succeeded")
 		want("--server https://127.0.0.1:1 "+x.args, `^[^\n]*connection refused[^\n]*\n$`)
 		want("--as visitor "+x.args, `^[^\n]*forbidden[^\n]*\n$`)
 	}
+	want("trace -n peers --network west "+on["node1"]+" 10.102.0.0", `VERDICT.*unanswered`)
 	c.downgrade(t, "node1")
 	want("status", `node1 +true +picot:previous.*node2 +true +picot:dev`)
 	for _, x := range commands {
@@ -115,7 +126,9 @@ func TestPluginCommands(t *testing.T) {
 	for _, x := range commands {
 		want(x.args, x.nodeDown)
 	}
-	c.run(t, "test/lab/cluster/cluster on node2; kubectl picot status --wait 3m")
+	c.run(t, "test/lab/cluster/cluster on node2; kubectl picot status --wait 3m; test/lab/cluster/cluster off node1")
+	want("ipam check", `\b0 fail`)
+	c.run(t, "test/lab/cluster/cluster on node1; kubectl picot status --wait 3m")
 }
 
 // downgrade replaces a node's agent by that of the Git revision PICOT_PREVIOUS. The default is the
@@ -155,4 +168,14 @@ func TestStatusAndTraceNameMistakes(t *testing.T) {
 			return nil
 		})
 	}
+}
+
+// The agents follow a change of their ConfigMap without a restart.
+func TestConfigMapIsFollowed(t *testing.T) {
+	c := start(t)
+	c.install(t)
+	defer c.install(t)
+	c.run(t, `kubectl -n picot-system patch configmap picot -p '{"data": {"agent.yaml": "answer-rate: 777"}}'
+		kubectl -n picot-system annotate pods --all --overwrite changed=$RANDOM # the kubelet updates volumes at once
+		timeout 150 bash -c 'until kubectl -n picot-system logs daemonset/picot-agent -c agent | grep "configuration reloaded"; do sleep 1; done'`)
 }

@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ecluster
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// With its own token an agent may do what it needs, and nothing else that not every account may do.
+func TestRightsOfTheAgent(t *testing.T) {
+	c := start(t)
+	c.install(t)
+	rights := func(account, namespace string) (all []string) {
+		out := c.run(t, fmt.Sprintf(`kubectl config set-credentials %[1]s --token=$(kubectl -n picot-system create token %[1]s) >/dev/null
+			kubectl --user %[1]s -n %s auth can-i --list --no-headers 2>/dev/null`, account, namespace))
+		for line := range strings.Lines(out) {
+			words := strings.Fields(strings.NewReplacer("[", "", "]", "", ".picot.dev", "", ".coordination.k8s.io", "").Replace(line))
+			slices.Sort(words[1:])
+			all = append(all, strings.Join(slices.Compact(words), " "))
+		}
+		return all
+	}
+	everywhere := []string{
+		"events create patch", "namespaces get", "nodes list watch", "pods get",
+		"fdbentries create delete get list patch watch", "neighbors create delete get list patch watch",
+		"networkendpoints create delete get list patch setidentity setinterface watch", "networkendpoints/status patch",
+		"networks get list watch", "networks/status patch", "srv6nodes create delete list patch watch", "srv6nodes/status patch",
+	}
+	for namespace, more := range map[string][]string{
+		"kube-system":  nil,
+		"picot-system": {"leases create", "leases get picot-reclaimer update"},
+		"picot-nodes":  {"leases create delete get list update watch"},
+	} {
+		got, want := rights("picot-agent", namespace), slices.Concat(rights("default", namespace), everywhere, more)
+		slices.Sort(got)
+		if slices.Sort(want); !slices.Equal(got, want) {
+			t.Errorf("in %s:\n%s", namespace, difference(strings.Join(want, "\n"), strings.Join(got, "\n")))
+		}
+	}
+}
+
+// A pod gets no network and no segment that its namespace does not allow, and an event has the reason.
+func TestNamespaceLimitsItsPods(t *testing.T) {
+	c := start(t)
+	c.install(t)
+	defer c.run(t, "kubectl delete namespace limited")
+	c.run(t, `kubectl create namespace limited
+		kubectl annotate namespace limited picot.dev/allowed-networks=west
+		kubectl -n limited wait --for=create serviceaccount/default
+		kubectl -n limited run network --image=busybox:1.35 --annotations=picot.dev/networks=east
+		kubectl -n limited run segment --image=busybox:1.35 --annotations=picot.dev/networks=west --annotations=picot.dev/segment=7
+		for pod in network segment; do
+			timeout 60 bash -c "until kubectl -n limited events --for pod/$pod | grep 'does not allow.*allowed-$pod'; do sleep 1; done"
+		done
+		test -z "$(kubectl -n limited get nep -o name)"`)
+}
