@@ -36,9 +36,6 @@ func (w *worker) pace(k *sock, size uint32) {
 	want := max(k.shard.share, int(min(came, fillDeep)))
 	if came > hasty && size < smallFrame {
 		want = busyDepth
-		if now-w.slept < int64(ahead) { // they come in bursts, and the worker has time to spare
-			want = max(want, k.shard.share)
-		}
 	}
 	if want < k.depth {
 		// Slowly: it may be a gap, or the first look after a long one.

@@ -113,18 +113,6 @@ func TestRingIsAsDeepAsTheRateAsks(t *testing.T) {
 	}
 }
 
-// A worker that sleeps between bursts needs room for a whole one, at any rate.
-func TestFastBurstsKeepTheirShare(t *testing.T) {
-	s := seated(t, fullShard)
-	for range 40 {
-		s.carry(600_000, 5*time.Millisecond, 0)
-		s.w.sleep(0)
-	}
-	if k := s.socks[0]; k.inFill < 512 {
-		t.Errorf("%d frames in the ring", k.inFill)
-	}
-}
-
 // After an upgrade a port keeps the rings that an old agent made.
 func TestDepthFitsTheRing(t *testing.T) {
 	s := seated(t, 0)

@@ -84,8 +84,7 @@ type worker struct {
 	events    []unix.EpollEvent
 	fetched   byte // keeps the reads of fetch
 
-	slept int64 // when it last did
-	stop  bool
+	stop bool
 }
 
 const (
@@ -315,7 +314,6 @@ func (w *worker) sleep(tick time.Duration) {
 	if w.waiting() {
 		return
 	}
-	w.slept = w.walk.Now
 	w.seen.Store(offline)
 	w.discover(int(w.bounded(tick) / time.Millisecond))
 	w.seen.Store(online)
