@@ -18,6 +18,7 @@ func TestGatewayOverlay(t *testing.T) {
 	c.run(t, "test/lab/cluster/cluster exec node1 tee /run/ovn-lab.sh <test/lab/ovn/ovn-lab.sh")
 	t.Cleanup(func() {
 		c.install(t)
+		c.run(t, "kubectl delete --ignore-not-found -k deploy/gateway")
 		c.on(t, "node1", lab+"down; rm /run/openvswitch")
 	})
 	c.on(t, "node2", "mkdir -p /run/openvswitch")
