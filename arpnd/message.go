@@ -72,7 +72,7 @@ const (
 	NDUnspecifiedSLLAO
 	// NDSolicitedGroup: NA to a group with the Solicited flag set (7.1.2).
 	NDSolicitedGroup
-	// NDTarget: Redirect whose target is neither link-local nor its
+	// NDTarget: an NS for ::, or a Redirect whose target is neither link-local nor its
 	// destination, or whose destination is a group (8.1).
 	NDTarget
 	// NDOption: an option of length 0 or reaching past the end, or a link-layer

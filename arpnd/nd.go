@@ -136,6 +136,8 @@ func parseTarget(body []byte, dst packet.IP, m *Message) Malformed {
 		return NDMapped
 	case m.Target.IsMulticast():
 		return NDTargetMulticast
+	case m.Op == NS && m.Target.IsUnspecified(): // no valid answer exists: RFC 4291 section 2.5.2
+		return NDTarget
 	}
 	if m.Op == Redirect {
 		to := ip6At(body[24:])

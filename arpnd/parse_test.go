@@ -111,6 +111,7 @@ func TestN1_Malformed(t *testing.T) {
 		{"hop limit 254", with(ns(), func(n *nd) { n.hop = 254 }), NDHopLimit},
 		{"code 1", with(ns(), func(n *nd) { n.code = 1 }), NDCode},
 		{"23 bytes", with(ns(), func(n *nd) { n.fixed, n.opts = make([]byte, 19), nil }), NDLength},
+		{"target unspecified", with(ns(), func(n *nd) { n.target = none6 }), NDTarget},
 		{"target multicast", with(ns(), func(n *nd) { n.target = allNodes6 }), NDTargetMulticast},
 		{"target IPv4-mapped", with(ns(), func(n *nd) { n.target = owner4 }), NDMapped},
 		{"source IPv4-mapped", with(ns(), func(n *nd) { n.from = asker4 }), NDMapped},

@@ -95,7 +95,7 @@ var malformed = [arpnd.NumMalformed]string{
 	arpnd.NDSource: "the type of the ND message does not allow its source address", arpnd.NDTargetMulticast: "the target of the ND message is a multicast address",
 	arpnd.NDMapped: "the ND message contains an IPv4-mapped address", arpnd.NDUnspecifiedDest: "duplicate address detection that is not sent to a solicited-node multicast address",
 	arpnd.NDUnspecifiedSLLAO: "the ND message has no source address, but a source link-layer address option", arpnd.NDSolicitedGroup: "a multicast Neighbor Advertisement has the Solicited flag",
-	arpnd.NDTarget: "the target of the Redirect is not allowed", arpnd.NDOption: "an option of the ND message has length 0, exceeds the message, or is not an Ethernet address",
+	arpnd.NDTarget: "the target of the Redirect or Neighbor Solicitation is not allowed", arpnd.NDOption: "an option of the ND message has length 0, exceeds the message, or is not an Ethernet address",
 }
 
 func explain(r walk.DropReason) explanation {
