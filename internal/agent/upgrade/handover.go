@@ -59,6 +59,8 @@ type ready struct {
 }
 
 const (
+	// messageFor bounds reading the hello, and sending the offer.
+	messageFor = 5 * time.Second
 	// prepareFor bounds how long the old process's loop stands still for the new
 	// one's preparations. Its workers forward.
 	prepareFor = 10 * time.Second
@@ -73,6 +75,8 @@ type Server struct {
 	Node   *reconcile.Reconciler
 	// InLoop runs a function in the agent's loop, which must end if Replaced is true afterwards.
 	InLoop func(context.Context, func()) error
+
+	build func() string // buildID, computed once
 }
 
 // Serve answers new agents until ctx has ended and stop is called.
@@ -82,6 +86,7 @@ func (a *Server) Serve(ctx context.Context) (stop func(), err error) {
 	if err != nil {
 		return nil, fmt.Errorf("takeover socket: %w", err)
 	}
+	a.build = sync.OnceValue(buildID)
 	var conversations sync.WaitGroup
 	conversations.Go(func() {
 		for {
@@ -125,7 +130,7 @@ const acceptAgain = time.Second
 func (a *Server) handOver(ctx context.Context, conn *net.UnixConn) error {
 	end := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer end()
-	if err := conn.SetDeadline(time.Now().Add(5 * time.Second)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(messageFor)); err != nil {
 		return err
 	}
 	var h hello
@@ -138,9 +143,16 @@ func (a *Server) handOver(ctx context.Context, conn *net.UnixConn) error {
 	if h.Leave {
 		return a.leave(ctx, conn, h, end)
 	}
+	if !h.Always {
+		a.build() // it reads the whole program: not in the loop
+	}
 	var o offer
 	var pins *os.File // the loop may replace it; a closed one fails this takeover
 	if err := a.InLoop(ctx, func() { o, pins = a.offer(h), a.pins }); err != nil {
+		return err
+	}
+	// The loop may have been busy. Without an answer the new agent would ask this one to stop.
+	if err := conn.SetDeadline(time.Now().Add(messageFor)); err != nil {
 		return err
 	}
 	if err := sendMessage(conn, o); err != nil || o.Refused != "" {
@@ -208,7 +220,7 @@ func (a *Server) offer(h hello) offer {
 		o.Elsewhere, o.Refused = true, elsewhere
 	case h.Format != takeoverFormat:
 		o.Refused = fmt.Sprintf("takeover format %d, this agent has %d", h.Format, takeoverFormat)
-	case !h.Always && h.Build == buildID():
+	case !h.Always && h.Build == a.build():
 		o.SameBuild, o.Refused = true, "same build"
 	case h.Geometry != a.Engine.Geometry():
 		o.Refused = fmt.Sprintf("geometry %s, this agent has %s", h.Geometry, a.Engine.Geometry())

@@ -349,3 +349,22 @@ func FuzzTakeoverSocket(f *testing.F) {
 		}
 	})
 }
+
+// A second start of the same build is refused also by an agent whose loop is slow.
+func TestBusyAgentStillAnswers(t *testing.T) {
+	t.Parallel()
+	c := testConfig(t)
+	c.Takeover = Auto
+	engine, err := fastpath.New(c.Engine)
+	testnet.Must(t, err)
+	slow := func(_ context.Context, f func()) error { time.Sleep(messageFor); f(); return nil }
+	a := &Server{Owner: &Owner{config: *c}, Engine: engine, Node: reconcile.New(reconcile.Config{}), InLoop: slow}
+	stop, err := a.Serve(t.Context())
+	testnet.Must(t, err)
+	a.build()
+	if _, err := requestTakeover(c, a.build); !errors.Is(err, errSameBuild) {
+		t.Errorf("got %v, want %v", err, errSameBuild)
+	}
+	stop()
+	testnet.Must(t, engine.Stop())
+}
