@@ -5,7 +5,6 @@ package e2e
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -16,8 +15,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/lab"
@@ -210,20 +207,14 @@ func (k *dump) stop() {
 	if k.cmd.ProcessState != nil {
 		return
 	}
-	asked := 0
-	testnet.Eventually(t, 20*time.Second, "tcpdump's reading", func() error {
-		m := dumpCounts.FindAllStringSubmatch(k.stderr.String(), -1)
-		if len(m) < asked {
-			return errors.New("it says nothing")
+	// It sleeps only when it has read everything. Its counts do not show that: "received by filter" includes
+	// packets from before the filter was set, which it never captures.
+	testnet.Eventually(t, 20*time.Second, "tcpdump to catch up", func() error {
+		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", k.cmd.Process.Pid))
+		if err == nil && !bytes.Contains(stat, []byte("(tcpdump) S ")) {
+			err = fmt.Errorf("its state is %.30s", stat)
 		}
-		asked = len(m) + 1
-		if asked > 1 {
-			last := m[len(m)-1]
-			if atoi(t, last[1])+atoi(t, last[3]) == atoi(t, last[2]) {
-				return nil
-			}
-		}
-		return errors.Join(k.cmd.Process.Signal(unix.SIGUSR1), errors.New("it has not caught up")) // it says its counts
+		return err
 	})
 	testnet.Must(t, k.cmd.Process.Signal(os.Interrupt))
 	if err := k.cmd.Wait(); err != nil {

@@ -191,7 +191,8 @@ func (c *campaign) foreignProgram(p *witness) (undo func()) {
 
 // stall stops the thread of one worker.
 func (c *campaign) stall(n *lab.Node) (undo func()) {
-	thread, err := strconv.Atoi(strings.Split(c.sh(n, fmt.Sprintf("cd /proc/%d/task; grep -l picot-w */comm", n.PID())), "/")[0])
+	// Not the main thread: the lab, which waits for the process, would get the news of its stop.
+	thread, err := strconv.Atoi(strings.Split(c.sh(n, fmt.Sprintf("cd /proc/%d/task; grep -l picot-w */comm | grep -vw %[1]d", n.PID())), "/")[0])
 	testnet.Must(c.t, err)
 	runtime.LockOSThread() // the tracer is a thread
 	testnet.Must(c.t, errors.Join(unix.PtraceSeize(thread), unix.PtraceInterrupt(thread)))
