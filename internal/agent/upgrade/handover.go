@@ -76,7 +76,14 @@ type Server struct {
 	// InLoop runs a function in the agent's loop, which must end if Replaced is true afterwards.
 	InLoop func(context.Context, func()) error
 
-	build func() string // buildID, computed once
+	hashed sync.Once
+	id     string
+}
+
+// build is buildID, computed once.
+func (a *Server) build() string {
+	a.hashed.Do(func() { a.id = buildID() })
+	return a.id
 }
 
 // Serve answers new agents until ctx has ended and stop is called.
@@ -86,7 +93,6 @@ func (a *Server) Serve(ctx context.Context) (stop func(), err error) {
 	if err != nil {
 		return nil, fmt.Errorf("takeover socket: %w", err)
 	}
-	a.build = sync.OnceValue(buildID)
 	var conversations sync.WaitGroup
 	conversations.Go(func() {
 		for {
