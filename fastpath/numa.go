@@ -5,6 +5,7 @@ package fastpath
 import (
 	"fmt"
 	"io/fs"
+	"slices"
 )
 
 // numaNodes returns for each shard the NUMA node of its worker's CPU, given /sys/devices/system/node. It
@@ -13,14 +14,15 @@ func (c *Config) numaNodes(sys fs.FS) (nodes []int) {
 	if all, _ := fs.Glob(sys, "node[0-9]*"); len(all) < 2 || c.CPUs == nil {
 		return nil
 	}
-	for shard := range c.workloadShards() + c.uplinkShards() {
+	for _, cpu := range c.CPUs {
 		var node int
-		found, _ := fs.Glob(sys, fmt.Sprint("node*/cpu", c.CPUs[shard%c.Workers]))
+		found, _ := fs.Glob(sys, fmt.Sprint("node*/cpu", cpu))
 		if len(found) != 1 {
 			return nil // Start reports the CPU
 		}
 		_, _ = fmt.Sscanf(found[0], "node%d", &node)
 		nodes = append(nodes, node)
 	}
-	return nodes
+	shards := c.workloadShards() + c.uplinkShards() // they go to the workers in turn
+	return slices.Repeat(nodes, shards/len(nodes)+1)[:shards]
 }
