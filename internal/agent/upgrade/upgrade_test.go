@@ -357,7 +357,7 @@ func TestBusyAgentStillAnswers(t *testing.T) {
 	c.Takeover = Auto
 	engine, err := fastpath.New(c.Engine)
 	testnet.Must(t, err)
-	slow := func(_ context.Context, f func()) error { time.Sleep(messageFor); f(); return nil }
+	slow := func(_ context.Context, f func()) error { time.Sleep(messageFor + time.Second); f(); return nil }
 	a := &Server{Owner: &Owner{config: *c}, Engine: engine, Node: reconcile.New(reconcile.Config{}), InLoop: slow}
 	stop, err := a.Serve(t.Context())
 	testnet.Must(t, err)
