@@ -150,8 +150,8 @@ func (s *session) answersPerSecond(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	r := compared("arp", "ARP answers / bare AF_XDP reflector", "answers/s", rates(as), rates(bs), atLeast(0.9))
-	r.OursName, r.PeerName, r.Note = "picot", "bare", byCore(as, bs)+accounted(as, bs)
+	r := comparedRates("arp", "ARP answers / bare AF_XDP reflector", "answers/s", as, bs, atLeast(0.9))
+	r.OursName, r.PeerName, r.Note = "picot", "bare", r.Note+byCore(as, bs)+accounted(as, bs)
 	s.add(r)
 	return nil
 }

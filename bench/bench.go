@@ -73,23 +73,19 @@ func Suite(name string) ([]string, error) {
 // session is a running benchmark's surroundings.
 type session struct {
 	Config
-	report     *Report
-	pins       string // a directory in a bpffs
-	lanes      int    // made so far, for names
-	memory     int    // entries of the big table
-	slowSource bool   // the kernel refuses the generator
-	idlePorts  int
-	livePorts  int // of a real agent
+	report    *Report
+	pins      string // a directory in a bpffs
+	lanes     int    // made so far, for names
+	memory    int    // entries of the big table
+	idlePorts int
+	livePorts int // of a real agent
 	// upgrades is how often one is taken over, upgradeRate under how many frames/s.
 	upgrades, upgradeRate int
 }
 
 // add adds a row, without a verdict if its measurement cannot support one.
 func (s *session) add(r Row) {
-	switch {
-	case s.slowSource && (r.Unit == "frames/s" || r.Unit == "answers/s"):
-		r.Outcome, r.Note = NotMeaningful, "the source may be the limit; "+r.Note
-	case r.noise() > maxNoise:
+	if r.noise() > maxNoise {
 		r.Outcome, r.Note = NotMeaningful, fmt.Sprintf("noise %.0f %%; %s", 100*r.noise(), r.Note)
 	}
 	s.report.Rows = append(s.report.Rows, r)
@@ -139,8 +135,8 @@ func Run(ctx context.Context, c Config) (report *Report, err error) {
 	if err := xdp.EnsureBPFFS(s.pins); err != nil {
 		return nil, err
 	}
-	if s.slowSource = errors.Is(gen.CheckLiveFrames(), gen.ErrNoLiveFrames); s.slowSource {
-		s.setup("source: an AF_XDP socket, since %v; a rate may be the source's own", gen.ErrNoLiveFrames)
+	if errors.Is(gen.CheckLiveFrames(), gen.ErrNoLiveFrames) {
+		s.setup("source: copies made by a devmap, since %v", gen.ErrNoLiveFrames)
 	}
 	stolen, began := stolenTime(), time.Now()
 	for _, b := range todo {

@@ -268,6 +268,27 @@ func (s sample) perCore() float64 {
 
 func rates(s []sample) []float64 { return collect(s, sample.perSecond) }
 
+// saturates reports whether the source offered so much more than arrived that the rate is the forwarder's.
+func saturates(s []sample) bool {
+	return spreadOf(collect(s, func(s sample) float64 { return float64(s.offered) / float64(s.delivered) })).Median >= 1.05
+}
+
+// comparedRates is the row of two lanes that got all that the source can send. A rate that is the source's own
+// is a lower bound: it supports a verdict only if a higher rate would not change that.
+func comparedRates(benchmark, name, unit string, ours, peer []sample, goal Goal) Row {
+	r := compared(benchmark, name, unit, rates(ours), rates(peer), goal)
+	if !saturates(ours) {
+		r.Note = "the source limits the first; "
+	}
+	if !saturates(peer) {
+		r.Note += "the source limits the second; "
+	}
+	if r.Outcome == Fail && !saturates(ours) || r.Outcome == Pass && !saturates(peer) {
+		r.Outcome = NotMeaningful
+	}
+	return r
+}
+
 func costs(s []sample) []float64 { return collect(s, sample.nanosecondsEach) }
 
 func collect(s []sample, f func(sample) float64) []float64 {

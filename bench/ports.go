@@ -96,8 +96,8 @@ func benchPorts(ctx context.Context, s *session) (err error) {
 		return err
 	}
 	name := fmt.Sprintf("alongside %d idle ports / alone", s.idlePorts)
-	r := compared("ports", name, "frames/s", rates(bs), rates(as), atLeast(0.95))
-	r.OursName, r.PeerName, r.Note = "alongside", "alone", byCore(bs, as)+accounted(as, bs)
+	r := comparedRates("ports", name, "frames/s", bs, as, atLeast(0.95))
+	r.OursName, r.PeerName, r.Note = "alongside", "alone", r.Note+byCore(bs, as)+accounted(as, bs)
 	s.add(r)
 
 	s.add(used.row(s.idlePorts))

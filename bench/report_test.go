@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"picot.dev/picot/internal/lab/testnet"
 )
@@ -101,15 +102,34 @@ func TestReportsAreCompared(t *testing.T) {
 }
 
 func TestReportHasNoVerdictWithoutASoundMeasurement(t *testing.T) {
-	s := &session{report: &Report{}, slowSource: true}
+	s := &session{report: &Report{}}
 	s.add(rowOf("Gbit/s", 1, 9, 10, 11, 50)) // outliers are no noise
 	s.add(rowOf("Gbit/s", 7, 8, 10, 12, 13))
-	s.add(rowOf("frames/s", 10, 10, 10))
 	s.add(memory{user: 1 << 20, kernel: 1 << 10}.row(1))
 	s.add(memory{user: 2 << 20, kernel: -1 << 20}.row(1))
-	for i, want := range []Outcome{Pass, NotMeaningful, NotMeaningful, Pass, NotMeaningful} {
+	for i, want := range []Outcome{Pass, NotMeaningful, Pass, NotMeaningful} {
 		if got := s.report.Rows[i]; got.Outcome != want {
 			t.Errorf("row %d: %s (%s), want %s", i, got.Outcome, got.Note, want)
+		}
+	}
+}
+
+func TestRateOfTheSourceIsALowerBound(t *testing.T) {
+	run := func(offered, delivered uint64) []sample {
+		return []sample{{offered: offered, delivered: delivered, elapsed: time.Second}}
+	}
+	for name, c := range map[string]struct {
+		ours, peer []sample
+		want       Outcome
+	}{
+		"both saturated, faster":  {run(30, 20), run(30, 10), Pass},
+		"both saturated, slower":  {run(30, 10), run(30, 20), Fail},
+		"ours waits, and is fast": {run(20, 20), run(30, 10), Pass},
+		"ours waits, and is slow": {run(10, 10), run(30, 20), NotMeaningful},
+		"the peer waits":          {run(30, 20), run(10, 10), NotMeaningful},
+	} {
+		if r := comparedRates("veth", name, "frames/s", c.ours, c.peer, atLeast(1)); r.Outcome != c.want {
+			t.Errorf("%s: %s (%s), want %s", name, r.Outcome, r.Note, c.want)
 		}
 	}
 }

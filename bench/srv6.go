@@ -56,8 +56,8 @@ func benchSRv6(ctx context.Context, s *session) (err error) {
 		if err = errors.Join(err, peer.close()); err != nil {
 			return err
 		}
-		r := compared("srv6", name, "frames/s", rates(a), rates(b), k.goal)
-		r.OursName, r.PeerName, r.Note = "picot", k.mode, byCore(a, b)+accounted(a, b)
+		r := comparedRates("srv6", name, "frames/s", a, b, k.goal)
+		r.OursName, r.PeerName, r.Note = "picot", k.mode, r.Note+byCore(a, b)+accounted(a, b)
 		s.add(r)
 	}
 	return nil

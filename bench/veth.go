@@ -95,11 +95,12 @@ func benchVeth(ctx context.Context, s *session) (err error) {
 		if err != nil {
 			return err
 		}
-		r := compared("veth", c.name, "frames/s", rates(a), rates(b), c.goal)
-		r.OursName, r.PeerName, r.Note = c.ours, c.peer, accounted(a, b)
+		r := comparedRates("veth", c.name, "frames/s", a, b, c.goal)
+		r.OursName, r.PeerName = c.ours, c.peer
 		if c.peer != "ovs" { // whose thread is another process's and never rests
-			r.Note = byCore(a, b) + r.Note
+			r.Note += byCore(a, b)
 		}
+		r.Note += accounted(a, b)
 		s.add(r)
 	}
 	s.qualify()

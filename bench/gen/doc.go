@@ -7,7 +7,7 @@
 // its own page pool (BPF_PROG_TEST_RUN with BPF_F_TEST_XDP_LIVE_FRAMES,
 // Documentation/bpf/bpf_prog_run.rst) and redirects them out of a device; no
 // frame crosses from user space. Each of its calls takes the kernel a millisecond
-// or so to set up. [NewRing] sends small bursts from many devices at a steady
+// or so to set up. [NewCopier] comes near it on kernels that refuse this. [NewRing] sends small bursts from many devices at a steady
 // rate: an AF_XDP socket. [NewSocket] is the plain one: an AF_PACKET socket and a
 // system call a frame.
 //
@@ -21,7 +21,7 @@
 // port), or GRO ([ReceiveInNAPI]). Else [NewGenerator]'s frames are refused by the
 // kernel and vanish, without any error; the sink then counts none.
 //
-// New, NewGenerator, NewRing, NewSocket, NewSink and ReceiveInNAPI work in the network namespace of
+// New, NewGenerator, NewCopier, NewRing, NewSocket, NewSink and ReceiveInNAPI work in the network namespace of
 // the calling thread; afterwards that does not matter. One goroutine uses a
 // source at a time; a sink's counts may be read at any time.
 package gen

@@ -35,6 +35,8 @@ const (
 	genMapOut           = "out"
 	genMapSinkCounters  = "sink_counters"
 	genMapSinkFlows     = "sink_flows"
+	genProgGenCopy      = "gen_copy"
+	genProgGenSeed      = "gen_seed"
 	genProgGenSink      = "gen_sink"
 	genProgGenSource    = "gen_source"
 	genVarFieldAt       = "field_at"
@@ -48,6 +50,7 @@ const (
 	genVarSinkStampAt   = "sink_stamp_at"
 	genVarSinkWork      = "sink_work"
 	genVarStampAt       = "stamp_at"
+	genVarSurplus       = "surplus"
 	genVarTemplate      = "template"
 	genVarTemplateSum   = "template_sum"
 	genVarTemplateWords = "template_words"
@@ -95,6 +98,8 @@ type genSpecs struct {
 //
 // It can be passed ebpf.CollectionSpec.Assign.
 type genProgramSpecs struct {
+	GenCopy   *ebpf.ProgramSpec `ebpf:"gen_copy"`
+	GenSeed   *ebpf.ProgramSpec `ebpf:"gen_seed"`
 	GenSink   *ebpf.ProgramSpec `ebpf:"gen_sink"`
 	GenSource *ebpf.ProgramSpec `ebpf:"gen_source"`
 }
@@ -123,6 +128,7 @@ type genVariableSpecs struct {
 	SinkStampAt   *ebpf.VariableSpec `ebpf:"sink_stamp_at"`
 	SinkWork      *ebpf.VariableSpec `ebpf:"sink_work"`
 	StampAt       *ebpf.VariableSpec `ebpf:"stamp_at"`
+	Surplus       *ebpf.VariableSpec `ebpf:"surplus"`
 	Template      *ebpf.VariableSpec `ebpf:"template"`
 	TemplateSum   *ebpf.VariableSpec `ebpf:"template_sum"`
 	TemplateWords *ebpf.VariableSpec `ebpf:"template_words"`
@@ -176,6 +182,7 @@ type genVariables struct {
 	SinkStampAt   *ebpf.Variable `ebpf:"sink_stamp_at"`
 	SinkWork      *ebpf.Variable `ebpf:"sink_work"`
 	StampAt       *ebpf.Variable `ebpf:"stamp_at"`
+	Surplus       *ebpf.Variable `ebpf:"surplus"`
 	Template      *ebpf.Variable `ebpf:"template"`
 	TemplateSum   *ebpf.Variable `ebpf:"template_sum"`
 	TemplateWords *ebpf.Variable `ebpf:"template_words"`
@@ -185,12 +192,16 @@ type genVariables struct {
 //
 // It can be passed to loadGenObjects or ebpf.CollectionSpec.LoadAndAssign.
 type genPrograms struct {
+	GenCopy   *ebpf.Program `ebpf:"gen_copy"`
+	GenSeed   *ebpf.Program `ebpf:"gen_seed"`
 	GenSink   *ebpf.Program `ebpf:"gen_sink"`
 	GenSource *ebpf.Program `ebpf:"gen_source"`
 }
 
 func (p *genPrograms) Close() error {
 	return _GenClose(
+		p.GenCopy,
+		p.GenSeed,
 		p.GenSink,
 		p.GenSource,
 	)

@@ -84,6 +84,7 @@ func (r *rig) sink(t testing.TB, o SinkOptions) *Sink {
 var sources = map[string]func(int, Options) (Source, error){
 	"kernel":  func(i int, o Options) (Source, error) { return NewGenerator(i, o) },
 	"fastest": New,
+	"copier":  func(i int, o Options) (Source, error) { return NewCopier(i, o) },
 	"socket":  func(i int, o Options) (Source, error) { return NewSocket(i, o) },
 	"ring":    func(i int, o Options) (Source, error) { return NewRing(i, o) },
 }
@@ -318,6 +319,13 @@ func TestControlWithoutNAPINothingArrives(t *testing.T) {
 	receive(t, capture, 100)
 }
 
+func TestCopierReportsAnEndWithoutNAPI(t *testing.T) {
+	source := newRig(t, 1).source(t, "copier", options(t, udp4(60, 1)))
+	if _, err := source.Run(t.Context(), Load{Count: 100}); !errors.Is(err, ErrNoNAPI) {
+		t.Errorf("got %v, want %v", err, ErrNoNAPI)
+	}
+}
+
 func TestLoadEnds(t *testing.T) {
 	r := newRig(t, 1)
 	o := options(t, udp4(60, 1))
@@ -374,6 +382,8 @@ func BenchmarkSourceToSink(b *testing.B) {
 		{"kernel/template", "kernel", 0, false},
 		{"kernel/stamped/64flows", "kernel", 64, false},
 		{"kernel/stamped/64flows/checked", "kernel", 64, true},
+		{"copier/stamped/64flows", "copier", 64, false},
+		{"ring/stamped/64flows", "ring", 64, false},
 		{"socket/stamped/64flows", "socket", 64, false},
 	} {
 		b.Run(c.name, func(b *testing.B) {

@@ -26,11 +26,11 @@ const perCall = 1 << 17
 // ErrNoLiveFrames reports a kernel that refuses to send frames from an XDP program, as hardened ones do.
 var ErrNoLiveFrames = errors.New("the kernel refuses XDP programs with live frames")
 
-// New makes the fastest source that the kernel permits: the in-kernel one, else an AF_XDP ring.
+// New makes the fastest source that the kernel permits: a [Generator], else a [Copier].
 func New(ifindex int, o Options) (Source, error) {
 	g, err := NewGenerator(ifindex, o)
 	if errors.Is(err, ErrNoLiveFrames) {
-		return NewRing(ifindex, o)
+		return NewCopier(ifindex, o)
 	}
 	if err != nil {
 		return nil, err
@@ -73,24 +73,9 @@ func NewGenerator(ifindex int, o Options) (*Generator, error) {
 	if err := CheckLiveFrames(); err != nil {
 		return nil, err
 	}
-	spec, err := loadGen()
+	coll, err := loadSource(ifindex, &o, 1)
 	if err != nil {
-		return nil, fmt.Errorf("read the built-in generator: %w", err)
-	}
-	if err := setConstants(spec, &o); err != nil {
-		return nil, fmt.Errorf("set up the generator: %w", err)
-	}
-	spec.Programs = map[string]*ebpf.ProgramSpec{genProgGenSource: spec.Programs[genProgGenSource]}
-	for _, name := range []string{genMapSinkCounters, genMapSinkFlows} {
-		delete(spec.Maps, name)
-	}
-	coll, err := ebpf.NewCollection(spec)
-	if err != nil {
-		return nil, fmt.Errorf("load the generator: %w", err)
-	}
-	if err := coll.Maps[genMapOut].Put(uint32(0), uint32(ifindex)); err != nil {
-		coll.Close()
-		return nil, fmt.Errorf("send to interface index %d: %w", ifindex, err)
+		return nil, err
 	}
 	return &Generator{
 		options:  o,
@@ -98,6 +83,37 @@ func NewGenerator(ifindex int, o Options) (*Generator, error) {
 		maps:     coll,
 		produced: coll.Variables[genVarProduced],
 	}, nil
+}
+
+// loadSource loads the sending programs, with the device in a devmap that many times. If that is more
+// than once, each entry runs gen_copy.
+func loadSource(ifindex int, o *Options, entries uint32) (*ebpf.Collection, error) {
+	spec, err := loadGen()
+	if err != nil {
+		return nil, fmt.Errorf("read the built-in generator: %w", err)
+	}
+	if err := setConstants(spec, o); err != nil {
+		return nil, fmt.Errorf("set up the generator: %w", err)
+	}
+	delete(spec.Programs, genProgGenSink)
+	delete(spec.Maps, genMapSinkCounters)
+	delete(spec.Maps, genMapSinkFlows)
+	spec.Maps[genMapOut].MaxEntries = entries
+	coll, err := ebpf.NewCollection(spec)
+	if err != nil {
+		return nil, fmt.Errorf("load the generator: %w", err)
+	}
+	entry := [2]uint32{uint32(ifindex)} // struct bpf_devmap_val
+	if entries > 1 {
+		entry[1] = uint32(coll.Programs[genProgGenCopy].FD())
+	}
+	for i := range entries {
+		if err := coll.Maps[genMapOut].Put(i, entry); err != nil {
+			coll.Close()
+			return nil, fmt.Errorf("send to interface index %d: %w", ifindex, err)
+		}
+	}
+	return coll, nil
 }
 
 func setConstants(spec *ebpf.CollectionSpec, o *Options) error {

@@ -2,7 +2,9 @@
 //
 // gen_source runs under BPF_PROG_TEST_RUN with live frames: the kernel makes the
 // frames from its page pool, the program writes what changes and redirects
-// them into a device. gen_sink counts and drops them at the other end.
+// them into a device. Without live frames gen_seed has the kernel copy one frame
+// many times, and gen_copy writes what changes. gen_sink counts and drops them at
+// the other end.
 
 #include <linux/bpf.h>
 #include <bpf/bpf_endian.h>
@@ -34,12 +36,13 @@ const volatile __u32 template_words; // restored before each use
 __u32 flow;
 __u64 sequence;
 __u64 produced;
+__u32 surplus; // copies that gen_copy drops next
 
 struct {
 	__uint(type, BPF_MAP_TYPE_DEVMAP);
 	__type(key, __u32);
-	__type(value, __u32);
-	__uint(max_entries, 1);
+	__type(value, __u64);	// struct bpf_devmap_val
+	__uint(max_entries, 1); // set by the loader
 } out SEC(".maps");
 
 static __always_inline __u32 fold(__u64 sum)
@@ -51,8 +54,7 @@ static __always_inline __u32 fold(__u64 sum)
 	return sum;
 }
 
-SEC("xdp")
-int gen_source(struct xdp_md *ctx)
+static __always_inline void write_next(struct xdp_md *ctx)
 {
 	void *data = (void *)(long)ctx->data;
 	void *end = (void *)(long)ctx->data_end;
@@ -93,7 +95,31 @@ int gen_source(struct xdp_md *ctx)
 		sequence++;
 	}
 	produced++;
+}
+
+SEC("xdp")
+int gen_source(struct xdp_md *ctx)
+{
+	write_next(ctx);
 	return bpf_redirect_map(&out, 0, 0);
+}
+
+SEC("xdp")
+int gen_seed(struct xdp_md *ctx)
+{
+	return bpf_redirect_map(&out, 0, BPF_F_BROADCAST);
+}
+
+SEC("xdp/devmap")
+int gen_copy(struct xdp_md *ctx)
+{
+	// The first ones: if it dropped the last, the device would not be flushed.
+	if (surplus) {
+		surplus--;
+		return XDP_DROP;
+	}
+	write_next(ctx);
+	return XDP_PASS;
 }
 
 // The receiving end.

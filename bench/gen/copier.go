@@ -1,0 +1,91 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package gen
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/cilium/ebpf"
+	"github.com/cilium/ebpf/link"
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+)
+
+// ErrNoNAPI reports a device that takes no frames from an XDP program.
+var ErrNoNAPI = errors.New("the device takes no XDP frames: give its peer an XDP program or GRO")
+
+// Copier is the in-kernel source for kernels without live frames. It writes the template to a tap
+// device of its own, whose XDP program broadcasts it to a devmap that has the same device many times
+// (dev_map_enqueue_multi in kernel/bpf/devmap.c). So one system call sends a batch, without an skb.
+type Copier struct {
+	options Options
+	objects *ebpf.Collection
+	tap     *netlink.Tuntap
+	link    link.Link
+	sent    uint64
+}
+
+var _ Source = (*Copier)(nil)
+
+// NewCopier makes a source that sends out of the device. Refresh does not matter here.
+func NewCopier(ifindex int, o Options) (*Copier, error) {
+	if err := o.validate(); err != nil {
+		return nil, err
+	}
+	o.Refresh, o.Batch = false, max(2, o.Batch)
+	objects, err := loadSource(ifindex, &o, uint32(o.Batch))
+	if err != nil {
+		return nil, err
+	}
+	c := &Copier{options: o, objects: objects, tap: &netlink.Tuntap{
+		LinkAttrs: netlink.NewLinkAttrs(), Mode: netlink.TUNTAP_MODE_TAP, Flags: netlink.TUNTAP_NO_PI, NonPersist: true, Queues: 1,
+	}}
+	if err = netlink.LinkAdd(c.tap); err == nil {
+		err = netlink.LinkSetUp(c.tap)
+	}
+	if err == nil {
+		c.link, err = link.AttachXDP(link.XDPOptions{Program: objects.Programs[genProgGenSeed], Interface: c.tap.Index, Flags: link.XDPDriverMode})
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("make the source's tap device: %w", err), c.Close())
+	}
+	return c, nil
+}
+
+// Run implements [Source]. It returns [ErrNoNAPI] if the device's other end does not receive in NAPI.
+func (c *Copier) Run(ctx context.Context, l Load) (Result, error) {
+	// A tap runs XDP without an skb only for a write that does not block (tun_can_build_skb in drivers/net/tun.c).
+	fd := int(c.tap.Fds[0].Fd())
+	if err := unix.SetNonblock(fd, true); err != nil {
+		return Result{}, fmt.Errorf("set up the source's tap device: %w", err)
+	}
+	surplus, produced := c.objects.Variables[genVarSurplus], c.objects.Variables[genVarProduced]
+	return pace(ctx, l, c.options.Batch, func(n int) (int, error) {
+		before := c.sent
+		err := surplus.Set(uint32(c.options.Batch - n))
+		if err == nil {
+			_, err = unix.Write(fd, c.options.Frame)
+		}
+		if err = errors.Join(err, produced.Get(&c.sent)); err != nil {
+			return 0, fmt.Errorf("send: %w", err)
+		}
+		if c.sent == before {
+			return 0, ErrNoNAPI
+		}
+		return int(c.sent - before), nil
+	})
+}
+
+// Close frees the source and its tap device.
+func (c *Copier) Close() (err error) {
+	if c.link != nil {
+		err = c.link.Close()
+	}
+	for _, f := range c.tap.Fds {
+		err = errors.Join(err, f.Close())
+	}
+	c.objects.Close()
+	return err
+}
