@@ -135,6 +135,27 @@ func (c *conversation) byVXLAN(context.Context) error {
 	return errors.Join(err, c.podOffloads("tso off"))
 }
 
+// bySEG6 routes between the pods by the kernel's SRv6. It carries IP packets, 14 bytes less than picot does.
+func (c *conversation) bySEG6(context.Context) error {
+	err := c.wire(2)
+	for i, a := range c.nodes {
+		if err != nil {
+			break
+		}
+		err = seg6Error(a.host.script(`sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1 net.ipv4.conf.%[1]s.proxy_arp=1
+			sysctl -qw net.ipv4.neigh.%[1]s.proxy_delay=0
+			ip link set %[1]s up; ip addr add 169.254.0.1/32 dev %[1]s; ip route add %[2]s dev %[1]s
+			ip route add 2001:db8::%[5]d via fd00:99::%[5]d
+			ip route add %[3]s encap seg6 mode encap.red segs 2001:db8::%[5]d dev up0
+			ip route add 2001:db8::%[4]d encap seg6local action End.DX4 nh4 %[2]s dev %[1]s`,
+			portName(i), portAddr(i).Addr(), portAddr(1-i).Addr(), i+1, 2-i))
+	}
+	if err != nil {
+		return err
+	}
+	return c.podOffloads("tso off")
+}
+
 func (c *conversation) byOVS(context.Context) (err error) {
 	if err := c.wire(1); err != nil {
 		return err

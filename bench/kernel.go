@@ -20,6 +20,14 @@ import (
 // errNoKernelSRv6 reports a kernel built without CONFIG_IPV6_SEG6_LWTUNNEL.
 var errNoKernelSRv6 = errors.New("this kernel is built without SRv6")
 
+// seg6Error turns the error of "ip route add" on such a kernel into errNoKernelSRv6.
+func seg6Error(err error) error {
+	if err != nil && strings.Contains(err.Error(), "encapsulation type not supported") {
+		return errNoKernelSRv6
+	}
+	return err
+}
+
 // inKernel is a forwarder that is the kernel's. Its receiving has a thread on
 // forwardCPU, so that it has that CPU for itself as ours has.
 type inKernel struct {
@@ -153,10 +161,7 @@ func kernelSEG6(mode string) func(wires) (forwarder, error) {
 			{"route", "add", "10.0.9.0/24", "encap", "seg6", "mode", mode, "segs", sid, "dev", w.out},
 		} {
 			if err := w.host.run("ip", args...); err != nil {
-				if strings.Contains(err.Error(), "encapsulation type not supported") {
-					err = errNoKernelSRv6
-				}
-				return nil, err
+				return nil, seg6Error(err)
 			}
 		}
 		// The host takes frames for its own MAC only, as a router does.

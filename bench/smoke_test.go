@@ -76,7 +76,7 @@ func TestAgent(t *testing.T) {
 	smoke(t, "manyports", binary, 1)
 	smoke(t, "burst", binary, 3)
 	testnet.RequireTool(t, "iperf3")
-	smoke(t, "tcp", binary, 9)
+	smoke(t, "tcp", binary, 10)
 }
 
 // The whole of Run, surroundings included, with the cheapest benchmark.

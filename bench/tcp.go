@@ -35,10 +35,11 @@ func benchTCP(ctx context.Context, s *session) error {
 		{"picot", "kernel bridge", 9000, (*conversation).byPicot, (*conversation).byBridge, atLeast(0.8)},
 		{"picot", "picot --no-gro", 9000, (*conversation).byPicot, byPicotWith("--no-gro"), Goal{}},
 		{"picot across nodes", "kernel VXLAN", tcpMTU, (*conversation).byTwoAgents, (*conversation).byVXLAN, Goal{}},
+		{"picot across nodes", "kernel seg6", tcpMTU, (*conversation).byTwoAgents, (*conversation).bySEG6, atLeast(0.6)},
 	} {
 		if c.mtu > fastpath.KernelMTU() {
 			s.add(skipped("tcp", c.name(), "needs Linux 6.6"))
-		} else if err := c.measure(ctx, s); errors.Is(err, errNoOVS) {
+		} else if err := c.measure(ctx, s); errors.Is(err, errNoOVS) || errors.Is(err, errNoKernelSRv6) {
 			s.add(skipped("tcp", c.name(), err.Error()))
 		} else if err != nil {
 			return fmt.Errorf("%s: %w", c.name(), err)
