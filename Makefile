@@ -40,11 +40,15 @@ chart:
 	$(GO) run sigs.k8s.io/kustomize/kustomize/v5@v5.8.1 build deploy/chart -o $(BIN)/chart/templates/picot.yaml
 	$(GO) tool -modfile=scripts/tools/packages.mod helm package $(BIN)/chart -d $(BIN) --version $(VERSION)
 
-# A Kubernetes cluster of two nodes on this machine, with picot's image on it (test/lab/cluster).
+# A Kubernetes cluster of two nodes on this machine, with picot installed as docs/install.md describes it
+# (test/lab/cluster).
+KUBECTL = /tmp/picot-cluster-$${PICOT_CLUSTER:-picot}/bin/kubectl
 cluster: deps
 	$(MAKE) image ARCHS=$$($(GO) env GOARCH)
 	test/lab/cluster/cluster up
 	test/lab/cluster/cluster load bin/picot-image.tar
+	$(KUBECTL) apply -k deploy/overlays/plain
+	$(KUBECTL) -n picot-system rollout status daemonset/picot-agent --timeout=5m
 
 cluster-down:
 	test/lab/cluster/cluster down
