@@ -56,7 +56,7 @@ cluster-down:
 # Follows docs/install.md line by line on a cluster of its own, then tests outages there. Not part of make test-all: it
 # takes about twenty minutes and needs an idle machine.
 test-cluster: deps
-	PICOT_RATE=$${PICOT_RATE:-60000} PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 1h
+	PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 1h
 
 # Measures that profile again. Run it after a change to the data path: it names functions and lines.
 profile:

@@ -3,10 +3,12 @@
 package e2ecluster
 
 import (
+	"bufio"
 	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"os"
@@ -90,58 +92,73 @@ func TestStatefulSetPodMoves(t *testing.T) {
 }
 
 // A rolling upgrade of all agents, its rollback, and a version that crashes lose none of a stream of numbered packets
-// between two nodes. PICOT_RATE sets how many are sent a second; as many come back.
+// between two nodes. PICOT_RATE sets how many are sent a second.
 func TestUpgradeUnderNumberedPackets(t *testing.T) {
 	c := start(t)
 	c.install(t)
-	c.run(t, "kubectl -n peers set resources deployment/peers --requests=cpu=300m") // else the pods lose packets, not picot
+	c.run(t, "kubectl -n peers set resources deployment/peers --requests=cpu=300m") // else the sender misses its rate
 	c.scale(t, 2, 0)
-	var names, addresses []string
-	for name, endpoints := range c.peers(t) {
-		names = append(names, name)
-		addresses = append(addresses, string(endpoints[0].Spec.Addresses[0]))
+	var ends []v1alpha1.NetworkEndpoint
+	for _, endpoints := range c.peers(t) {
+		ends = append(ends, endpoints[0])
 	}
-	dropped := func() (n int) { // packets that arrived while a program of this test got no CPU
-		for _, name := range names {
-			k, err := strconv.Atoi(strings.TrimSpace(c.run(t, "kubectl -n peers exec "+name+" -- /peer drops")))
-			if err != nil {
-				t.Fatal(err)
-			}
-			n += k
-		}
-		return n
+	from, to := ends[0], ends[1]
+	if from.Spec.NodeName == to.Spec.NodeName {
+		t.Fatalf("both pods are on %s", to.Spec.NodeName)
 	}
-	before := dropped()
-	stream := c.command(fmt.Sprintf("kubectl -n peers exec -i %s -- /peer stream %s %s", names[0], addresses[1], cmp.Or(os.Getenv("PICOT_RATE"), "1000")))
-	end, err := stream.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	var out strings.Builder
-	stream.Stdout, stream.Stderr = &out, &out
-	began := time.Now()
-	if err := stream.Start(); err != nil {
-		t.Fatal(err)
-	}
+	rate, err := strconv.Atoi(cmp.Or(os.Getenv("PICOT_RATE"), "50000"))
+	testnet.Must(t, err)
+
+	receiver := c.startPeer(t, to, "count")
+	receiver.read(t, new(string))
+	sender := c.startPeer(t, from, fmt.Sprint("stream ", to.Spec.Addresses[0], " ", rate))
 	c.run(t, `kubectl -n picot-system rollout restart daemonset/picot-agent
 		kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m
 		kubectl -n picot-system rollout undo daemonset/picot-agent
 		kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m`)
 	c.upgradeToBroken(t)
-	end.Close()
-	took := time.Since(began)
-	err = stream.Wait()
-	var sent, returned, twice int
-	if _, scan := fmt.Sscan(out.String(), &sent, &returned, &twice); err != nil || scan != nil {
-		t.Fatalf("the stream ended with %v: %s", err, out.String())
+	var sent, perSecond, arrived, twice int
+	sender.Close()
+	sender.read(t, &sent, &perSecond)
+	receiver.Close()
+	receiver.read(t, &arrived, &twice)
+
+	t.Logf("%d packets sent, %d a second; %d arrived, %d twice", sent, perSecond, arrived, twice)
+	if perSecond < rate*99/100 {
+		t.Errorf("want %d a second: lower PICOT_RATE, or use an idle machine", rate)
 	}
-	atSockets := dropped() - before
-	t.Logf("%d packets in %v, %d came back, %d twice, sockets dropped %d", sent, took.Round(time.Second), returned, twice, atSockets)
-	if rate, _ := strconv.ParseFloat(os.Getenv("PICOT_RATE"), 64); float64(sent) < rate*5/6*took.Seconds() {
-		t.Error("less than five sixths of PICOT_RATE were sent: lower it, or use an idle machine")
+	if arrived != sent || twice > 0 {
+		t.Errorf("%d packets were lost:\n%s", sent-arrived, c.try("kubectl picot show drops"))
 	}
-	if sent == 0 || returned+atSockets < sent || twice > 0 {
-		t.Errorf("%d packets were lost:\n%s", sent-returned-atSockets, c.try("kubectl picot show drops"))
+}
+
+// peerCommand is the command peer in a pod. Close ends its standard input.
+type peerCommand struct {
+	io.Closer
+	out *bufio.Reader
+}
+
+func (c *cluster) startPeer(t *testing.T, in v1alpha1.NetworkEndpoint, args string) peerCommand {
+	t.Helper()
+	pod, _, _ := strings.Cut(in.Name, ".")
+	cmd := c.command("kubectl -n peers exec -i " + pod + " -- /peer " + args + " 2>&1")
+	input, err := cmd.StdinPipe()
+	testnet.Must(t, err)
+	out, err := cmd.StdoutPipe()
+	testnet.Must(t, errors.Join(err, cmd.Start()))
+	t.Cleanup(func() {
+		input.Close()
+		_ = cmd.Wait() // its output was checked
+	})
+	return peerCommand{input, bufio.NewReader(out)}
+}
+
+// read scans the next line that the command prints.
+func (p peerCommand) read(t *testing.T, values ...any) {
+	t.Helper()
+	line, _ := p.out.ReadString('\n')
+	if _, err := fmt.Sscan(line, values...); err != nil {
+		t.Fatalf("peer printed %q: %v", line, err)
 	}
 }
 

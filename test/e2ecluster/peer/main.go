@@ -4,7 +4,8 @@
 // "peer check" reads lines "INTERFACE ADDRESS NAME" and asks each address over that interface by ping, TCP and UDP: the
 // pod of that name has to answer, or no pod if the name is "-". It prints what is wrong, and how many questions it asked.
 // "peer stream ADDRESS RATE" sends numbered packets, so many a second, until its standard input ends, and prints how many
-// it sent, how many came back, and how many of these twice. "peer drops" prints how many packets found a socket of the pod full.
+// it sent, and how many a second. "peer count" receives them until its standard input ends, and prints how many arrived, and
+// how many of these twice.
 // "peer await ADDRESS" prints the time in ms when that pod answers, and again when it answers after a silence.
 package main
 
@@ -24,8 +25,8 @@ import (
 
 const (
 	port = "7"
-	// socketBuffer holds some thousand packets, while this program gets no CPU.
-	socketBuffer = 4 << 20
+	// socketBuffer holds seconds of a stream, while this program gets no CPU. It needs NET_ADMIN.
+	socketBuffer = 256 << 20
 	// try is how long an answer may take. A packet may get lost, so peers are asked several times.
 	try = time.Second
 	// silent and patient are the numbers of tries for those who must not answer, and for those who must.
@@ -39,14 +40,14 @@ func main() {
 		err = serve()
 	case len(os.Args) == 2 && os.Args[1] == "check":
 		check(os.Stdin)
-	case len(os.Args) == 2 && os.Args[1] == "drops":
-		fmt.Println(droppedBySockets())
+	case len(os.Args) == 2 && os.Args[1] == "count":
+		err = count()
 	case len(os.Args) == 4 && os.Args[1] == "stream":
 		err = stream(os.Args[2], os.Args[3])
 	case len(os.Args) == 3 && os.Args[1] == "await":
 		err = await(os.Args[2])
 	default:
-		err = errors.New("usage: peer serve|check|drops|await ADDRESS|stream ADDRESS RATE")
+		err = errors.New("usage: peer serve|check|count|await ADDRESS|stream ADDRESS RATE")
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "peer:", err)
@@ -67,7 +68,6 @@ func serve() error {
 	if err != nil {
 		return err
 	}
-	_ = u.(*net.UDPConn).SetReadBuffer(socketBuffer)
 	go func() {
 		for b := make([]byte, 64); ; {
 			if n, from, err := u.ReadFrom(b); err == nil {

@@ -4,62 +4,93 @@ package main
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
-	"net"
+	"net/netip"
 	"os"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
-// stream sends numbered packets to a peer, which sends each back.
+// The pods share their CPUs with picot, so they send and receive once a millisecond, many packets at a time.
+// Their sockets are not in Go's poller, where each packet would wake a thread.
+const (
+	streamPort = 9
+	// numberLen is the length of a packet's payload, which is its number.
+	numberLen = 8
+	// segments is how many packets one system call sends at most (UDP_MAX_SEGMENTS).
+	segments = 64
+	tick     = time.Millisecond
+)
+
+// inputEnded returns a function that reports whether the standard input has ended.
+func inputEnded() func() bool {
+	var ended atomic.Bool
+	go func() {
+		_, _ = io.Copy(io.Discard, os.Stdin)
+		ended.Store(true)
+	}()
+	return ended.Load
+}
+
+// stream sends numbered packets.
 func stream(address, rate string) error {
 	perSecond, err := strconv.Atoi(rate)
 	if err != nil {
 		return err
 	}
-	c, err := net.Dial("udp", net.JoinHostPort(address, port))
+	ip, err := netip.ParseAddr(address)
+	if err != nil || !ip.Is4() {
+		return fmt.Errorf("%q is not an IPv4 address", address)
+	}
+	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM, 0)
 	if err != nil {
 		return err
 	}
-	_ = c.(*net.UDPConn).SetReadBuffer(socketBuffer)
-	var stop atomic.Bool
-	go func() {
-		_, _ = io.Copy(io.Discard, os.Stdin)
-		stop.Store(true)
-	}()
-	returned := make(chan [2]int)
-	go func() { returned <- receive(c) }()
-
-	sent := uint64(0)
-	b := make([]byte, 8)
-	for began := time.Now(); !stop.Load(); time.Sleep(time.Millisecond) {
+	if err := unix.SetsockoptInt(fd, unix.SOL_UDP, unix.UDP_SEGMENT, numberLen); err != nil {
+		return err
+	}
+	sent, began := 0, time.Now()
+	for ended := inputEnded(); !ended(); time.Sleep(tick) {
 		// No more than 5 ms are made up for at once: a burst would show the depth of rings and sockets, nothing else.
-		due := min(uint64(time.Since(began).Seconds()*float64(perSecond)), sent+uint64(perSecond/200+1))
-		for ; sent < due; sent++ {
-			binary.BigEndian.PutUint64(b, sent)
-			if _, err := c.Write(b); err != nil {
+		due := min(int(time.Since(began).Seconds()*float64(perSecond)), sent+perSecond/200+1)
+		for sent < due {
+			var numbers []byte
+			for end := min(due, sent+segments); sent < end; sent++ {
+				numbers = binary.BigEndian.AppendUint64(numbers, uint64(sent))
+			}
+			if err := unix.Sendto(fd, numbers, 0, &unix.SockaddrInet4{Addr: ip.As4(), Port: streamPort}); err != nil {
 				return err
 			}
 		}
 	}
-	_ = c.SetReadDeadline(time.Now().Add(2 * time.Second))
-	got := <-returned
-	fmt.Println(sent, got[0], got[1])
+	fmt.Println(sent, int(float64(sent)/time.Since(began).Seconds()))
 	return nil
 }
 
-// receive returns how many numbers came back and how many of them came twice, once the connection's deadline is over.
-func receive(c net.Conn) (result [2]int) {
+// count receives a stream.
+func count() error {
+	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_NONBLOCK, 0)
+	if err != nil {
+		return err
+	}
+	err = errors.Join(unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, socketBuffer), unix.Bind(fd, &unix.SockaddrInet4{Port: streamPort}))
+	if err != nil {
+		return err
+	}
+	fmt.Println("listening")
 	var seen []bool
-	for b := make([]byte, 64); ; {
-		n, err := c.Read(b)
-		if err != nil {
-			return result
-		}
-		if n < 8 {
+	once, twice := 0, 0
+	for b, ended, last := make([]byte, numberLen), inputEnded(), time.Now(); ; {
+		if _, err := unix.Read(fd, b); err != nil {
+			if ended() && time.Since(last) > 2*time.Second {
+				break
+			}
+			time.Sleep(tick)
 			continue
 		}
 		number := binary.BigEndian.Uint64(b)
@@ -67,32 +98,12 @@ func receive(c net.Conn) (result [2]int) {
 			seen = append(seen, false)
 		}
 		if seen[number] {
-			result[1]++
-			continue
+			twice++
+		} else {
+			once++
 		}
-		seen[number] = true
-		result[0]++
+		seen[number], last = true, time.Now()
 	}
-}
-
-// droppedBySockets returns how many UDP packets found a socket of this pod full: RcvbufErrors of IPv4.
-func droppedBySockets() int {
-	text, _ := os.ReadFile("/proc/net/snmp")
-	var names []string
-	for line := range strings.Lines(string(text)) {
-		f := strings.Fields(line)
-		if f[0] != "Udp:" {
-			continue
-		}
-		if names == nil {
-			names = f
-			continue
-		}
-		for i, name := range names {
-			if n, err := strconv.Atoi(f[i]); name == "RcvbufErrors" && err == nil {
-				return n
-			}
-		}
-	}
-	return 0
+	fmt.Println(once, twice)
+	return nil
 }

@@ -41,7 +41,11 @@ spec:
       topologySpreadConstraints:
       - {maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {segment: "7"}}}
       containers:
-      - {name: peer, image: "picot.dev/peer:test", command: [/peer, serve], resources: {requests: {cpu: 10m}}}
+      - name: peer
+        image: picot.dev/peer:test
+        command: [/peer, serve]
+        resources: {requests: {cpu: 10m}}
+        securityContext: {capabilities: {add: [NET_ADMIN]}} # for the socket buffer of "peer count"
 ---
 apiVersion: apps/v1
 kind: StatefulSet

@@ -14,6 +14,7 @@ hostname control
 
 ip link set lo up
 ip link add br0 type bridge
+sysctl -qew net.bridge.bridge-nf-call-{ip,ip6}tables=0 # a switch does not filter, and the sender's CPU would pay for it
 ip addr add 172.30.0.1/24 dev br0
 ip addr add fd00:30::1/64 dev br0 nodad
 # The address of the service "kubernetes". The API server itself listens there, so that it is reached before
