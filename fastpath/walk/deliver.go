@@ -8,7 +8,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-func (w *Walk) deliverLocal(s *table.Snapshot, p *table.Port, f *Frame, b []byte, l *packet.Layout, target table.Target) {
+func (w *Walk) deliverLocal(s *table.Snapshot, p *table.Port, f *Frame, b []byte, in *ingress, target table.Target) {
+	l := &in.layout
 	to := s.Port(target)
 	if to == nil || to.Down {
 		f.Drop(ReasonPortDown)
@@ -18,7 +19,7 @@ func (w *Walk) deliverLocal(s *table.Snapshot, p *table.Port, f *Frame, b []byte
 		f.Drop(ReasonSamePort)
 		return
 	}
-	if !w.network.Allows(p.Segment, target.Segment()) {
+	if !in.network.Allows(p.Segment, target.Segment()) {
 		f.Drop(ReasonSegment)
 		return
 	}
@@ -32,20 +33,21 @@ func (w *Walk) deliverLocal(s *table.Snapshot, p *table.Port, f *Frame, b []byte
 
 // deliver sends a unicast frame b of port p on to its target.
 // The path to another node is its own body: most frames' last call.
-func (w *Walk) deliver(s *table.Snapshot, p *table.Port, f *Frame, b []byte, l *packet.Layout, target table.Target) {
+func (w *Walk) deliver(s *table.Snapshot, p *table.Port, f *Frame, b []byte, in *ingress, target table.Target) {
+	l := &in.layout
 	switch target.Kind() {
 	case table.KindRemote: // below
 	case table.KindLocal:
-		w.deliverLocal(s, p, f, b, l, target)
+		w.deliverLocal(s, p, f, b, in, target)
 		return
 	case table.KindGateway:
-		w.route(s, p, f, l)
+		w.route(s, p, f, in)
 		return
 	default:
 		f.Drop(ReasonUnknownUnicast)
 		return
 	}
-	if !w.network.Allows(p.Segment, target.Segment()) {
+	if !in.network.Allows(p.Segment, target.Segment()) {
 		f.Drop(ReasonSegment)
 		return
 	}

@@ -13,8 +13,8 @@ import (
 // route is the network's own gateway, alive on every node at once: an IP
 // packet to its MAC goes to the host that has the destination address, in
 // the same network. IP -> Neighbor -> MAC -> FDB -> port or node.
-func (w *Walk) route(s *table.Snapshot, p *table.Port, f *Frame, l *packet.Layout) {
-	b := f.Bytes()
+func (w *Walk) route(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) {
+	l, b := &in.layout, f.Bytes()
 	ip, ok := destination(b, l)
 	if !ok || ip.IsMulticast() || ip.IsLinkLocal6() && !ip.Is4() && !ownAddress(s, p, ip) {
 		f.Drop(ReasonGatewayNotIP)
@@ -46,12 +46,12 @@ func (w *Walk) route(s *table.Snapshot, p *table.Port, f *Frame, l *packet.Layou
 	// Delivered first and rewritten in place afterwards: neither the target, the
 	// flow's hash nor a checksum depends on what changes, and an ICMP error
 	// must quote, and go back to, the frame as it came.
-	w.deliver(s, p, f, b, l, target)
+	w.deliver(s, p, f, b, in, target)
 	if f.Verdict == Dropped {
 		return
 	}
 	*(*packet.MAC)(b[0:6]) = n.MAC()
-	*(*packet.MAC)(b[6:12]) = s.Networks[p.Net].Gateway.MAC
+	*(*packet.MAC)(b[6:12]) = in.network.Gateway.MAC
 	decrement(b, l)
 }
 

@@ -38,7 +38,7 @@ const (
 // and keeps its MTU if only we can have sent what it quotes. Else it sets f's drop
 // reason.
 func (w *Walk) noteTooBig(s *table.Snapshot, f *Frame, b []byte) bool {
-	l := &w.layout
+	l := &packet.Layout{}
 	if !packet.Parse(b, l) {
 		return false
 	}

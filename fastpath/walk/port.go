@@ -20,37 +20,38 @@ func (w *Walk) FromPort(s *table.Snapshot, p *table.Port, frames []Frame) {
 		if f.Len >= packet.EthernetLen {
 			mac := mac48(f.Buf[f.Off:])
 			if mac&groupBit != 0 {
-				mac = w.owner(s, p, i, f.Bytes())
+				w.owners[i] = askedOwner(s, p, f.Bytes())
+				mac = w.owners[i].MAC48()
 			}
 			key = table.FDBKey(p.Net, mac)
 		}
 		w.keys[i] = key
 	}
 	s.FDBBatch(&w.keys, n, &w.targets)
-	w.network, w.portMAC = nil, p.MAC.Uint64()
+	in := &w.ingress
+	in.network, in.portMAC = nil, p.MAC.Uint64()
 	if int(p.Net) < len(s.Networks) && s.Networks[p.Net].Known {
-		w.network = &s.Networks[p.Net]
+		in.network = &s.Networks[p.Net]
 	}
 	for i := range frames[:n] {
-		w.fromPort(s, p, &frames[i], w.targets[i], w.owners[i])
+		w.fromPort(s, p, &frames[i], in, w.targets[i], w.owners[i])
 	}
 }
 
-// owner looks up who holds the address that frame i of the batch, to a group,
-// asks for. The FDB lookup is then the owner's: a group has none.
-func (w *Walk) owner(s *table.Snapshot, p *table.Port, i int, b []byte) (mac uint64) {
-	w.owners[i] = 0
+// askedOwner returns who holds the address that frame b, to a group, asks for, or 0.
+// The FDB lookup is then the owner's: a group has none.
+func askedOwner(s *table.Snapshot, p *table.Port, b []byte) (n table.Neighbor) {
 	if ip, ok := arpnd.Asked(b); ok {
-		w.owners[i], _ = s.Neighbor(p.Net, ip)
+		n, _ = s.Neighbor(p.Net, ip)
 	}
-	return w.owners[i].MAC48()
+	return n
 }
 
 // fromPort decides about one frame. The order is part of the contract: the
 // first reason that applies is the one that is counted.
-func (w *Walk) fromPort(s *table.Snapshot, p *table.Port, f *Frame, target table.Target, owner table.Neighbor) {
+func (w *Walk) fromPort(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, target table.Target, owner table.Neighbor) {
 	b := f.Bytes()
-	l := &w.layout
+	l := &in.layout
 	if !packet.Parse(b, l) {
 		if len(b) < packet.EthernetLen {
 			f.Drop(ReasonRunt)
@@ -68,11 +69,11 @@ func (w *Walk) fromPort(s *table.Snapshot, p *table.Port, f *Frame, target table
 		f.Drop(ReasonSourceMAC)
 		return
 	}
-	if w.network == nil {
+	if in.network == nil {
 		f.Drop(ReasonNetwork)
 		return
 	}
-	if src != w.portMAC {
+	if src != in.portMAC {
 		if p.Security != table.SecurityOff {
 			f.Drop(ReasonSpoofedMAC)
 			return
@@ -87,7 +88,7 @@ func (w *Walk) fromPort(s *table.Snapshot, p *table.Port, f *Frame, target table
 		return
 	}
 	if !l.Plain && resolves(b, l) {
-		w.resolve(s, p, f, l, target, owner)
+		w.resolve(s, p, f, in, target, owner)
 		return
 	}
 	if p.Security != table.SecurityOff && l.Proto != packet.ProtoTCP { // most frames are TCP: no call
@@ -102,14 +103,14 @@ func (w *Walk) fromPort(s *table.Snapshot, p *table.Port, f *Frame, target table
 			return
 		}
 	}
-	if w.network.Learning || p.Standby {
+	if in.network.Learning || p.Standby {
 		w.observe(s, p, b, l, src)
 	}
 	if b[0]&1 != 0 {
 		f.Drop(groupKind(b, l))
 		return
 	}
-	w.deliver(s, p, f, b, l, target)
+	w.deliver(s, p, f, b, in, target)
 }
 
 // resolves reports a frame for the ARP/ND step.

@@ -20,8 +20,8 @@ var unansweredReasons = [arpnd.NumOutcomes]DropReason{
 
 // resolve decides about ARP, RARP and ND: answered here, forwarded if unicast,
 // else dropped. None of it is ever sent to a group.
-func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, l *packet.Layout, target table.Target, owner table.Neighbor) {
-	m, v := &w.message, &w.view
+func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, target table.Target, owner table.Neighbor) {
+	l, m, v := &in.layout, &in.message, &in.view
 	b := f.Bytes()
 	if bad := arpnd.Parse(b, l, m); bad != arpnd.OK {
 		f.Drop(ReasonMalformedND + DropReason(bad) - 1)
@@ -39,14 +39,14 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, l *packet.Lay
 			return
 		}
 	}
-	if w.network.Learning || p.Standby {
+	if in.network.Learning || p.Standby {
 		w.observeMessage(s, p, b, l, m)
 	}
 	if m.Op == arpnd.RARP {
 		f.Drop(ReasonRARP)
 		return
 	}
-	*v = arpnd.View{GatewayMAC: w.network.Gateway.MAC}
+	*v = arpnd.View{GatewayMAC: in.network.Gateway.MAC}
 	if arpnd.NeedsView(m) {
 		lookUp(s, p, l, m, target, owner, v)
 	}
@@ -55,7 +55,7 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, l *packet.Lay
 		w.answer(p, f, l, m, v)
 	case arpnd.Forward, arpnd.NotARequest:
 		if m.Unicast {
-			w.deliver(s, p, f, b, l, target)
+			w.deliver(s, p, f, b, in, target)
 			return
 		}
 		f.Drop(groupKind(b, l))

@@ -92,7 +92,7 @@ func traced(ports int, l Limits, frame []byte) (*Walk, []Frame, error) {
 func (w *Walk) trace(f *Frame) Trace {
 	t := Trace{
 		Verdict: f.Verdict, Reason: f.Reason, Hash: f.Hash,
-		Message: w.message, View: w.view,
+		Message: w.ingress.message, View: w.ingress.view,
 		MAC: packet.MACFromUint64(w.keys[0]), FDB: w.targets[0], Net: table.NetIndex(w.keys[0] >> 48),
 	}
 	switch f.Verdict {

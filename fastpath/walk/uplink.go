@@ -22,10 +22,10 @@ var outerReasons = [srv6.NumReasons]DropReason{
 // ICMP error to the sender of an inner frame that is too long for its port. At most
 // table.Batch frames.
 func (w *Walk) FromUplink(s *table.Snapshot, uplink int, frames []Frame) {
-	w.uplinkMAC = s.UplinkMAC(uplink)
+	mac := s.UplinkMAC(uplink)
 	n := min(len(frames), table.Batch)
 	for i := range frames[:n] {
-		w.keys[i], w.reasons[i] = w.checkOuter(s, &frames[i], &w.outers[i])
+		w.keys[i], w.reasons[i] = checkOuter(s, mac, &frames[i], &w.outers[i])
 	}
 	s.FDBBatch(&w.keys, n, &w.targets)
 	for i := range frames[:n] {
@@ -49,11 +49,11 @@ func (w *Walk) Decapsulated(i int) (inner int, network table.NetworkID) {
 }
 
 // checkOuter checks the outer headers and returns the FDB key of the inner frame.
-func (w *Walk) checkOuter(s *table.Snapshot, f *Frame, o *srv6.Outer) (uint64, DropReason) {
+func checkOuter(s *table.Snapshot, uplinkMAC uint64, f *Frame, o *srv6.Outer) (uint64, DropReason) {
 	b := f.Bytes()
 	// A switch floods frames to others, and a promiscuous device takes them: they are
 	// not this host's (RFC 894, IEEE 802.3 3.2.4).
-	if len(b) >= packet.EthernetLen && !w.forUplink(mac48(b)) {
+	if len(b) >= packet.EthernetLen && !forUplink(uplinkMAC, mac48(b)) {
 		return 0, ReasonOuterMAC
 	}
 	if r := srv6.Decap(b, s.Self, s.Function, o); r != srv6.OK {
@@ -69,10 +69,10 @@ func (w *Walk) checkOuter(s *table.Snapshot, f *Frame, o *srv6.Outer) (uint64, D
 	return table.FDBKey(net, mac48(b[o.Inner:])), ReasonNone
 }
 
-// forUplink reports a frame to the uplink itself. While its MAC is not known every
+// forUplink reports a frame to the uplink itself. While its MAC is not known (0) every
 // unicast frame is taken.
-func (w *Walk) forUplink(dst uint64) bool {
-	return dst == w.uplinkMAC || w.uplinkMAC == 0 && dst&groupBit == 0
+func forUplink(uplinkMAC, dst uint64) bool {
+	return dst == uplinkMAC || uplinkMAC == 0 && dst&groupBit == 0
 }
 
 // deliverInner hands the inner frame to its local target.
@@ -105,9 +105,9 @@ func (w *Walk) deliverInner(s *table.Snapshot, uplink int, f *Frame, o *srv6.Out
 		f.Drop(ReasonSegment)
 		return
 	}
-	l := &w.layout
 	mtu := to.MTU
 	if o.TOS&3 != 0 || f.Len-packet.EthernetLen > mtu {
+		l := &packet.Layout{}
 		if !packet.Parse(b, l) {
 			f.Drop(ReasonInner)
 			return

@@ -77,19 +77,14 @@ type Walk struct {
 
 	tooBigs, tooBigsFixed arpnd.Bucket // of Packet Too Big messages that were not about our packets
 
-	network   *table.NetworkView // of the batch's port; nil: not known
-	portMAC   uint64             // the port's
-	uplinkMAC uint64             // the batch's uplink's; 0: not known
-	keys      [table.Batch]uint64
-	targets   [table.Batch]table.Target
-	owners    [table.Batch]table.Neighbor // of what the questions among the frames ask for
-	outers    [table.Batch]srv6.Outer
-	reasons   [table.Batch]DropReason
-
-	// Storage for one frame. The steps get it as arguments; a trace reads it afterwards.
-	layout  packet.Layout
-	message arpnd.Message
-	view    arpnd.View
+	// Storage for one batch and one frame. FromPort and FromUplink pass it to the steps as
+	// arguments. A trace reads it afterwards.
+	keys    [table.Batch]uint64
+	targets [table.Batch]table.Target
+	owners  [table.Batch]table.Neighbor // of what the questions among the frames ask for
+	outers  [table.Batch]srv6.Outer
+	reasons [table.Batch]DropReason
+	ingress ingress
 
 	learn *observing
 
@@ -97,6 +92,17 @@ type Walk struct {
 	pathMTUCount int
 	echoes       [table.Batch]srv6.EchoAnswer
 	echoCount    int
+}
+
+// ingress is what the steps know about the frame from a workload port that they decide.
+type ingress struct {
+	layout  packet.Layout // first, so that its address needs no register of its own
+	message arpnd.Message // of ARP, RARP and ND only
+	view    arpnd.View    // of the message's target
+
+	// The same for a whole batch.
+	portMAC uint64
+	network *table.NetworkView // of the port; nil: not known
 }
 
 type portLimits struct {
