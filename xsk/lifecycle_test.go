@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"errors"
 	"os"
-	"runtime"
 	"testing"
 	"time"
 
@@ -257,17 +256,11 @@ func TestOpenInWrongNetns(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 1, 64)
 	a, _ := veth(t, "v", 1, 1500)
-	result := make(chan error)
-	go func() {
-		runtime.LockOSThread()
-		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-			result <- err
-			return
-		}
+	err := testnet.New(t, "other").Do(func() error {
 		_, err := xsk.Open(m, m.Whole(), xsk.Options{IfIndex: a.Attrs().Index})
-		result <- err
-	}()
-	if err := <-result; !errors.Is(err, unix.ENODEV) {
+		return err
+	})
+	if !errors.Is(err, unix.ENODEV) {
 		t.Fatalf("opened: %v", err)
 	}
 }

@@ -24,16 +24,11 @@ import (
 const etherType = 0x88b5
 
 // inNetns moves the test to a network namespace of its own for its whole life.
-// The namespace has no name and goes with the thread, which is not reused.
 func inNetns(t *testing.T) {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("needs root to make a network namespace")
-	}
+	ns := testnet.New(t, "xsk")
 	runtime.LockOSThread() // never unlocked: the runtime ends the thread
-	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-		t.Fatalf("cannot make a network namespace: %v: run it with CAP_SYS_ADMIN", err)
-	}
+	testnet.Must(t, unix.Setns(ns.FD(), unix.CLONE_NEWNET))
 	// New devices must not speak by themselves.
 	if err := os.WriteFile("/proc/sys/net/ipv6/conf/default/disable_ipv6", []byte("1"), 0); err != nil && !errors.Is(err, os.ErrNotExist) {
 		t.Fatal(err)

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/internal/netns"
 )
 
 // Underlay reports what lies between the nodes.
@@ -148,7 +150,7 @@ func (l *Lab) makeUnderlay() error {
 }
 
 // UnderlayNetns is the path of the namespace between the nodes.
-func (l *Lab) UnderlayNetns() string { return netnsPath(l.underlayNS()) }
+func (l *Lab) UnderlayNetns() string { return netns.Path(l.underlayNS()) }
 
 const closeTimeout = 20 * time.Second
 

@@ -18,6 +18,7 @@ import (
 
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/netns"
 )
 
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
@@ -111,11 +112,11 @@ func TestSweep(t *testing.T) {
 		if kept {
 			testnet.Must(t, os.WriteFile(filepath.Join(dir, keptFile), nil, 0o644))
 		}
-		testnet.Must(t, exec.Command("ip", "netns", "add", tag+"-x").Run())
-		sleeper := exec.Command("nsenter", "--net="+netnsPath(tag+"-x"), "sleep", "1000")
+		testnet.Must(t, netns.Add(t.Context(), tag+"-x"))
+		sleeper := exec.Command("nsenter", "--net="+netns.Path(tag+"-x"), "sleep", "1000")
 		testnet.Must(t, sleeper.Start())
 		var st unix.Stat_t
-		testnet.Must(t, unix.Stat(netnsPath(tag+"-x"), &st))
+		testnet.Must(t, unix.Stat(netns.Path(tag+"-x"), &st))
 		testnet.Eventually(t, time.Minute, "nsenter enters", func() error {
 			if len(processesIn(map[uint64]bool{st.Ino: true})) == 0 {
 				return errors.New("no one is there")
@@ -124,7 +125,7 @@ func TestSweep(t *testing.T) {
 		})
 		if kept {
 			testnet.Must(t, Sweep(t.Context(), false))
-			if _, err := os.Stat(netnsPath(tag + "-x")); err != nil {
+			if _, err := os.Stat(netns.Path(tag + "-x")); err != nil {
 				t.Errorf("a kept lab was swept: %v", err)
 			}
 		}
@@ -142,7 +143,7 @@ func TestSweep(t *testing.T) {
 		if err := sleeper.Wait(); err == nil {
 			t.Error("its process went on")
 		}
-		for _, path := range []string{netnsPath(tag + "-x"), dir} {
+		for _, path := range []string{netns.Path(tag + "-x"), dir} {
 			if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
 				t.Errorf("%s is still there: %v", path, err)
 			}

@@ -14,11 +14,9 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/internal/netns"
 )
-
-const netnsDir = "/run/netns" // where iproute2 keeps named namespaces
-
-func netnsPath(name string) string { return filepath.Join(netnsDir, name) }
 
 // run runs a command to its end. The error holds what it reported.
 func run(cmd *exec.Cmd) (string, error) {
@@ -29,13 +27,11 @@ func run(cmd *exec.Cmd) (string, error) {
 	return string(out), err
 }
 
-// inNetns prepares a command in a namespace. nsenter execs, so the process is the
-// command itself; the mount namespace stays the caller's, unlike with `ip netns
-// exec`: bpffs and files are the same ones.
-func (l *Lab) inNetns(ctx context.Context, netns, name string, args ...string) *exec.Cmd {
+// inNetns is [netns.Command] for a command that ends with the lab.
+func (l *Lab) inNetns(ctx context.Context, ns, name string, args ...string) *exec.Cmd {
 	ctx, cancel := context.WithCancel(ctx)
 	context.AfterFunc(l.life, cancel)
-	cmd := exec.CommandContext(ctx, "nsenter", append([]string{"--net=" + netnsPath(netns), "--", name}, args...)...)
+	cmd := netns.Command(ctx, ns, name, args...)
 	// A descendant that holds the pipes must not hold up Wait.
 	cmd.WaitDelay = time.Second
 	return cmd
@@ -43,19 +39,12 @@ func (l *Lab) inNetns(ctx context.Context, netns, name string, args ...string) *
 
 func (l *Lab) addNetns(name string) error {
 	l.spaces = append(l.spaces, name)
-	if _, err := run(exec.CommandContext(l.life, "ip", "netns", "add", name)); err != nil {
-		return err
-	}
-	if err := l.ip(name, "link set lo up"); err != nil {
-		return err
-	}
-	// Addresses are to be usable at once.
-	return l.sysctl(name, "net.ipv6.conf.all.accept_dad=0", "net.ipv6.conf.default.accept_dad=0")
+	return netns.Add(l.life, name)
 }
 
 // ip runs `ip` commands in a namespace, one a line.
-func (l *Lab) ip(netns string, lines ...string) error {
-	cmd := exec.CommandContext(l.life, "ip", "-n", netns, "-batch", "-")
+func (l *Lab) ip(ns string, lines ...string) error {
+	cmd := exec.CommandContext(l.life, "ip", "-n", ns, "-batch", "-")
 	cmd.Stdin = strings.NewReader(strings.Join(lines, "\n") + "\n")
 	if _, err := run(cmd); err != nil {
 		return fmt.Errorf("%w (%s)", err, strings.Join(lines, "; "))
@@ -63,8 +52,8 @@ func (l *Lab) ip(netns string, lines ...string) error {
 	return nil
 }
 
-func (l *Lab) sysctl(netns string, settings ...string) error {
-	_, err := run(l.inNetns(l.life, netns, "sysctl", append([]string{"-qw"}, settings...)...))
+func (l *Lab) sysctl(ns string, settings ...string) error {
+	_, err := run(l.inNetns(l.life, ns, "sysctl", append([]string{"-qw"}, settings...)...))
 	return err
 }
 
@@ -74,20 +63,13 @@ func removeNetns(ctx context.Context, names []string) error {
 	inodes := map[uint64]bool{}
 	for _, name := range names {
 		var st unix.Stat_t
-		if err := unix.Stat(netnsPath(name), &st); err == nil {
+		if err := unix.Stat(netns.Path(name), &st); err == nil {
 			inodes[st.Ino] = true
 		}
 	}
 	errs = append(errs, endProcesses(ctx, inodes))
 	for _, name := range names {
-		if _, err := os.Stat(netnsPath(name)); errors.Is(err, os.ErrNotExist) {
-			continue
-		}
-		if _, err := run(exec.CommandContext(ctx, "ip", "netns", "delete", name)); err != nil {
-			if _, gone := os.Stat(netnsPath(name)); !errors.Is(gone, os.ErrNotExist) {
-				errs = append(errs, err)
-			}
-		}
+		errs = append(errs, netns.Delete(ctx, name))
 	}
 	return errors.Join(errs...)
 }

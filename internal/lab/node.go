@@ -10,6 +10,8 @@ import (
 	"net/netip"
 	"os/exec"
 	"path/filepath"
+
+	"picot.dev/picot/internal/netns"
 )
 
 // nodePrefix begins the names of a node's files in the lab's directory.
@@ -165,7 +167,7 @@ func (n *Node) joinRouter() error {
 }
 
 // Netns is the path of the node's namespace.
-func (n *Node) Netns() string { return netnsPath(n.netns) }
+func (n *Node) Netns() string { return netns.Path(n.netns) }
 
 // RunDir is the agent's --run-dir.
 func (n *Node) RunDir() string { return filepath.Join(n.lab.dir, nodePrefix+n.Name) }

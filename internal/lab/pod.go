@@ -10,6 +10,8 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+
+	"picot.dev/picot/internal/netns"
 )
 
 // PodDevice is the device in every pod.
@@ -164,7 +166,7 @@ func (l *Lab) DeletePod(ctx context.Context, p *Pod) error {
 func (p *Pod) DelDevice(ctx context.Context) error { return p.Node.DelDevice(ctx, p.Device) }
 
 // Netns is the path of the pod's namespace.
-func (p *Pod) Netns() string { return netnsPath(p.netns) }
+func (p *Pod) Netns() string { return netns.Path(p.netns) }
 
 // IP4 is the pod's first IPv4 address; invalid if it has none.
 func (p *Pod) IP4() netip.Addr { return p.first(netip.Addr.Is4) }

@@ -14,6 +14,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/internal/netns"
 )
 
 const (
@@ -45,7 +47,7 @@ func found(want func(pid int) bool) ([]Leftover, error) {
 		}
 		return byTag[tag]
 	}
-	entries, err := os.ReadDir(netnsDir)
+	entries, err := os.ReadDir(netns.Dir)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, err
 	}

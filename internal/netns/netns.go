@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package netns runs functions in other network namespaces. Any goroutine may call it.
+// Package netns creates network namespaces and runs functions and commands in them. Any goroutine
+// may call it.
 package netns
 
 import (

@@ -23,10 +23,7 @@ import (
 	within "picot.dev/picot/internal/netns"
 )
 
-const (
-	runDir = "/run/netns" // where iproute2 keeps named namespaces
-	prefix = "picot-test"
-)
+const prefix = "picot-test"
 
 var counter atomic.Uint32
 
@@ -48,15 +45,13 @@ func New(t testing.TB, label string) *NS {
 	sweepOnce()
 
 	n := &NS{Name: fmt.Sprintf("%s-%d-%d-%s", prefix, os.Getpid(), counter.Add(1), label)}
-	if out, err := exec.Command("ip", "netns", "add", n.Name).CombinedOutput(); err != nil {
-		t.Fatalf("make netns %s: %v: %s", n.Name, err, out)
-	}
 	// Registered first, so it runs after every other cleanup of this namespace.
 	t.Cleanup(func() {
-		if out, err := exec.Command("ip", "netns", "delete", n.Name).CombinedOutput(); err != nil {
-			t.Errorf("delete netns %s: %v: %s", n.Name, err, out)
+		if err := within.Delete(context.Background(), n.Name); err != nil {
+			t.Error(err)
 		}
 	})
+	Must(t, within.Add(context.Background(), n.Name))
 	var err error
 	if n.handle, err = netns.GetFromPath(n.Path()); err != nil {
 		t.Fatalf("open netns %s: %v", n.Name, err)
@@ -66,15 +61,11 @@ func New(t testing.TB, label string) *NS {
 		t.Fatalf("netlink in netns %s: %v", n.Name, err)
 	}
 	t.Cleanup(n.nl.Close)
-
-	n.Sysctl(t, "net.ipv6.conf.all.accept_dad", "0")
-	n.Sysctl(t, "net.ipv6.conf.default.accept_dad", "0")
-	n.Up(t, "lo")
 	return n
 }
 
 // Path is the file that names the namespace; it can be opened for setns.
-func (n *NS) Path() string { return filepath.Join(runDir, n.Name) }
+func (n *NS) Path() string { return within.Path(n.Name) }
 
 // FD is an open descriptor of the namespace, owned by n.
 func (n *NS) FD() int { return int(n.handle) }
@@ -93,12 +84,9 @@ func (n *NS) Run(t testing.TB, f func()) {
 	}
 }
 
-// Command prepares a command that runs in the namespace. The mount namespace
-// stays the caller's (unlike `ip netns exec`), so bpffs and files are the same
-// ones; /sys/class/net therefore still shows the caller's devices. nsenter execs,
-// so the process id is the command's own.
+// Command prepares a command that runs in the namespace, as [within.Command] does.
 func (n *NS) Command(ctx context.Context, name string, args ...string) *exec.Cmd {
-	return exec.CommandContext(ctx, "nsenter", append([]string{"--net=" + n.Path(), "--", name}, args...)...)
+	return within.Command(ctx, n.Name, name, args...)
 }
 
 // Try runs a command to its end and returns stdout and stderr together.
@@ -205,7 +193,7 @@ var sweepOnce = sync.OnceFunc(sweepDead)
 func sweepDead() {
 	for _, name := range namespaces() {
 		if pid := ownerPID(name); pid > 0 && !alive(pid) {
-			_ = exec.Command("ip", "netns", "delete", name).Run()
+			_ = within.Delete(context.Background(), name)
 		}
 	}
 	for _, dir := range mounts() {
@@ -218,7 +206,7 @@ func sweepDead() {
 
 // namespaces lists the named namespaces made by any run of this package.
 func namespaces() []string {
-	entries, err := os.ReadDir(runDir)
+	entries, err := os.ReadDir(within.Dir)
 	if err != nil {
 		return nil
 	}

@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	within "picot.dev/picot/internal/netns"
 )
 
 func TestMain(m *testing.M) { os.Exit(Main(m)) }
@@ -154,9 +156,7 @@ func TestSweepDead(t *testing.T) {
 		t.Fatal(err)
 	}
 	gone := prefix + "-" + strconv.Itoa(dead.Process.Pid) + "-1-x"
-	if out, err := exec.Command("ip", "netns", "add", gone).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	Must(t, within.Add(t.Context(), gone))
 	dir := filepath.Join(t.TempDir(), prefix+"-"+strconv.Itoa(dead.Process.Pid)+"-bpffs-1")
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
@@ -166,7 +166,7 @@ func TestSweepDead(t *testing.T) {
 	}
 	mine := New(t, "mine")
 	sweepDead()
-	if _, err := os.Stat(filepath.Join(runDir, gone)); !os.IsNotExist(err) {
+	if _, err := os.Stat(within.Path(gone)); !os.IsNotExist(err) {
 		t.Errorf("%s is still there: %v", gone, err)
 	}
 	if _, err := os.Stat(dir); !os.IsNotExist(err) {
