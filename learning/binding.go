@@ -7,12 +7,6 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// Serves reports what a binding is good for when its managing node is alive or
-// not. It continues forwarding, for the node may only be cut off from the API; but
-// no one answers for it or defends it, else a host that comes back elsewhere
-// would find its own address taken.
-func Serves(nodeAlive bool) (forward, answer bool) { return true, nodeAlive }
-
 // older reports that version a was stored before b, as far as that can be known:
 // the API server's resource versions are numbers that grow, across all objects.
 func older(a, b binding.Version) bool {

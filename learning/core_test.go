@@ -239,15 +239,6 @@ func TestGatewayIsNotLearned(t *testing.T) {
 	}
 }
 
-func TestServes(t *testing.T) {
-	if forward, answer := Serves(true); !forward || !answer {
-		t.Error("an owner that lives is answered for")
-	}
-	if forward, answer := Serves(false); !forward || answer {
-		t.Error("a dead node's bindings forward and are neither answered nor defended")
-	}
-}
-
 func TestRefreshDirtiesNothing(t *testing.T) {
 	a := binding.Binding{Node: "A", MAC: macN(1), Segment: 3}
 	b := a

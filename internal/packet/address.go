@@ -77,9 +77,6 @@ func (m MAC) IsGroup() bool { return m[0]&1 != 0 }
 // IsZero reports the all-zero address.
 func (m MAC) IsZero() bool { return m == MAC{} }
 
-// IsBroadcast reports the all-ones address.
-func (m MAC) IsBroadcast() bool { return m == Broadcast }
-
 // mapped is the word before the address of an IPv4-mapped IPv6 address,
 // ::ffff:0:0/96 (RFC 4291 section 2.5.5.2).
 const mapped = 0xffff << 32
@@ -137,6 +134,3 @@ func (ip IP) IsMulticast() bool {
 
 // IsLinkLocal6 reports fe80::/10.
 func (ip IP) IsLinkLocal6() bool { return ip.Hi>>54 == 0xfe80>>6 }
-
-// IsBroadcast4 reports 255.255.255.255.
-func (ip IP) IsBroadcast4() bool { return ip == IPFrom4(0xffffffff) }

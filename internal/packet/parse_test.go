@@ -153,7 +153,7 @@ func TestMAC(t *testing.T) {
 			t.Errorf("%q parses", s)
 		}
 	}
-	if !Broadcast.IsBroadcast() || !Broadcast.IsGroup() || (MAC{2}).IsGroup() || !(MAC{}).IsZero() {
+	if !Broadcast.IsGroup() || (MAC{2}).IsGroup() || !(MAC{}).IsZero() {
 		t.Error("kinds of MAC")
 	}
 }

@@ -16,9 +16,6 @@ func (b IPv4) HeaderLen() int       { return int(b[0]&15) * 4 }
 func (b IPv4) TOS() byte            { return b[1] }
 func (b IPv4) TotalLen() int        { return int(binary.BigEndian.Uint16(b[2:4])) }
 func (b IPv4) ID() uint16           { return binary.BigEndian.Uint16(b[4:6]) }
-func (b IPv4) DontFragment() bool   { return b[6]&0x40 != 0 }
-func (b IPv4) FragmentOffset() int  { return int(binary.BigEndian.Uint16(b[6:8])&0x1fff) * 8 }
-func (b IPv4) MoreFragments() bool  { return b[6]&0x20 != 0 }
 func (b IPv4) TTL() byte            { return b[8] }
 func (b IPv4) Protocol() uint8      { return b[9] }
 func (b IPv4) Checksum() uint16     { return binary.BigEndian.Uint16(b[10:12]) }
@@ -27,7 +24,6 @@ func (b IPv4) Destination() IP      { return IPFrom4(binary.BigEndian.Uint32(b[1
 func (b IPv4) Payload() []byte      { return b[b.HeaderLen():b.TotalLen()] }
 func (b IPv4) SetTOS(v byte)        { b[1] = v }
 func (b IPv4) SetTotalLen(n int)    { binary.BigEndian.PutUint16(b[2:4], uint16(n)) }
-func (b IPv4) SetID(v uint16)       { binary.BigEndian.PutUint16(b[4:6], v) }
 func (b IPv4) SetTTL(v byte)        { b[8] = v }
 func (b IPv4) SetProtocol(v uint8)  { b[9] = v }
 func (b IPv4) SetChecksum(v uint16) { binary.BigEndian.PutUint16(b[10:12], v) }

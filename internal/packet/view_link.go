@@ -44,7 +44,6 @@ func (b ARP) Valid() bool {
 func (b ARP) Op() uint16     { return binary.BigEndian.Uint16(b[6:8]) }
 func (b ARP) SenderMAC() MAC { return MAC(b[8:14]) }
 func (b ARP) SenderIP() IP   { return IPFrom4(binary.BigEndian.Uint32(b[14:18])) }
-func (b ARP) TargetMAC() MAC { return MAC(b[18:24]) }
 func (b ARP) TargetIP() IP   { return IPFrom4(binary.BigEndian.Uint32(b[24:28])) }
 func (b ARP) SetOp(v uint16) { binary.BigEndian.PutUint16(b[6:8], v) }
 func (b ARP) SetSender(m MAC, ip IP) {

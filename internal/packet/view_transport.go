@@ -7,31 +7,25 @@ import "encoding/binary"
 // TCP is a segment from its header on (RFC 9293 section 3.1).
 type TCP []byte
 
-func (b TCP) Valid() bool             { return len(b) >= 20 && b.HeaderLen() >= 20 && b.HeaderLen() <= len(b) }
-func (b TCP) HeaderLen() int          { return int(b[12]>>4) * 4 }
-func (b TCP) SourcePort() uint16      { return binary.BigEndian.Uint16(b[0:2]) }
-func (b TCP) DestinationPort() uint16 { return binary.BigEndian.Uint16(b[2:4]) }
-func (b TCP) Checksum() uint16        { return binary.BigEndian.Uint16(b[16:18]) }
-func (b TCP) SetChecksum(v uint16)    { binary.BigEndian.PutUint16(b[16:18], v) }
+func (b TCP) Valid() bool          { return len(b) >= 20 && b.HeaderLen() >= 20 && b.HeaderLen() <= len(b) }
+func (b TCP) HeaderLen() int       { return int(b[12]>>4) * 4 }
+func (b TCP) Checksum() uint16     { return binary.BigEndian.Uint16(b[16:18]) }
+func (b TCP) SetChecksum(v uint16) { binary.BigEndian.PutUint16(b[16:18], v) }
 
 // UDP is a datagram from its header on (RFC 768).
 type UDP []byte
 
-func (b UDP) Valid() bool             { return len(b) >= 8 && b.Len() >= 8 && b.Len() <= len(b) }
-func (b UDP) SourcePort() uint16      { return binary.BigEndian.Uint16(b[0:2]) }
-func (b UDP) DestinationPort() uint16 { return binary.BigEndian.Uint16(b[2:4]) }
-func (b UDP) Len() int                { return int(binary.BigEndian.Uint16(b[4:6])) }
-func (b UDP) Checksum() uint16        { return binary.BigEndian.Uint16(b[6:8]) }
-func (b UDP) SetChecksum(v uint16)    { binary.BigEndian.PutUint16(b[6:8], v) }
+func (b UDP) Valid() bool          { return len(b) >= 8 && b.Len() >= 8 && b.Len() <= len(b) }
+func (b UDP) Len() int             { return int(binary.BigEndian.Uint16(b[4:6])) }
+func (b UDP) Checksum() uint16     { return binary.BigEndian.Uint16(b[6:8]) }
+func (b UDP) SetChecksum(v uint16) { binary.BigEndian.PutUint16(b[6:8], v) }
 
 // SCTP is a packet from its common header on (RFC 9260 section 3.1).
 type SCTP []byte
 
-func (b SCTP) Valid() bool             { return len(b) >= 12 }
-func (b SCTP) SourcePort() uint16      { return binary.BigEndian.Uint16(b[0:2]) }
-func (b SCTP) DestinationPort() uint16 { return binary.BigEndian.Uint16(b[2:4]) }
-func (b SCTP) Checksum() uint32        { return binary.LittleEndian.Uint32(b[8:12]) }
-func (b SCTP) SetChecksum(v uint32)    { binary.LittleEndian.PutUint32(b[8:12], v) }
+func (b SCTP) Valid() bool          { return len(b) >= 12 }
+func (b SCTP) Checksum() uint32     { return binary.LittleEndian.Uint32(b[8:12]) }
+func (b SCTP) SetChecksum(v uint32) { binary.LittleEndian.PutUint32(b[8:12], v) }
 
 // ICMPv4 is a message from its type on (RFC 792).
 type ICMPv4 []byte

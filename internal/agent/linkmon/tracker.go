@@ -140,15 +140,6 @@ func (t *Tracker) Flush(now time.Time) (events []Event, due time.Time) {
 	return append(events, rest...), due
 }
 
-// Links is what was reported to the handler, by index.
-func (t *Tracker) Links() []Link {
-	links := make([]Link, 0, len(t.told))
-	for _, index := range slices.Sorted(maps.Keys(t.told)) {
-		links = append(links, t.told[index].link)
-	}
-	return links
-}
-
 // upAt is the time from which d counts as up, if it stays so.
 func (t *Tracker) upAt(now time.Time, d *device) time.Time {
 	d.downs = d.recentDowns(now, t.damping.Window)
