@@ -8,6 +8,7 @@ import (
 	"github.com/gopacket/gopacket"
 	"github.com/gopacket/gopacket/layers"
 
+	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -108,7 +109,7 @@ func TestEvidenceOfNothing(t *testing.T) {
 func TestFrameEvidence(t *testing.T) {
 	udp4 := func(src, dst packet.MAC, from packet.IP, tags ...uint16) []byte {
 		ip := &layers.IPv4{Version: 4, TTL: 64, Protocol: 253, SrcIP: wire(from), DstIP: wire(owner4)}
-		return serialize(t, append(link(src, dst, tags, layers.EthernetTypeIPv4), ip, gopacket.Payload("x"))...)
+		return testnet.Serialize(t, append(link(src, dst, tags, layers.EthernetTypeIPv4), ip, gopacket.Payload("x"))...)
 	}
 	udp6 := func(dst packet.MAC, from packet.IP) []byte {
 		return nd{typ: 128, src: asker, dst: dst, from: from, to: owner6}.frame(t)
@@ -130,7 +131,7 @@ func TestFrameEvidence(t *testing.T) {
 		{"MLD from ::", mldDAD.frame(t), macWeak},
 		{"IPv6 from a mapped address", udp6(owner, asker4), macWeak},
 		{"IPv4 from a group", udp4(asker, owner, addr("224.1.1.1")), macWeak},
-		{"not IP", serialize(t, append(link(asker, owner, nil, 0x88b5), gopacket.Payload("x"))...), macWeak},
+		{"not IP", testnet.Serialize(t, append(link(asker, owner, nil, 0x88b5), gopacket.Payload("x"))...), macWeak},
 		{"N10: from the probes' own MAC", udp4(ProbeMAC(), owner, asker4), nothing},
 		{"group source MAC", udp4(packet.Broadcast, owner, asker4), nothing},
 	} {

@@ -11,6 +11,7 @@ import (
 	"github.com/gopacket/gopacket"
 	"github.com/gopacket/gopacket/layers"
 
+	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -35,18 +36,6 @@ func wire(ip packet.IP) net.IP { return ip.Addr().AsSlice() }
 func solicitedNode(ip packet.IP) (packet.IP, packet.MAC) {
 	low := ip.Lo & 0xffffff
 	return packet.IP{Hi: 0xff02 << 48, Lo: 0x1ff<<24 | low}, packet.MACFromUint64(0x3333ff<<24 | low)
-}
-
-// serialize builds frames with gopacket, so that no code under test has a hand
-// in its own input.
-func serialize(t testing.TB, ls ...gopacket.SerializableLayer) []byte {
-	t.Helper()
-	buf := gopacket.NewSerializeBuffer()
-	opts := gopacket.SerializeOptions{FixLengths: true, ComputeChecksums: true}
-	if err := gopacket.SerializeLayers(buf, opts, ls...); err != nil {
-		t.Fatalf("serialize: %v", err)
-	}
-	return append([]byte(nil), buf.Bytes()...)
 }
 
 // link returns Ethernet and VLAN layers; of several tags the outer is 802.1ad.
@@ -90,7 +79,7 @@ func (a arp) frame(t testing.TB) []byte {
 		HwAddressSize: 6, ProtAddressSize: 4, Operation: a.op,
 		SourceHwAddress: a.sha[:], SourceProtAddress: wire(a.spa),
 		DstHwAddress: a.tha[:], DstProtAddress: wire(a.tpa)}
-	return serialize(t, append(link(a.src, a.dst, a.tags, etherType), body)...)
+	return testnet.Serialize(t, append(link(a.src, a.dst, a.tags, etherType), body)...)
 }
 
 // nd is a Neighbor Discovery frame.
@@ -127,7 +116,7 @@ func (n nd) frame(t testing.TB) []byte {
 	ls := append(link(n.src, n.dst, n.tags, layers.EthernetTypeIPv6), ip)
 	ls = append(ls, n.ext...)
 	ls = append(ls, icmp, gopacket.Payload(append(n.fixed, n.opts...)))
-	return serialize(t, ls...)
+	return testnet.Serialize(t, ls...)
 }
 
 // wire6 keeps a mapped address 16 bytes long.

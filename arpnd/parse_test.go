@@ -9,6 +9,7 @@ import (
 	"github.com/gopacket/gopacket"
 	"github.com/gopacket/gopacket/layers"
 
+	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -270,7 +271,7 @@ func TestOtherFramesAreNone(t *testing.T) {
 		"MLD":          nd{typ: 143, src: asker, dst: third, from: asker6, to: addr("ff02::16")}.frame(t),
 		"type 132":     nd{typ: 132, src: asker, dst: owner, from: asker6, to: owner6}.frame(t),
 		"type 138":     nd{typ: 138, src: asker, dst: owner, from: asker6, to: owner6}.frame(t),
-		"unknown type": serialize(t, append(link(asker, owner, nil, 0x88b5), gopacket.Payload("x"))...),
+		"unknown type": testnet.Serialize(t, append(link(asker, owner, nil, 0x88b5), gopacket.Payload("x"))...),
 	} {
 		if _, m, got := parse(t, frame); got != OK || m != (Message{}) {
 			t.Errorf("%s: %v %+v", name, got, m)

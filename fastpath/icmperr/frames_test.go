@@ -11,6 +11,7 @@ import (
 	"github.com/gopacket/gopacket"
 	"github.com/gopacket/gopacket/layers"
 
+	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -35,16 +36,6 @@ func wire6(ip packet.IP) net.IP {
 	b := make([]byte, 16)
 	ip.Put((*[16]byte)(b))
 	return b
-}
-
-func serialize(t testing.TB, ls ...gopacket.SerializableLayer) []byte {
-	t.Helper()
-	buf := gopacket.NewSerializeBuffer()
-	opts := gopacket.SerializeOptions{FixLengths: true, ComputeChecksums: true}
-	if err := gopacket.SerializeLayers(buf, opts, ls...); err != nil {
-		t.Fatalf("serialize: %v", err)
-	}
-	return bytes.Clone(buf.Bytes())
 }
 
 // offence is a frame some error is about.
@@ -99,7 +90,7 @@ func (o offence) frame(t testing.TB) []byte {
 		network, ls = ip, append(ls, ip)
 	}
 	if o.payload != nil {
-		return serialize(t, append(ls, gopacket.Payload(o.payload))...)
+		return testnet.Serialize(t, append(ls, gopacket.Payload(o.payload))...)
 	}
 	udp := &layers.UDP{SrcPort: 4000, DstPort: 5000}
 	if err := udp.SetNetworkLayerForChecksum(network); err != nil {
@@ -109,7 +100,7 @@ func (o offence) frame(t testing.TB) []byte {
 	for i := range body {
 		body[i] = byte(i)
 	}
-	return serialize(t, append(ls, udp, gopacket.Payload(body))...)
+	return testnet.Serialize(t, append(ls, udp, gopacket.Payload(body))...)
 }
 
 func layout(t testing.TB, frame []byte) packet.Layout {

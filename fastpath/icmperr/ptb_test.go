@@ -11,6 +11,7 @@ import (
 	"github.com/gopacket/gopacket"
 	"github.com/gopacket/gopacket/layers"
 
+	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -50,7 +51,7 @@ func ptb(t testing.TB, typ uint8, mtu uint32, quote []byte) []byte {
 		t.Fatal(err)
 	}
 	body := binary.BigEndian.AppendUint32(nil, mtu)
-	return serialize(t, &layers.Ethernet{SrcMAC: peer[:], DstMAC: nodeMAC[:], EthernetType: layers.EthernetTypeIPv6},
+	return testnet.Serialize(t, &layers.Ethernet{SrcMAC: peer[:], DstMAC: nodeMAC[:], EthernetType: layers.EthernetTypeIPv6},
 		ip, icmp, gopacket.Payload(append(body, quote...)))
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/gopacket/gopacket"
 	"github.com/gopacket/gopacket/layers"
 
+	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -23,13 +24,9 @@ func echoRequest(t testing.TB, self Locator, function uint16, data []byte) []byt
 	if err := icmp.SetNetworkLayerForChecksum(ip); err != nil {
 		t.Fatal(err)
 	}
-	buf := gopacket.NewSerializeBuffer()
-	if err := gopacket.SerializeLayers(buf, gopacket.SerializeOptions{FixLengths: true, ComputeChecksums: true},
+	return testnet.Serialize(t,
 		&layers.Ethernet{SrcMAC: nextHopMAC[:], DstMAC: uplinkMAC[:], EthernetType: layers.EthernetTypeIPv6},
-		ip, icmp, &layers.ICMPv6Echo{Identifier: 3, SeqNumber: 4}, gopacket.Payload(data)); err != nil {
-		t.Fatal(err)
-	}
-	return bytes.Clone(buf.Bytes())
+		ip, icmp, &layers.ICMPv6Echo{Identifier: 3, SeqNumber: 4}, gopacket.Payload(data))
 }
 
 // checkICMP holds of every answer: traffic class and flow label 0, lengths exact, checksum valid.

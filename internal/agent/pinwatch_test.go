@@ -15,13 +15,7 @@ import (
 // For every kind of removal the pin's device is reported; new pins are not.
 func TestPinWatchNamesTheDevice(t *testing.T) {
 	dir := testnet.BPFFS(t) // directories alone need no programs
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	must(os.Mkdir(filepath.Join(dir, "there"), 0o700))
+	testnet.Must(t, os.Mkdir(filepath.Join(dir, "there"), 0o700))
 	ctx, cancel := context.WithCancel(context.Background())
 	taken, ended := make(chan string), make(chan error, 1)
 	go func() { ended <- watchPins(ctx, dir, taken, nil) }()
@@ -45,8 +39,8 @@ func TestPinWatchNamesTheDevice(t *testing.T) {
 	}
 	// Until the watch is there no one is notified: make and remove until it is.
 	for told := false; !told; {
-		must(os.Mkdir(filepath.Join(dir, "probe"), 0o700))
-		must(os.Remove(filepath.Join(dir, "probe")))
+		testnet.Must(t, os.Mkdir(filepath.Join(dir, "probe"), 0o700))
+		testnet.Must(t, os.Remove(filepath.Join(dir, "probe")))
 		select {
 		case <-taken:
 			told = true
@@ -55,7 +49,7 @@ func TestPinWatchNamesTheDevice(t *testing.T) {
 	}
 	for _, c := range []struct{ dir, name string }{{"there", "there"}, {"v%2e7", "v.7"}} {
 		_ = os.Mkdir(filepath.Join(dir, c.dir), 0o700)
-		must(os.Remove(filepath.Join(dir, c.dir)))
+		testnet.Must(t, os.Remove(filepath.Join(dir, c.dir)))
 		named(c.name)
 	}
 	cancel()
@@ -64,7 +58,7 @@ func TestPinWatchNamesTheDevice(t *testing.T) {
 		case <-taken:
 			continue
 		case err := <-ended:
-			must(err)
+			testnet.Must(t, err)
 		}
 		break
 	}

@@ -11,6 +11,8 @@ import (
 
 	"github.com/gopacket/gopacket"
 	"github.com/gopacket/gopacket/layers"
+
+	"picot.dev/picot/internal/lab/testnet"
 )
 
 // tunnel puts something that flow built behind an outer header.
@@ -88,7 +90,7 @@ func (tn tunnel) frame(t testing.TB, v6 bool, inner []byte) []byte {
 		eth.EthernetType = layers.EthernetTypeIPv6
 		ip = &layers.IPv6{Version: 6, NextHeader: proto, HopLimit: 64, SrcIP: net.ParseIP("fd00:10::a"), DstIP: net.ParseIP("fd00:10::b")}
 	}
-	frame := serialize(t, eth, ip, gopacket.Payload(payload))
+	frame := testnet.Serialize(t, eth, ip, gopacket.Payload(payload))
 	if tn.checksum == 0 {
 		return frame
 	}

@@ -8,23 +8,14 @@ import (
 
 	"github.com/gopacket/gopacket"
 	"github.com/gopacket/gopacket/layers"
+
+	"picot.dev/picot/internal/lab/testnet"
 )
 
 var (
 	macA = net.HardwareAddr{2, 0, 0, 0, 0, 0xa}
 	macB = net.HardwareAddr{2, 0, 0, 0, 0, 0xb}
 )
-
-// serialize builds a frame whose lengths and checksums gopacket computed.
-func serialize(t testing.TB, ls ...gopacket.SerializableLayer) []byte {
-	t.Helper()
-	buf := gopacket.NewSerializeBuffer()
-	opts := gopacket.SerializeOptions{FixLengths: true, ComputeChecksums: true}
-	if err := gopacket.SerializeLayers(buf, opts, ls...); err != nil {
-		t.Fatal(err)
-	}
-	return append([]byte(nil), buf.Bytes()...)
-}
 
 // flow is one transport over one IP version, to be built by gopacket.
 type flow struct {
@@ -85,7 +76,7 @@ func (f flow) build(t testing.TB) []byte {
 	case layers.IPProtocolSCTP:
 		ls = append(ls, &layers.SCTP{SrcPort: 40000, DstPort: 9, VerificationTag: 5})
 	}
-	return serialize(t, append(ls, gopacket.Payload(f.payload))...)
+	return testnet.Serialize(t, append(ls, gopacket.Payload(f.payload))...)
 }
 
 func mustParse(t testing.TB, frame []byte) *Layout {

@@ -146,13 +146,6 @@ func hostN(n int) host {
 
 var everybody = net.HardwareAddr{255, 255, 255, 255, 255, 255}
 
-func frameOf(t *testing.T, ls ...gopacket.SerializableLayer) []byte {
-	t.Helper()
-	buf := gopacket.NewSerializeBuffer()
-	testnet.Must(t, gopacket.SerializeLayers(buf, gopacket.SerializeOptions{FixLengths: true, ComputeChecksums: true}, ls...))
-	return buf.Bytes()
-}
-
 func ethernet(dst, src net.HardwareAddr, typ layers.EthernetType) *layers.Ethernet {
 	return &layers.Ethernet{DstMAC: dst, SrcMAC: src, EthernetType: typ}
 }
@@ -160,7 +153,7 @@ func ethernet(dst, src net.HardwareAddr, typ layers.EthernetType) *layers.Ethern
 // arp is a broadcast ARP request.
 func (s host) arp(t *testing.T, spa, tpa netip.Addr) []byte {
 	t.Helper()
-	return frameOf(t, ethernet(everybody, s.mac, layers.EthernetTypeARP), &layers.ARP{
+	return testnet.Serialize(t, ethernet(everybody, s.mac, layers.EthernetTypeARP), &layers.ARP{
 		AddrType: layers.LinkTypeEthernet, Protocol: layers.EthernetTypeIPv4, HwAddressSize: 6, ProtAddressSize: 4, Operation: 1,
 		SourceHwAddress: s.mac, SourceProtAddress: spa.AsSlice(), DstHwAddress: make([]byte, 6), DstProtAddress: tpa.AsSlice(),
 	})
@@ -171,7 +164,7 @@ func (s host) garp(t *testing.T) []byte { return s.arp(t, s.v4, s.v4) }
 // rarp is what a hypervisor sends for a guest that has moved.
 func (s host) rarp(t *testing.T) []byte {
 	t.Helper()
-	return frameOf(t, ethernet(everybody, s.mac, 0x8035), &layers.ARP{
+	return testnet.Serialize(t, ethernet(everybody, s.mac, 0x8035), &layers.ARP{
 		AddrType: layers.LinkTypeEthernet, Protocol: layers.EthernetTypeIPv4, HwAddressSize: 6, ProtAddressSize: 4, Operation: 3,
 		SourceHwAddress: s.mac, SourceProtAddress: make([]byte, 4), DstHwAddress: s.mac, DstProtAddress: make([]byte, 4),
 	})
@@ -182,7 +175,7 @@ func (s host) icmp6(t *testing.T, from, to netip.Addr, group net.HardwareAddr, t
 	ip := &layers.IPv6{Version: 6, HopLimit: 255, NextHeader: layers.IPProtocolICMPv6, SrcIP: from.AsSlice(), DstIP: to.AsSlice()}
 	i := &layers.ICMPv6{TypeCode: layers.CreateICMPv6TypeCode(typ, 0)}
 	testnet.Must(t, i.SetNetworkLayerForChecksum(ip))
-	return frameOf(t, ethernet(group, s.mac, layers.EthernetTypeIPv6), ip, i, gopacket.Payload(body))
+	return testnet.Serialize(t, ethernet(group, s.mac, layers.EthernetTypeIPv6), ip, i, gopacket.Payload(body))
 }
 
 // na is an unsolicited neighbour advertisement; flags 0x20: Override.
@@ -229,7 +222,7 @@ func (s host) udp(t *testing.T, mac string, to netip.Addr) []byte {
 	ip := &layers.IPv4{Version: 4, TTL: 64, Protocol: layers.IPProtocolUDP, SrcIP: s.v4.AsSlice(), DstIP: to.AsSlice()}
 	u := &layers.UDP{SrcPort: 9, DstPort: 9}
 	testnet.Must(t, u.SetNetworkLayerForChecksum(ip))
-	return frameOf(t, ethernet(dst, s.mac, layers.EthernetTypeIPv4), ip, u, gopacket.Payload("x"))
+	return testnet.Serialize(t, ethernet(dst, s.mac, layers.EthernetTypeIPv4), ip, u, gopacket.Payload("x"))
 }
 
 // repeat sends frames in turn every so often until the returned function is

@@ -13,18 +13,12 @@ import (
 
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/packet"
 )
 
-// Serialize builds a frame with lengths and checksums right.
-func Serialize(t testing.TB, ls ...gopacket.SerializableLayer) []byte {
-	t.Helper()
-	buf := gopacket.NewSerializeBuffer()
-	if err := gopacket.SerializeLayers(buf, gopacket.SerializeOptions{FixLengths: true, ComputeChecksums: true}, ls...); err != nil {
-		t.Fatal(err)
-	}
-	return append([]byte{}, buf.Bytes()...)
-}
+// Serialize is [testnet.Serialize], for tests that import this package with a dot.
+var Serialize = testnet.Serialize
 
 func Ether(dst, src packet.MAC, typ layers.EthernetType) *layers.Ethernet {
 	return &layers.Ethernet{DstMAC: net.HardwareAddr(dst[:]), SrcMAC: net.HardwareAddr(src[:]), EthernetType: typ}

@@ -10,6 +10,7 @@ import (
 
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -59,9 +60,7 @@ type Node struct {
 
 func (n *Node) Must(err error) {
 	n.T.Helper()
-	if err != nil {
-		n.T.Fatal(err)
-	}
+	testnet.Must(n.T, err)
 }
 
 func NewNode(t testing.TB) *Node {
