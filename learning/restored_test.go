@@ -10,9 +10,8 @@ import (
 	"picot.dev/picot/internal/binding"
 )
 
-// restoredCore is a core with a port, and an entry of another node of version 500.
-func restoredCore(t *testing.T) (*Core, binding.Key, Now) {
-	t.Helper()
+// coreWithPort is node A's core with an open gate and port 7 in a network that learns.
+func coreWithPort() (*Core, binding.EndpointRef, Now) {
 	c, _ := NewCore("A", Options{})
 	now := Now{Mono: second, Wall: simWall}
 	ref := binding.EndpointRef{EndpointKey: binding.EndpointKey{Namespace: "default", Name: "vm"}, UID: "u"}
@@ -20,6 +19,13 @@ func restoredCore(t *testing.T) (*Core, binding.Key, Now) {
 	c.SetEndpoint(Endpoint{EndpointRef: ref, Network: modelNet}, now)
 	c.SetPort(Port{ID: 7, Endpoint: ref.EndpointKey, Up: true}, now)
 	c.Gate(true, now)
+	return c, ref, now
+}
+
+// restoredCore is a core with a port, and an entry of another node of version 500.
+func restoredCore(t *testing.T) (*Core, binding.Key, Now) {
+	t.Helper()
+	c, _, now := coreWithPort()
 	k := binding.FDB(modelNet, macN(1))
 	c.Set(k, binding.Binding{Node: "B", Endpoint: binding.EndpointRef{EndpointKey: binding.EndpointKey{Namespace: "default", Name: "x"}, UID: "x"}, Version: binding.Version{UID: "o", ResourceVersion: "500"}}, now)
 	return c, k, now

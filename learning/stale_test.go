@@ -11,13 +11,7 @@ import (
 
 // What the watch tells from before our own last write changes nothing.
 func TestLateNewsAfterOurOwnWrite(t *testing.T) {
-	c, _ := NewCore("A", Options{})
-	now := Now{Mono: second, Wall: simWall}
-	ref := binding.EndpointRef{EndpointKey: binding.EndpointKey{Namespace: "default", Name: "vm"}, UID: "u"}
-	c.SetNetwork(Network{Name: modelNet, Learning: true}, now)
-	c.SetEndpoint(Endpoint{EndpointRef: ref, Network: modelNet}, now)
-	c.SetPort(Port{ID: 7, Endpoint: ref.EndpointKey, Up: true}, now)
-	c.Gate(true, now)
+	c, ref, now := coreWithPort()
 	k := binding.FDB(modelNet, macN(1))
 	other := binding.Binding{Node: "B", Endpoint: binding.EndpointRef{EndpointKey: binding.EndpointKey{Namespace: "default", Name: "x"}, UID: "x"}, Version: binding.Version{UID: "o", ResourceVersion: "5"}}
 	c.Set(k, other, now)

@@ -28,9 +28,7 @@ func TestChurn(t *testing.T) {
 	if os.Getenv("PICOT_CHURN") == "full" {
 		standing, seconds = 1000, 60
 	}
-	r := &rig{s: server(t)}
-	r.c = r.s.Client(t)
-	r.a, r.b = startNode(t, r.s, "node-a", config{}), startNode(t, r.s, "node-b", config{})
+	r := twoNodeRig(t)
 	nets := []string{r.network(t, "10.0.0.0/16", "fd00::/64"), r.network(t, "10.0.0.0/16", "fd00::/64")}
 
 	made := 0

@@ -4,7 +4,6 @@ package integration
 
 import (
 	"bytes"
-	"fmt"
 	"log/slog"
 	"strings"
 	"sync"
@@ -28,14 +27,7 @@ func TestWatchExpired(t *testing.T) {
 	r.a = newNode(t, way.Config(r.s.AgentConfig(t, "node-a")), "node-a", config{log: said.logger()})
 	t.Cleanup(r.a.kill)
 	net := r.network(t, "10.0.0.0/24", "fd00::/64")
-	var eps []*v1alpha1.NetworkEndpoint
-	for i := range 20 {
-		eps = append(eps, endpoint(unique("ep"), net, []string{"node-a", "node-b"}[i%2], mac(i+1), v1alpha1.IPAddress(fmt.Sprintf("10.0.0.%d", i+1))))
-		testnet.Must(t, create(r.c, eps[i]))
-	}
-	for _, e := range eps {
-		r.untilReady(t, e)
-	}
+	eps := r.readyEndpoints(t, net, 20)
 	// A learned entry that is deleted while no one here looks.
 	gone := &v1alpha1.FDBEntry{TypeMeta: typeMeta("FDBEntry"), ObjectMeta: label(net+".02-00-00-00-99-01", net),
 		Spec:   v1alpha1.FDBEntrySpec{Network: v1alpha1.NetworkName(net), MAC: "02:00:00:00:99:01", Source: "learned"},

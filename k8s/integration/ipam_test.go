@@ -30,9 +30,7 @@ var allocations = flag.Int("allocations", 1000, "number of addresses of TestMany
 // TestAllocation allocates addresses with the agents' own tokens.
 func TestAllocation(t *testing.T) {
 	t.Parallel()
-	r := &rig{s: server(t)}
-	r.c = r.s.Client(t)
-	r.a, r.b = startNode(t, r.s, "node-a", config{}), startNode(t, r.s, "node-b", config{})
+	r := twoNodeRig(t)
 	t.Run("life", r.allocatedLife)
 	t.Run("wanted", r.wanted)
 	t.Run("full", r.full)

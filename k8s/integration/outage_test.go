@@ -19,18 +19,9 @@ import (
 // queue is bounded, and everything converges.
 func TestAPIServerAway(t *testing.T) {
 	t.Parallel()
-	r := &rig{s: server(t)}
-	r.c = r.s.Client(t)
-	r.a, r.b = startNode(t, r.s, "node-a", config{}), startNode(t, r.s, "node-b", config{})
+	r := twoNodeRig(t)
 	net := r.network(t, "10.0.0.0/24")
-	var eps []*v1alpha1.NetworkEndpoint
-	for i := range 20 {
-		eps = append(eps, endpoint(unique("ep"), net, []string{"node-a", "node-b"}[i%2], mac(i+1), v1alpha1.IPAddress(fmt.Sprintf("10.0.0.%d", i+1))))
-		testnet.Must(t, create(r.c, eps[i]))
-	}
-	for _, e := range eps {
-		r.untilReady(t, e)
-	}
+	eps := r.readyEndpoints(t, net, 20)
 	r.bothAgree(t)
 	// Half of them are being removed as the server dies.
 	for _, e := range eps[:10] {

@@ -23,9 +23,7 @@ import (
 // carried, and what is repaired is, too.
 func TestRefusedBindings(t *testing.T) {
 	t.Parallel()
-	r := &rig{s: server(t)}
-	r.c = r.s.Client(t)
-	r.a, r.b = startNode(t, r.s, "node-a", config{}), startNode(t, r.s, "node-b", config{})
+	r := twoNodeRig(t)
 	net := r.network(t, "10.0.0.0/24", "fd00::/64")
 	good := endpoint(unique("ep"), net, "node-a", mac(1), "10.0.0.1", "fd00:0:0::a") // an address in a form of its own
 	testnet.Must(t, create(r.c, good))

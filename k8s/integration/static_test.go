@@ -32,11 +32,31 @@ type rig struct {
 	id   int32
 }
 
-func TestStaticPath(t *testing.T) {
-	t.Parallel()
+// twoNodeRig starts node-a and node-b with the default configuration.
+func twoNodeRig(t *testing.T) *rig {
+	t.Helper()
 	r := &rig{s: server(t)}
 	r.c = r.s.Client(t)
 	r.a, r.b = startNode(t, r.s, "node-a", config{}), startNode(t, r.s, "node-b", config{})
+	return r
+}
+
+// readyEndpoints creates n endpoints, on both nodes in turn, and waits until they are ready.
+func (r *rig) readyEndpoints(t *testing.T, net string, n int) (eps []*v1alpha1.NetworkEndpoint) {
+	t.Helper()
+	for i := range n {
+		eps = append(eps, endpoint(unique("ep"), net, []string{"node-a", "node-b"}[i%2], mac(i+1), v1alpha1.IPAddress(fmt.Sprintf("10.0.0.%d", i+1))))
+		testnet.Must(t, create(r.c, eps[i]))
+	}
+	for _, e := range eps {
+		r.untilReady(t, e)
+	}
+	return eps
+}
+
+func TestStaticPath(t *testing.T) {
+	t.Parallel()
+	r := twoNodeRig(t)
 	t.Run("life of an endpoint", r.life)
 	t.Run("claim of a learned entry", r.claim)
 	t.Run("two claims of one MAC", r.collisionMAC)

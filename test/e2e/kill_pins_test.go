@@ -75,13 +75,7 @@ func TestOrderlyEndMakesAMissingPinAgain(t *testing.T) {
 	if _, err := os.Stat(path); err != nil {
 		t.Error(err)
 	}
-	w := watchNetns(t, "node1's stack", s.n1.Netns(), dead)
-	if dropped := s.sendDead(); dropped < 500 {
-		t.Errorf("the program dropped %d frames: they never got there", dropped)
-	}
-	if n, _ := w.count(dead); n > 0 {
-		t.Errorf("%d frames passed", n)
-	}
+	s.wantPortClosed(t)
 }
 
 // A slot another process emptied is filled again within one refresh, of a port as of an
@@ -124,13 +118,7 @@ func TestProgramTakenOffByForceComesBack(t *testing.T) {
 	s.ready()
 	s.reachAll()
 	s.must(s.n1.Kill())
-	w := watchNetns(t, "node1's stack", s.n1.Netns(), dead)
-	if dropped := s.sendDead(); dropped < 500 {
-		t.Errorf("the program dropped %d frames: they never got there", dropped)
-	}
-	if n, _ := w.count(dead); n > 0 {
-		t.Errorf("%d frames passed", n)
-	}
+	s.wantPortClosed(t)
 }
 
 // A bpffs that was unmounted lazily is mounted again where it was, and everything
@@ -157,13 +145,7 @@ func TestUnmountedBPFFSIsMountedAgain(t *testing.T) {
 		return err
 	})
 	s.must(s.n1.Kill())
-	w := watchNetns(t, "node1's stack", s.n1.Netns(), dead)
-	if dropped := s.sendDead(); dropped < 500 {
-		t.Errorf("the program dropped %d frames: they never got there", dropped)
-	}
-	if n, _ := w.count(dead); n > 0 {
-		t.Errorf("%d frames passed", n)
-	}
+	s.wantPortClosed(t)
 	s.must(s.n1.Start(s.ctx))
 	s.ready()
 	s.reachAll()
@@ -204,4 +186,16 @@ func TestPinThatCannotBeMadeAgainIsClosedAtTheEnd(t *testing.T) {
 	s.must(s.n1.Start(s.ctx))
 	s.ready()
 	s.reachAll()
+}
+
+// wantPortClosed checks that the program of pod a1's port drops all frames while no agent runs.
+func (s *site) wantPortClosed(t *testing.T) {
+	t.Helper()
+	w := watchNetns(t, "node1's stack", s.n1.Netns(), dead)
+	if dropped := s.sendDead(); dropped < 500 {
+		t.Errorf("the program dropped %d frames: they never got there", dropped)
+	}
+	if n, _ := w.count(dead); n > 0 {
+		t.Errorf("%d frames passed", n)
+	}
 }

@@ -131,11 +131,7 @@ func TestStaticClaimsLearned(t *testing.T) {
 func TestTwoStaticClaims(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	pods := c.fourPods()
-	for _, p := range pods {
-		c.wantReady(p)
-	}
-	c.wantImplied(20 * time.Second)
+	pods := c.fourReadyPods()
 	a, d := pods[0], pods[3]
 	f := c.addPod(c.n2, "f", func(o *lab.PodOptions) { o.MAC = a.MAC })
 	refused := func() error {

@@ -25,12 +25,8 @@ import (
 func TestWatchExpired(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{}, "--log-level", "debug")
-	pods := c.fourPods()
+	pods := c.fourReadyPods()
 	a := pods[0]
-	for _, p := range pods {
-		c.wantReady(p)
-	}
-	c.wantImplied(20 * time.Second)
 	for _, to := range pods[1:] {
 		c.reaches(a, to)
 	}

@@ -17,11 +17,7 @@ import (
 func TestLifeOfEndpoints(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	pods := c.fourPods()
-	for _, p := range pods {
-		c.wantReady(p)
-	}
-	c.wantImplied(20 * time.Second)
+	pods := c.fourReadyPods()
 	for _, to := range pods[1:] {
 		c.reaches(pods[0], to)
 		c.reaches(to, pods[0])

@@ -199,6 +199,17 @@ func (c *cluster) fourPods() (pods [4]*lab.Pod) {
 	return pods
 }
 
+// fourReadyPods is fourPods, and waits until the endpoints are ready and have their bindings.
+func (c *cluster) fourReadyPods() [4]*lab.Pod {
+	c.t.Helper()
+	pods := c.fourPods()
+	for _, p := range pods {
+		c.wantReady(p)
+	}
+	c.wantImplied(20 * time.Second)
+	return pods
+}
+
 // reaches waits until from reaches to over IPv4 and IPv6.
 func (c *cluster) reaches(from, to *lab.Pod) {
 	c.t.Helper()

@@ -25,12 +25,8 @@ const outage = 60 * time.Second
 func TestServerAway(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	pods := c.fourPods()
+	pods := c.fourReadyPods()
 	a := pods[0]
-	for _, p := range pods {
-		c.wantReady(p)
-	}
-	c.wantImplied(20 * time.Second)
 	for _, to := range pods[1:] {
 		c.reaches(a, to)
 	}
@@ -69,11 +65,7 @@ func TestServerAway(t *testing.T) {
 func TestAgentsRestartWhileServerIsAway(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	pods := c.fourPods()
-	for _, p := range pods {
-		c.wantReady(p)
-	}
-	c.wantImplied(20 * time.Second)
+	pods := c.fourReadyPods()
 	for _, to := range pods[1:] {
 		c.reaches(pods[0], to)
 	}

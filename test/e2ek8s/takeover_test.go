@@ -15,11 +15,7 @@ import (
 func TestTakeoverWritesNothing(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	pods := c.fourPods()
-	for _, p := range pods {
-		c.wantReady(p)
-	}
-	c.wantImplied(20 * time.Second)
+	pods := c.fourReadyPods()
 	c.reaches(pods[0], pods[2])
 	floods := c.floods(pods[0], pods[2])
 	written := len(c.writes())
