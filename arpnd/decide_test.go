@@ -210,7 +210,7 @@ func TestN9_LinkLocal(t *testing.T) {
 	decide(t, []decision{
 		{"NS", nsWith(target), held(), Answer},
 		{"DAD NS", dadWith(target), held(), Answer},
-		{"nobody's", nsWith(target), View{}, SilentUnknown},
+		{"unknown target", nsWith(target), View{}, SilentUnknown},
 	})
 	_, m := mustParse(t, reply(t, nsWith(target)(t), 0xff, owner, false))
 	if m.Target != ll || m.Sender != ll {

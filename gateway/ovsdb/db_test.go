@@ -241,7 +241,7 @@ func TestConditionalWatchSeesOnlySourcePorts(t *testing.T) {
 	if p, ok := s.PortBinding("c"); !ok || p.Datapath == "" {
 		t.Fatal("the port's binding is not found by its index")
 	}
-	if _, ok := s.PortBinding("nobody"); ok {
+	if _, ok := s.PortBinding("absent"); ok {
 		t.Fatal("found a binding that is not there")
 	}
 	old := d.Session()

@@ -41,7 +41,7 @@ func TestRefusedBindings(t *testing.T) {
 			Status: &v1alpha1.NeighborStatus{ManagingNode: node, MAC: v1alpha1.MACAddress(mac)}}
 	}
 	testnet.Eventually(t, 0, "the rules to be gone", func() error {
-		o := entry("first", "02-zz", "learned", "nobody")
+		o := entry("first", "02-zz", "learned", "absent")
 		if err := create(r.c, o); err != nil {
 			return err
 		}

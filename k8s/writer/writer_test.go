@@ -204,7 +204,7 @@ func TestBacksOffWithACap(t *testing.T) {
 		w.set(q, 1, 5, Static)
 		for range 600 {
 			time.Sleep(100 * time.Millisecond)
-			q.Enqueue(1, Static) // events do not hurry it
+			q.Enqueue(1, Static) // events do not shorten the wait
 		}
 		synctest.Wait()
 		n := w.count()

@@ -262,7 +262,7 @@ func TestPlantedFaultsAndTheirRemedies(t *testing.T) {
 				}
 			}
 			c.remedy(x)
-			testnet.Eventually(t, 10*time.Second, "mended", func() error {
+			testnet.Eventually(t, 10*time.Second, "repaired", func() error {
 				if left := n.turned(); len(left) > 0 && !(len(left) == 1 && c.check == "kernel /seg6" && left["locator node2/route"].Check != "") {
 					return fmt.Errorf("%v", left)
 				}
@@ -288,7 +288,7 @@ func TestNextHopNotResolvedAndItsRemedy(t *testing.T) {
 	if len(after) != 1 {
 		t.Errorf("turned besides: %v", after)
 	}
-	testnet.Eventually(t, 10*time.Second, "mended", func() error {
+	testnet.Eventually(t, 10*time.Second, "repaired", func() error {
 		n.follow(n.ns, after[check], "ping -c 1 -I up0 "+gateway)
 		if left := n.turned(); len(left) > 0 {
 			return fmt.Errorf("%v", left)

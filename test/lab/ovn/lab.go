@@ -71,7 +71,7 @@ var programs = map[string]string{
 	"ip": "iproute2", "ethtool": "ethtool", "ping": "iputils-ping",
 }
 
-// require skips a test that a user without rights, or in a hurry, did not mean, and
+// require skips a test without root or with -short, and
 // fails it where a program is missing.
 func require(t testing.TB) {
 	t.Helper()
