@@ -18,11 +18,10 @@ const (
 	coalesceFor = 50 * time.Microsecond
 )
 
-// trickles reports whether a round of that many frames is followed by a pause: not if frames pile up,
-// and not during an upgrade.
+// trickles reports whether a round of that many frames is followed by a pause: not if frames pile up.
 func (w *worker) trickles(frames int) bool {
 	n := len(w.active)
-	return n >= coalesceFrom && frames > 0 && frames < min(2*n, burst) && w.walk.Now >= w.eng.awake.Load()
+	return n >= coalesceFrom && frames > 0 && frames < min(2*n, burst)
 }
 
 func (w *worker) coalesce() {

@@ -7,19 +7,17 @@ import "testing"
 func TestOnlySingleFramesOfManyPortsWait(t *testing.T) {
 	for name, c := range map[string]struct {
 		ports, frames int
-		awake         int64
 		want          bool
 	}{
-		"many ports":        {16, 1, 0, true},
-		"a frame each":      {50, 50, 0, true},
-		"few ports":         {15, 1, 0, false},
-		"no frame":          {50, 0, 0, false},
-		"a busy one":        {16, 32, 0, false},
-		"a full burst":      {500, burst, 0, false},
-		"during an upgrade": {50, 1, 1, false},
+		"many ports":   {16, 1, true},
+		"a frame each": {50, 50, true},
+		"few ports":    {15, 1, false},
+		"no frame":     {50, 0, false},
+		"a busy one":   {16, 32, false},
+		"a full burst": {500, burst, false},
 	} {
-		w := &worker{eng: &Engine{}, active: make([]*sock, c.ports)}
-		if w.eng.awake.Store(c.awake); w.trickles(c.frames) != c.want {
+		w := &worker{active: make([]*sock, c.ports)}
+		if w.trickles(c.frames) != c.want {
 			t.Errorf("%s: pauses: %t", name, !c.want)
 		}
 	}

@@ -12,7 +12,7 @@ import "time"
 
 const (
 	// ahead is how long what a busy port's ring holds is to last.
-	ahead = 20 * time.Millisecond
+	ahead = 50 * time.Millisecond
 	// busyDepth is what a ring holds at least once its port carried much,
 	// hotFrames.
 	busyDepth = 336
@@ -20,7 +20,7 @@ const (
 	paceEvery = 5 * time.Millisecond
 	// hasty is how many small frames in ahead are more than depth helps: the
 	// forwarder needs all of the cache. TCP streams are no such case, see smallFrame.
-	hasty      = 10 * 1024
+	hasty      = 25 * 1024
 	smallFrame = 256
 )
 

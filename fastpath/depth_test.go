@@ -98,8 +98,8 @@ func TestRingIsAsDeepAsTheRateAsks(t *testing.T) {
 	}{
 		{"idle", 0, 60, 10 * time.Second, share, share},
 		{"little", 1000, 60, 10 * time.Second, share, share},
-		{"fast, and new", 75_000, 60, 15 * time.Millisecond, 1500, 1500},
-		{"20 ms of it", 50_000, 60, time.Second, 1000, 1000},
+		{"fast, and new", 30_000, 60, 15 * time.Millisecond, 1500, 1500},
+		{"50 ms of it", 20_000, 60, time.Second, 1000, 1000},
 		{"more than one may have", 200_000, 60, time.Second, most, most},
 		{"too fast for any depth", 2_000_000, 60, time.Second, busyDepth, busyDepth},
 		{"as fast, but large", 2_000_000, 1460, time.Second, most, most},
@@ -135,7 +135,7 @@ func TestDepthOutlastsAGap(t *testing.T) {
 	if k.depth < deep*7/8 {
 		t.Errorf("depth %d after a gap, was %d", k.depth, deep)
 	}
-	s.carry(30_000, time.Second, 0)
+	s.carry(12_000, time.Second, 0)
 	if k.depth > 620 || k.inFill != k.depth {
 		t.Errorf("depth %d at a lower rate, want 600 or so; %d in the ring", k.depth, k.inFill)
 	}
@@ -181,7 +181,7 @@ func TestPortsJoinBesideADeepIdleRing(t *testing.T) {
 // takes no neighbour's share.
 func TestIdlePortKeepsNobodyFromGrowing(t *testing.T) {
 	s := seated(t, 3)
-	s.carry(30_000, time.Second, 0)
+	s.carry(12_000, time.Second, 0)
 	s.carry(0, time.Minute, 0)
 	s.carry(100_000, time.Second, 1)
 	sh := s.socks[1].shard

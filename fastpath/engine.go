@@ -56,7 +56,6 @@ type Engine struct {
 	owners  [][]int        // worker by uplink and queue
 	inUse   []atomic.Int32 // queues in use, by uplink
 	slots   []*slot
-	awake   atomic.Int64 // until then, by clock, workers are to stay awake
 	life    lifecycle
 	pages   prefault
 

@@ -4,13 +4,11 @@ package fastpath
 
 import (
 	"sync/atomic"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// pause.go stops workers between two rounds, holds them before the first one, and
-// keeps them from sleeping.
+// pause.go stops workers between two rounds, and holds them before the first one.
 
 // paused runs f while no worker is in a round.
 func (e *Engine) paused(f func()) {
@@ -84,14 +82,4 @@ func monotonic() int64 {
 		return 0 // it has no way to fail
 	}
 	return t.Nano()
-}
-
-// StayAwake has workers that carry something not sleep in its gaps for d from now
-// on, or for what was asked before if that is longer. A thread that wakes waits for
-// its turn, at times for longer than its rings last when much else wants to run;
-// one that spins keeps its CPU. Any goroutine.
-func (e *Engine) StayAwake(d time.Duration) {
-	until := e.clock() + int64(d)
-	for was := e.awake.Load(); was < until && !e.awake.CompareAndSwap(was, until); was = e.awake.Load() {
-	}
 }

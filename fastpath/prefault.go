@@ -50,13 +50,6 @@ func (p *prefault) start(mem *xsk.Memory) {
 // niceLast is the nice value of the lowest priority.
 const niceLast = 19
 
-// niceValue is this thread's.
-func niceValue() (int, error) {
-	const most = 20 // getpriority(2), the system call, returns this less the nice value
-	n, err := unix.Getpriority(unix.PRIO_PROCESS, 0)
-	return most - n, err
-}
-
 // startsFor is how long a start may take: 100 ports have their sockets
 // then.
 const startsFor = time.Second

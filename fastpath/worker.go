@@ -98,10 +98,9 @@ const (
 	// idleAfter is how long a socket without a frame is still polled every
 	// round: from then on epoll watches it.
 	idleAfter = 100 * time.Microsecond
-	// spinFor is how long a worker checks again at once after its last frame, and
-	// awakeFor while it is to stay awake.
-	spinFor  = 30 * time.Microsecond
-	awakeFor = 2 * time.Millisecond
+	// spinFor is how long a worker checks again at once after its last frame. A longer
+	// time would use up its share of a busy CPU (docs/decisions/0121-a-worker-that-sleeps-runs-sooner.md).
+	spinFor = 30 * time.Microsecond
 	// pollIdleEvery is how long idle sockets wait at most while others keep the
 	// worker busy. A look is a system call, which a small batch would feel.
 	pollIdleEvery = 50 * time.Microsecond
@@ -136,7 +135,7 @@ func (w *worker) run(ready chan<- error) {
 			return
 		}
 	}
-	w.raisePriority()
+	raisePriority(w.eng.config.Nice)
 	ready <- nil
 	if w.eng.life.began != nil { // not held, which may be over by now
 		w.waitHeld()
@@ -163,22 +162,13 @@ func (w *worker) run(ready chan<- error) {
 		case idle == 0:
 			idle = now
 			w.pollIdle()
-		case now-idle < int64(spinFor), now-idle < int64(awakeFor) && now < w.eng.awake.Load():
+		case now-idle < int64(spinFor):
 			w.pollIdle()
 		case now-idle < int64(restAfter):
 			w.sleep(idleTick)
 		default:
 			w.sleep(restTick)
 		}
-	}
-}
-
-// raisePriority lowers the thread's nice value. Without the right to do so the worker
-// runs at default priority.
-func (w *worker) raisePriority() {
-	now, err := niceValue()
-	if nice := w.eng.config.Nice; nice < 0 && err == nil && nice < now {
-		_ = unix.Setpriority(unix.PRIO_PROCESS, 0, nice)
 	}
 }
 

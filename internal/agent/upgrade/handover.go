@@ -122,10 +122,6 @@ func (a *Server) Serve(ctx context.Context) (stop func(), err error) {
 	}, nil
 }
 
-// startsFor is how long the workers stay awake for a new process's start, which
-// takes CPU time. What it may wait for after that takes none.
-const startsFor = 30 * time.Second
-
 // acceptAgain is the pause after a connection that could not be accepted.
 const acceptAgain = time.Second
 
@@ -172,7 +168,6 @@ func (a *Server) handOver(ctx context.Context, conn *net.UnixConn) error {
 		return fmt.Errorf("memory: %w", err)
 	}
 	a.config.Log.Info("a new agent prepares to take over")
-	a.Engine.StayAwake(startsFor)
 	// It waits for its sources now; that takes what it takes.
 	if err := conn.SetDeadline(time.Time{}); err != nil {
 		return err
@@ -182,7 +177,6 @@ func (a *Server) handOver(ctx context.Context, conn *net.UnixConn) error {
 		return fmt.Errorf("the new agent gave up: %w", err)
 	}
 	end()
-	a.Engine.StayAwake(prepareFor + freezeFor)
 	var err error
 	asked := a.InLoop(ctx, func() { err = a.transfer(conn) })
 	return errors.Join(asked, err)

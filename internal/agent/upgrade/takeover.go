@@ -59,10 +59,6 @@ func (t *takeover) close() error {
 // ErrOldEnded: the old agent, or its side of the conversation, is no more.
 var ErrOldEnded = errors.New("the old agent ended, or cancelled the takeover")
 
-// settleFor is how long after a takeover the workers stay awake: this process
-// starts the rest of itself then, and the old agent ends.
-const settleFor = 5 * time.Second
-
 // PollInterval is how often a new agent checks whether the old one is still there.
 const PollInterval = 100 * time.Millisecond
 
@@ -214,7 +210,6 @@ func (a *successor) switchOver(t *takeover, r *ready, page *statePage) (time.Dur
 	if err := t.conn.SetDeadline(time.Now().Add(freezeFor)); err != nil {
 		return 0, err
 	}
-	a.engine.StayAwake(freezeFor + settleFor)
 	pause, err := a.engine.Adopt(&r.Handover, page.data,
 		func() error {
 			if err := sendMessage(t.conn, "go"); err != nil {
