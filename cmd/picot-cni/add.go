@@ -85,13 +85,13 @@ func (c *call) attach(netns ns.NetNS, result *current.Result) (err error) {
 			return err
 		}
 	}
-	for i := range all {
-		if err := makeVeth(&all[i], c.id, netns); err != nil {
+	for _, a := range all { // a copy: the agent's next answer must not choose what is deleted
+		if err := makeVeth(&a, c.id, netns); err != nil {
 			return err
 		}
 		defer func() {
 			if err != nil {
-				err = errors.Join(err, deleteDevice(all[i].Device))
+				err = errors.Join(err, deleteDevice(a.Device))
 			}
 		}()
 	}
