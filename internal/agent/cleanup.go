@@ -16,6 +16,7 @@ import (
 	"picot.dev/picot/internal/agent/reconcile"
 	"picot.dev/picot/internal/agent/routes"
 	"picot.dev/picot/internal/agent/upgrade"
+	"picot.dev/picot/internal/cni"
 	"picot.dev/picot/xsk/xdp"
 )
 
@@ -66,6 +67,12 @@ func Cleanup(c Config, dryRun bool, say func(string)) error {
 		if _, err := os.Lstat(path); err == nil {
 			do(what+path, func() error { return os.Remove(path) })
 		}
+	}
+	claims := cni.ClaimsIn(c.RunDir)
+	if _, err := os.Lstat(claims.Dir); err == nil {
+		do("claims of devices "+claims.Dir, func() error {
+			return errors.Join(claims.Release(func(string) bool { return true }), os.Remove(claims.Dir))
+		})
 	}
 	for _, path := range checkpoint.Incomplete(c.RunDir) {
 		do("incomplete checkpoint "+path, func() error { return os.Remove(path) })

@@ -6,11 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 
 	"github.com/vishvananda/netlink"
 	"k8s.io/client-go/rest"
 
 	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/internal/agent/device"
+	"picot.dev/picot/internal/agent/linkmon"
+	"picot.dev/picot/internal/cni"
 	"picot.dev/picot/k8s/attach"
 	"picot.dev/picot/k8s/ipam"
 )
@@ -24,7 +28,8 @@ func newCNI(c *Config, k *kube, config *rest.Config) (*attach.Server, error) {
 	return attach.New(attach.Options{
 		Config: config, Client: k.api, Source: k.source, Node: c.NodeName, Log: c.Log,
 		MTU: func() (int, error) { return innerMTU(c.Uplinks, c.maxMTU) }, Exists: deviceExists,
-		Allocator: allocator,
+		Alias: deviceAlias, Usable: func(name string) error { return deviceUsable(name, c.Uplinks) },
+		Claims: cni.ClaimsIn(c.RunDir), Allocator: allocator,
 	})
 }
 
@@ -67,4 +72,40 @@ func deviceExists(name string) (bool, error) {
 		return false, nil
 	}
 	return err == nil, err
+}
+
+// deviceAlias returns "" for an alternative name: ports are known by their device's name.
+func deviceAlias(name string) (string, error) {
+	l, err := netlink.LinkByName(name)
+	if err != nil && !errors.As(err, &netlink.LinkNotFoundError{}) {
+		return "", fmt.Errorf("look up device %s: %w", name, err)
+	}
+	if err != nil || l.Attrs().Name != name {
+		return "", nil
+	}
+	return l.Attrs().Alias, nil
+}
+
+// deviceUsable lets an ADD fail at once for a device that the node uses. The reconciler
+// checks the same before it touches the device.
+func deviceUsable(name string, uplinks []string) error {
+	if slices.Contains(uplinks, name) {
+		return device.RefuseWorkload("it is an uplink of this agent")
+	}
+	links, err := netlink.LinkList()
+	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
+		return fmt.Errorf("list the node's devices: %w", err)
+	}
+	all := make([]linkmon.Link, len(links))
+	for i, l := range links {
+		all[i] = linkmon.FromNetlink(l)
+	}
+	i := slices.IndexFunc(all, func(l linkmon.Link) bool { return l.Name == name })
+	if i < 0 {
+		return nil // the reconciler reports it
+	}
+	if err := device.CheckStack(all[i], slices.Values(all)); err != nil {
+		return err
+	}
+	return device.Netlink{}.CheckWorkload(all[i].Index)
 }

@@ -37,6 +37,7 @@ type Request struct {
 	Network   string   `json:"network,omitempty"`
 	MAC       string   `json:"mac,omitempty"`       // empty: the agent chooses
 	Addresses []string `json:"addresses,omitempty"` // with or without a prefix length
+	Device    string   `json:"device,omitempty"`    // that the node has already; empty: the plugin makes one
 
 	Attachments []Attachment `json:"attachments,omitempty"`
 	Valid       []string     `json:"valid,omitempty"` // IDs
@@ -54,7 +55,7 @@ type Attachment struct {
 	Endpoint  string `json:"endpoint"` // name of the NetworkEndpoint in the pod's namespace
 	Network   string `json:"network"`
 	Interface string `json:"interface"` // in the pod
-	Device    string `json:"device"`    // the node's end of the veth pair
+	Device    string `json:"device"`    // on the node: its end of the veth pair, or Request.Device
 	MAC       string `json:"mac"`
 	MTU       int    `json:"mtu"`
 	// Addresses with the prefix length of their network. In a plan: those asked for.

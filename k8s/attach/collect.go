@@ -18,6 +18,7 @@ import (
 	"picot.dev/picot/internal/binding"
 	"picot.dev/picot/internal/cni"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/source"
 )
 
 // check returns the attachments of an ID as they are stored; each must be ready.
@@ -94,7 +95,7 @@ func (s *Server) sweep(ctx context.Context, before map[string]bool) (missing map
 		if e.Interface == "" || e.Deleting {
 			continue
 		}
-		there, err := s.o.Exists(e.Interface)
+		there, err := s.hasDevice(&e)
 		if there || err != nil {
 			continue
 		}
@@ -107,6 +108,16 @@ func (s *Server) sweep(ctx context.Context, before map[string]bool) (missing map
 		}
 	}
 	return missing
+}
+
+// hasDevice reports whether an endpoint still has its device. One that the plugin did not
+// make outlives the pod, so its claim counts.
+func (s *Server) hasDevice(e *source.Endpoint) (bool, error) {
+	if e.Attachment == "" || cni.IsDeviceName(e.Interface) {
+		return s.o.Exists(e.Interface)
+	}
+	holder, err := s.o.Claims.Holder(e.Interface)
+	return holder == e.Attachment, err
 }
 
 // removeLost deletes an endpoint if the plugin made it.

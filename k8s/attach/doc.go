@@ -13,7 +13,9 @@
 // [Server.Run] deletes the endpoints whose device is gone: the runtime removed the pod's
 // network namespace, or the node was started again, and no detach came.
 //
-// Nothing is remembered here: an endpoint's label names the attachment it belongs to,
+// A pod may ask for a device that the node has already: existing.go has the rules.
+//
+// Nothing is kept in memory: an endpoint's label names the attachment it belongs to,
 // and its owner is the Pod. So an agent that restarts, or a DEL that comes twice,
 // changes nothing. A [Server] is safe for concurrent use.
 package attach

@@ -84,6 +84,11 @@ func (s *Server) attach(ctx context.Context, r *cni.Request) (_ []cni.Attachment
 		if err := checkNetwork(namespace, a.Network); err != nil {
 			return nil, err
 		}
+		if a.Device != cni.DeviceName(r.ID, a.Interface) {
+			if err := s.claim(ctx, r, a.Device); err != nil {
+				return nil, err
+			}
+		}
 		if made[i], err = s.create(ctx, r, a, pod, segment, endTurn); err != nil {
 			return nil, err
 		}
@@ -229,10 +234,10 @@ func (s *Server) waitReady(ctx context.Context, key binding.EndpointKey, uid str
 	}
 }
 
-// detach deletes the endpoints of an attachment. That there are none is no error.
+// detach deletes the endpoints of an attachment and releases its claims. That there are none is no error.
 func (s *Server) detach(ctx context.Context, r *cni.Request) error {
 	list, err := s.list(ctx, r.Pod.Namespace, cni.Label+"="+r.ID)
-	errs := []error{err}
+	errs := []error{err, s.o.Claims.Release(func(id string) bool { return id == r.ID })}
 	for _, e := range list {
 		errs = append(errs, s.remove(ctx, &e))
 	}

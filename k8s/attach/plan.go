@@ -3,6 +3,7 @@
 package attach
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -58,6 +59,7 @@ func (s *Server) asked(r *cni.Request, pod *metav1.PartialObjectMetadata) (cni.A
 	if err != nil {
 		return a, err
 	}
+	a.Device = cmp.Or(r.Device, a.Device) // attach checks it
 	if r.MAC != "" {
 		mac, err := packet.ParseMAC(r.MAC)
 		if err != nil || mac.IsGroup() || mac.IsZero() {

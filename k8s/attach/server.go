@@ -42,7 +42,12 @@ type Options struct {
 	// MTU returns the longest IP packet that the underlay leaves for networks without an MTU of their own.
 	MTU func() (int, error)
 	// Exists reports whether the node has a device.
-	Exists    func(device string) (bool, error)
+	Exists func(device string) (bool, error)
+	// Alias returns the alias of a device of the node; "" if there is no such device.
+	Alias func(device string) (string, error)
+	// Usable returns why a device may not become a port.
+	Usable    func(device string) error
+	Claims    cni.Claims
 	Allocator Allocator
 	Log       *slog.Logger
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"picot.dev/picot/internal/binding"
+	"picot.dev/picot/internal/cni"
 	"picot.dev/picot/internal/desired"
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -29,6 +30,7 @@ type Endpoint struct {
 	Generation int64
 	Deleting   bool
 	Finalizers []string
+	Attachment string // ID of the CNI attachment that it belongs to; empty: none
 	Status     v1alpha1.NetworkEndpointStatus
 	// Problems of the object by itself; with any it claims nothing.
 	Problems []desired.Problem
@@ -47,6 +49,7 @@ func endpointFrom(o *v1alpha1.NetworkEndpoint) *endpointRow {
 	return &endpointRow{
 		Endpoint: Endpoint{
 			Endpoint:   v,
+			Attachment: o.Labels[cni.Label],
 			Version:    binding.Version{UID: string(o.UID), ResourceVersion: o.ResourceVersion},
 			Generation: o.Generation,
 			Deleting:   o.DeletionTimestamp != nil,

@@ -13,6 +13,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"picot.dev/picot/internal/binding"
+	"picot.dev/picot/internal/cni"
 	"picot.dev/picot/internal/desired"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
@@ -106,7 +107,11 @@ func (s *sink[T]) Transformer() cache.TransformFunc {
 			o.SetManagedFields(nil)
 			o.SetAnnotations(nil)
 			o.SetOwnerReferences(nil)
+			attachment := o.GetLabels()[cni.Label]
 			o.SetLabels(nil)
+			if attachment != "" {
+				o.SetLabels(map[string]string{cni.Label: attachment})
+			}
 		}
 		return obj, nil
 	}

@@ -1,0 +1,31 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package attach
+
+import (
+	"testing"
+
+	"picot.dev/picot/internal/cni"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/k8s/source"
+)
+
+// A device that the plugin did not make outlives its pod. The endpoint loses it with the claim.
+func TestEndpointLosesADeviceWithItsClaim(t *testing.T) {
+	claims := cni.ClaimsIn(t.TempDir())
+	s := &Server{o: Options{Claims: claims, Exists: func(string) (bool, error) { return true, nil }}}
+	_, err := claims.Take("vm0", "a")
+	testnet.Must(t, err)
+	for _, c := range []struct {
+		device, attachment string
+		want               bool
+	}{
+		{"vm0", "a", true}, {"vm0", "b", false}, {"vm1", "a", false}, {"vm1", "", true}, {cni.DeviceName("a", "net1"), "a", true},
+	} {
+		e := &source.Endpoint{Attachment: c.attachment}
+		e.Interface = c.device
+		if got, err := s.hasDevice(e); got != c.want || err != nil {
+			t.Errorf("%+v: %v, %v", c, got, err)
+		}
+	}
+}
