@@ -15,6 +15,7 @@ import (
 	"github.com/containernetworking/cni/pkg/version"
 	"github.com/containernetworking/plugins/pkg/ipam"
 	"github.com/containernetworking/plugins/pkg/ns"
+	"github.com/vishvananda/netlink"
 
 	"picot.dev/picot/internal/cni"
 )
@@ -26,7 +27,7 @@ func add(args *skel.CmdArgs) error {
 	}
 	result, err := c.before()
 	if err != nil {
-		return types.NewError(types.ErrInvalidNetworkConfig, err.Error(), "")
+		return invalid(err)
 	}
 	if err := c.available(); err != nil {
 		return err
@@ -44,34 +45,44 @@ func add(args *skel.CmdArgs) error {
 
 // before returns the result of the plugins before this one. Behind another plugin the
 // networks are those of the pod's annotation, else the one that the configuration names.
+// With a device of the node it is always the configuration's.
 func (c *call) before() (*current.Result, error) {
-	if c.RawPrevResult == nil {
-		if c.Network == "" {
-			return nil, errors.New(`the network configuration names no network: add "network": "NAME", or put the plugin behind another one`)
-		}
-		return &current.Result{CNIVersion: current.ImplementedSpecVersion}, nil
+	if err := c.validate(); err != nil {
+		return nil, err
 	}
-	if c.Network != "" || c.IPAM.Type != "" || c.IsDefaultGateway {
-		return nil, errors.New("behind another plugin the pod's annotation picot.dev/networks names the networks: remove network, ipam and isDefaultGateway from the configuration")
+	switch {
+	case c.Network == "" && c.existing():
+		return nil, errors.New(`the network configuration names a device but no network: add "network": "NAME"`)
+	case c.Network == "" && c.RawPrevResult == nil:
+		return nil, errors.New(`the network configuration names no network: add "network": "NAME", or put the plugin behind another one`)
+	case c.RawPrevResult == nil:
+		return &current.Result{CNIVersion: current.ImplementedSpecVersion}, nil
+	case !c.existing() && (c.Network != "" || c.IPAM.Type != "" || c.IsDefaultGateway || c.tap()):
+		return nil, errors.New("behind another plugin the pod's annotation picot.dev/networks names the networks: remove network, ipam, isDefaultGateway and deviceType from the configuration")
 	}
 	if err := version.ParsePrevResult(&c.PluginConf); err != nil {
 		return nil, err
 	}
-	return current.NewResultFromResult(c.PrevResult)
+	result, err := current.NewResultFromResult(c.PrevResult)
+	if err == nil && c.existing() && len(result.IPs) > 0 {
+		return nil, errors.New("the plugin before picot assigned addresses: move its ipam to picot's entry")
+	}
+	return result, err
 }
 
-// attach makes the pod's interfaces and describes them in the result. The result of a
-// plugin before this one stays as it is: runtimes take its addresses for the Pod's, and
-// other plugins' CHECK wants all of them on its own interface. If attach fails it leaves
-// nothing behind.
+// attach makes the pod's interfaces and describes them in the result. With the networks of
+// the annotation, the result of the plugin before this one stays as it is: runtimes take its
+// addresses for the Pod's, and other plugins' CHECK wants all of them on its own interface.
+// If attach fails it leaves nothing behind.
 func (c *call) attach(netns ns.NetNS, result *current.Result) (err error) {
-	plan := cni.Request{Interface: c.IfName, Network: c.Network, MAC: c.RuntimeConfig.MAC}
-	if c.IPAM.Type == "" {
-		plan.Addresses = c.RuntimeConfig.IPs
+	var given netlink.Link // the other end of a device of the node, from the plugin before
+	if c.existing() && c.PrevResult != nil {
+		if given, err = podLink(netns, c.IfName); err != nil {
+			return err
+		}
 	}
-	ctx := context.Background()
-	var all []cni.Attachment
-	if err := c.ask(ctx, cni.PathPlan, &plan, &all); err != nil || len(all) == 0 {
+	all, err := c.plan(given)
+	if err != nil || len(all) == 0 {
 		return err
 	}
 	var routes []*types.Route
@@ -86,15 +97,17 @@ func (c *call) attach(netns ns.NetNS, result *current.Result) (err error) {
 		}
 	}
 	for _, a := range all { // a copy: the agent's next answer must not choose what is deleted
-		if err := makeVeth(&a, c.id, netns); err != nil {
+		var undo func() error
+		if undo, err = c.makeDevices(&a, netns); err != nil {
 			return err
 		}
 		defer func() {
 			if err != nil {
-				err = errors.Join(err, deleteDevice(a.Device))
+				err = errors.Join(err, undo())
 			}
 		}()
 	}
+	ctx := context.Background()
 	if err := c.ask(ctx, cni.PathAttach, &cni.Request{Attachments: all}, &all); err != nil {
 		return err // the agent deleted what it made
 	}
@@ -103,17 +116,53 @@ func (c *call) attach(netns ns.NetNS, result *current.Result) (err error) {
 			err = errors.Join(err, c.ask(ctx, cni.PathDetach, &cni.Request{}, nil))
 		}
 	}()
+	forGuest := c.tap() || c.existing() && given == nil // which takes its addresses from the result
 	for i := range all {
 		routes := append(routes, c.routes(&all[i])...)
-		if err := configure(netns, &all[i], routes); err != nil {
-			return err
+		if !forGuest {
+			if err := configure(netns, &all[i], routes); err != nil {
+				return err
+			}
 		}
-		if c.PrevResult == nil {
+		if c.Network != "" {
 			c.describe(result, &all[i])
 			result.Routes = append(result.Routes, routes...)
 		}
 	}
 	return nil
+}
+
+// plan asks the agent for the pod's attachments. An interface that the pod was given keeps
+// its MAC.
+func (c *call) plan(given netlink.Link) (all []cni.Attachment, err error) {
+	r := cni.Request{Interface: c.IfName, Network: c.Network, MAC: c.RuntimeConfig.MAC}
+	if c.IPAM.Type == "" {
+		r.Addresses = c.RuntimeConfig.IPs
+	}
+	if given != nil {
+		r.MAC = given.Attrs().HardwareAddr.String()
+	}
+	if r.Device, err = c.nodeDevice(); err != nil {
+		return nil, err
+	}
+	if err := c.ask(context.Background(), cni.PathPlan, &r, &all); err != nil {
+		return nil, err
+	}
+	if c.existing() && (len(all) != 1 || all[0].Device != r.Device) {
+		return nil, errors.New("it does not know the fields device and deviceID: upgrade it")
+	}
+	return all, nil
+}
+
+// makeDevices makes the devices of an attachment. undo deletes them.
+func (c *call) makeDevices(a *cni.Attachment, netns ns.NetNS) (undo func() error, err error) {
+	switch {
+	case c.existing():
+		return func() error { return nil }, nil
+	case c.tap():
+		return func() error { return errors.Join(deleteDevice(a.Device), c.deleteTap()) }, makeTap(a, c.id, c.MultiQueue, netns)
+	}
+	return func() error { return deleteDevice(a.Device) }, makeVeth(a, c.id, netns)
 }
 
 // assign has the IPAM plugin of the configuration assign the addresses, and returns its
@@ -185,11 +234,15 @@ func hasAddressIn(a *cni.Attachment, ip netip.Addr) bool {
 
 // describe adds an attachment to what the runtime gets.
 func (c *call) describe(result *current.Result, a *cni.Attachment) {
-	result.Interfaces = append(result.Interfaces,
-		&current.Interface{Name: a.Device, Mtu: a.MTU},
-		&current.Interface{Name: a.Interface, Mac: a.MAC, Mtu: a.MTU, Sandbox: c.Netns})
+	result.Interfaces = append(result.Interfaces, &current.Interface{Name: a.Device, Mtu: a.MTU})
+	inPod := c.podEnd(result)
+	if inPod < 0 {
+		inPod = len(result.Interfaces)
+		result.Interfaces = append(result.Interfaces, &current.Interface{Name: a.Interface, Mtu: a.MTU, Sandbox: c.Netns})
+	}
+	result.Interfaces[inPod].Mac = a.MAC
 	for _, p := range a.Addresses {
-		ip := &current.IPConfig{Interface: current.Int(len(result.Interfaces) - 1), Address: ipNet(p)}
+		ip := &current.IPConfig{Interface: current.Int(inPod), Address: ipNet(p)}
 		for _, g := range nextHops(a) {
 			if c.IsDefaultGateway && g.Is4() == p.Addr().Is4() {
 				ip.Gateway = g.AsSlice()

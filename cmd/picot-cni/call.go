@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -22,11 +23,36 @@ type config struct {
 	Network          string `json:"network"`
 	IsDefaultGateway bool   `json:"isDefaultGateway"` // the pod's default routes lead to the network's gateway
 	RunDir           string `json:"runDir"`           // of the agent
+	DeviceType       string `json:"deviceType"`       // of the pod's interface: "veth", the default, or "tap"
+	MultiQueue       bool   `json:"multiQueue"`       // of a tap
+	Device           string `json:"device"`           // the port is this device of the node
+	DeviceID         string `json:"deviceID"`         // the port is the representor of this virtual function
 	RuntimeConfig    struct {
-		MAC string   `json:"mac"`
-		IPs []string `json:"ips"`
+		DeviceID string   `json:"deviceID"`
+		MAC      string   `json:"mac"`
+		IPs      []string `json:"ips"`
 	} `json:"runtimeConfig"`
 }
+
+func (c *config) tap() bool { return c.DeviceType == "tap" }
+
+// validate refuses fields about devices that contradict each other.
+func (c *config) validate() error {
+	switch {
+	case c.DeviceType != "" && c.DeviceType != "veth" && !c.tap():
+		return fmt.Errorf(`invalid deviceType %q: want "veth" or "tap"`, c.DeviceType)
+	case c.MultiQueue && !c.tap():
+		return errors.New(`multiQueue is for tap devices: add "deviceType": "tap"`)
+	case c.Device != "" && c.DeviceID != "", c.existing() && c.DeviceType != "":
+		return errors.New("deviceType, device and deviceID exclude each other: keep one")
+	case c.DeviceID != "" && c.RawPrevResult == nil:
+		return errors.New("picot does not move the virtual function of deviceID into the pod: put the plugin host-device or sriov before it")
+	}
+	return nil
+}
+
+// invalid returns an error about the network configuration.
+func invalid(err error) error { return types.NewError(types.ErrInvalidNetworkConfig, err.Error(), "") }
 
 // podArgs are the CNI_ARGS that kubelets' runtimes pass.
 type podArgs struct {
@@ -53,6 +79,7 @@ func parse(args *skel.CmdArgs) (*call, error) {
 	}
 	c.pod = cni.Pod{Namespace: string(pod.K8S_POD_NAMESPACE), Name: string(pod.K8S_POD_NAME), UID: string(pod.K8S_POD_UID)}
 	c.id = cni.ID(c.Name, args.ContainerID, args.IfName)
+	c.DeviceID = cmp.Or(c.RuntimeConfig.DeviceID, c.DeviceID)
 	if c.RunDir == "" {
 		c.RunDir = "/run/picot"
 	}

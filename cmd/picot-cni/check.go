@@ -19,7 +19,7 @@ import (
 )
 
 // check returns an error unless the pod has what add gave it: endpoints that are ready,
-// and for each an interface with its MAC and addresses.
+// and for each an interface with its MAC and addresses, or a tap that is joined to its port.
 func check(args *skel.CmdArgs) error {
 	c, err := parse(args)
 	if err != nil {
@@ -46,7 +46,15 @@ func check(args *skel.CmdArgs) error {
 			return fmt.Errorf("list the pod's interfaces: %w", err)
 		}
 		for _, a := range all {
-			if err := checkInterface(links, &a); err != nil {
+			switch {
+			case c.tap():
+				err = checkTap(c.IfName, &a)
+			case c.existing() && !slices.ContainsFunc(links, func(l netlink.Link) bool { return l.Attrs().Name == c.IfName }):
+				// The other end of the port is not an interface of the pod.
+			default:
+				err = checkInterface(links, &a)
+			}
+			if err != nil {
 				return err
 			}
 		}

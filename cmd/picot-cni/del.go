@@ -23,7 +23,7 @@ const detachWithin = 10 * time.Second
 
 // del removes what is left of what add made. It needs no agent and no API server, so
 // that pods can always end: endpoints that are not deleted now are deleted by the agent
-// once it sees that their device is gone, or with their Pod.
+// once it sees that their device or its claim is gone, or with their Pod.
 func del(args *skel.CmdArgs) error {
 	c, err := parse(args)
 	if err != nil {
@@ -34,11 +34,20 @@ func del(args *skel.CmdArgs) error {
 	if err := c.ask(ctx, cni.PathDetach, &cni.Request{}, nil); err != nil {
 		fmt.Fprintln(os.Stderr, "picot: the pod's NetworkEndpoints are deleted later:", err)
 	}
-	err = deleteDevices(func(id string) bool { return id == c.id })
+	err = c.release(func(id string) bool { return id == c.id })
+	if c.tap() {
+		err = errors.Join(err, c.deleteTap())
+	}
 	if c.IPAM.Type != "" {
 		err = errors.Join(err, ipam.ExecDel(c.IPAM.Type, c.StdinData))
 	}
 	return asCNI(err)
+}
+
+// release deletes the veth pairs of attachments, and gives up their claims to devices that
+// the node had before.
+func (c *call) release(which func(id string) bool) error {
+	return errors.Join(deleteDevices("veth", which), cni.ClaimsIn(c.RunDir).Release(which))
 }
 
 // gc removes what belongs to none of the attachments that the runtime knows.
@@ -51,7 +60,7 @@ func gc(args *skel.CmdArgs) error {
 	for _, a := range c.ValidAttachments {
 		r.Valid = append(r.Valid, cni.ID(c.Name, a.ContainerID, a.IfName))
 	}
-	err = errors.Join(c.ask(context.Background(), cni.PathGC, &r, nil), deleteDevices(func(id string) bool {
+	err = errors.Join(c.ask(context.Background(), cni.PathGC, &r, nil), c.release(func(id string) bool {
 		return strings.HasPrefix(id, r.ID) && !slices.Contains(r.Valid, id)
 	}))
 	if c.IPAM.Type != "" {

@@ -30,7 +30,7 @@ func alias(id string) string { return cni.Label + "=" + id }
 // stays down: the agent brings it up once its frames go to picot only.
 func makeVeth(a *cni.Attachment, id string, netns ns.NetNS) error {
 	mac, err := net.ParseMAC(a.MAC)
-	if err != nil {
+	if err != nil && a.MAC != "" { // without one the kernel chooses
 		return err
 	}
 	attrs := netlink.NewLinkAttrs()
@@ -151,23 +151,23 @@ func announce(l netlink.Link, a *cni.Attachment) error {
 	return nil
 }
 
-// deleteDevices deletes the node's ends of attachments by their ID, and the pod's with
-// them.
-func deleteDevices(which func(id string) bool) error {
+// deleteDevices deletes the devices of a kind that the plugin made, by the ID of their
+// attachment. The pod's end of a veth pair goes with the node's.
+func deleteDevices(kind string, which func(id string) bool) error {
 	links, err := netlinksafe.LinkList()
 	if err != nil {
-		return fmt.Errorf("list the node's devices: %w", err)
+		return fmt.Errorf("list devices: %w", err)
 	}
 	var errs []error
 	for _, l := range links {
-		if id, ours := strings.CutPrefix(l.Attrs().Alias, alias("")); ours && l.Type() == "veth" && which(id) {
+		if id, ours := strings.CutPrefix(l.Attrs().Alias, alias("")); ours && l.Type() == kind && which(id) {
 			errs = append(errs, deleteDevice(l.Attrs().Name))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// deleteDevice deletes a device of the node, if it is there.
+// deleteDevice deletes a device, if it is there.
 func deleteDevice(name string) error {
 	l, err := netlinksafe.LinkByName(name)
 	if err == nil {

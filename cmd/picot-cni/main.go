@@ -3,9 +3,10 @@
 // Command picot-cni is the CNI plugin "picot": it attaches pods to picot's networks.
 // The container runtime executes it; install it as /opt/cni/bin/picot.
 //
-// It makes the veth pair and sets addresses and routes in the pod. The agent of the
-// node does all that needs the API server; docs/cni.md describes configuration and
-// errors.
+// It makes the veth pair and sets addresses and routes in the pod. A virtual machine gets
+// a tap device (tap.go), and a port may be a device that the node has already
+// (existing.go). The agent of the node does all that needs the API server; docs/cni.md
+// describes configuration and errors.
 package main
 
 import (

@@ -45,7 +45,8 @@ func run(m *testing.M) int {
 	}
 	// Reference plugins, for chains and addresses.
 	reference := exec.Command("go", "build", "-modfile=../../scripts/tools/go.mod", "-o", pluginDir,
-		"github.com/containernetworking/plugins/plugins/main/ptp", "github.com/containernetworking/plugins/plugins/ipam/host-local")
+		"github.com/containernetworking/plugins/plugins/main/ptp", "github.com/containernetworking/plugins/plugins/ipam/host-local",
+		"github.com/containernetworking/plugins/plugins/main/host-device")
 	if out, err := reference.CombinedOutput(); err != nil {
 		fmt.Fprintf(os.Stderr, "building the reference CNI plugins: %v\n%s", err, out)
 		return 1

@@ -1,0 +1,286 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/containernetworking/cni/libcni"
+	"github.com/containernetworking/cni/pkg/types"
+	current "github.com/containernetworking/cni/pkg/types/100"
+	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/k8s/apitest"
+)
+
+// offer is the alias of a device that the pods of the tests may have.
+const offer = " alias picot.dev/allowed-namespaces=other,default"
+
+// ip runs commands of ip(8) on the runtime's node.
+func (r *cri) ip(commands ...string) {
+	r.c.t.Helper()
+	for _, args := range commands {
+		_, err := r.node.Run(within(r.c.t, time.Minute), "ip", strings.Fields(args)...)
+		testnet.Must(r.c.t, err)
+	}
+}
+
+// openTap opens a tap device as QEMU does, in the namespace that do enters.
+func openTap(t *testing.T, do func(func() error) error, name string, flags uint16) (f *os.File) {
+	t.Helper()
+	testnet.Must(t, do(func() error {
+		request, err := unix.NewIfreq(name)
+		if err != nil {
+			return err
+		}
+		fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
+		if err != nil {
+			return err
+		}
+		const checksumTSO4TSO6 = unix.TUN_F_CSUM | unix.TUN_F_TSO4 | unix.TUN_F_TSO6
+		request.SetUint16(unix.IFF_TAP | unix.IFF_NO_PI | unix.IFF_VNET_HDR | flags)
+		err = errors.Join(unix.IoctlIfreq(fd, unix.TUNSETIFF, request), unix.IoctlSetInt(fd, unix.TUNSETOFFLOAD, checksumTSO4TSO6))
+		f = os.NewFile(uintptr(fd), name)
+		return err
+	}))
+	return f
+}
+
+// boot plays a hypervisor: it copies frames between a tap device and a guest, which has the
+// MAC and the addresses of an ADD's result. stop closes the tap.
+func boot(t *testing.T, tap *os.File, result *current.Result) (guest *sandbox, stop func()) {
+	t.Helper()
+	guest = &sandbox{NS: testnet.New(t, "guest"), name: "the guest"}
+	card := openTap(t, guest.Do, "eth0", 0)
+	i := result.Interfaces[*result.IPs[0].Interface]
+	guest.IP(t, fmt.Sprintf("link set eth0 address %s mtu %d up", i.Mac, i.Mtu))
+	guest.Addr(t, "eth0", addressesOf(result)...)
+	var pumps sync.WaitGroup
+	for from, to := range map[*os.File]*os.File{tap: card, card: tap} {
+		pumps.Go(func() {
+			for frame := make([]byte, 1<<17); ; {
+				n, err := from.Read(frame)
+				if err != nil {
+					return
+				}
+				_, _ = to.Write(frame[:n]) // a device that is down takes none
+			}
+		})
+	}
+	stop = func() {
+		_, _ = tap.Close(), card.Close()
+		pumps.Wait()
+	}
+	t.Cleanup(stop)
+	return guest, stop
+}
+
+// peer attaches a pod to red on node2. reached checks that another one reaches it in both families.
+func (c *cluster) peer() (m *member, reached func(from *sandbox)) {
+	r := c.runtime(c.n2)
+	m = &member{cri: r, list: r.list("1.1.0", `"network": "red"`), sandbox: r.sandbox("peer", "")}
+	m.conf.CapabilityArgs = map[string]any{"ips": []string{"10.0.0.99", "fd00:10::99"}}
+	c.attachAll([]*member{m})
+	return m, func(from *sandbox) {
+		c.t.Helper()
+		c.pings(from, "10.0.0.99")
+		c.pings(from, "fd00:10::99")
+		uploads(c.t, from, m.sandbox, "10.0.0.99")
+	}
+}
+
+// uploads sends 1 MiB by TCP, which a guest leaves to its tap to segment, and reads it back.
+func uploads(t *testing.T, from, to *sandbox, address string) {
+	t.Helper()
+	var listener net.Listener
+	var conn net.Conn
+	testnet.Must(t, to.Do(func() (err error) { listener, err = net.Listen("tcp", address+":0"); return err }))
+	defer listener.Close()
+	testnet.Must(t, from.Do(func() (err error) { conn, err = net.Dial("tcp", listener.Addr().String()); return err }))
+	defer conn.Close()
+	echo, err := listener.Accept()
+	testnet.Must(t, err, conn.SetDeadline(time.Now().Add(4*time.Minute)))
+	defer echo.Close()
+	sent, got := bytes.Repeat([]byte("0123456789abcdef"), 1<<16), make([]byte, 1<<20)
+	go func() { _, _ = io.Copy(echo, echo) }()
+	go func() { _, _ = conn.Write(sent) }() // the read fails if this does
+	if _, err := io.ReadFull(conn, got); err != nil || !bytes.Equal(got, sent) {
+		t.Errorf("%s does not get back what it sent to %s: %v", from.name, to.name, err)
+	}
+}
+
+func wantError(t *testing.T, what string, err error, text string) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), text) {
+		t.Errorf("%s: %v, want %q", what, err, text)
+	}
+}
+
+// A hypervisor in the pod opens the tap that the plugin made, and its guest reaches another node.
+func TestCNITap(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	c.addRed()
+	c.start(0)
+	peer, reached := c.peer()
+	r := c.runtime(c.n1)
+	vm := r.sandbox("vm", "")
+	devices := func() string { return vm.IP(t, "-brief link show") }
+	empty := devices()
+	for fields, flags := range map[string]uint16{`"multiQueue": false`: 0, `"multiQueue": true`: unix.IFF_MULTI_QUEUE} {
+		list := r.list("1.1.0", `"network": "red", "deviceType": "tap", `+fields)
+		result, err := r.add(list, vm)
+		testnet.Must(t, err)
+		if out := vm.IP(t, "-oneline address show"); strings.Count(out, "inet") != strings.Count(out, "scope host") {
+			t.Errorf("the pod has addresses of its own:\n%s", out)
+		}
+		testnet.Must(t, r.check(list, vm))
+		guest, stop := boot(t, openTap(t, vm.Do, "net1", flags), result)
+		reached(guest)
+		stop()
+		testnet.Must(t, r.check(list, vm))
+		vm.Exec(t, "tc", "qdisc", "delete", "dev", "net1", "ingress")
+		wantError(t, "CHECK without the filter", r.check(list, vm), "lost its redirect")
+		testnet.Must(t, r.del(list, vm), r.del(list, vm))
+		if now := devices(); now != empty {
+			t.Errorf("devices of the pod after DEL:\n%s", now)
+		}
+	}
+
+	list := r.list("1.1.0", `"network": "red", "deviceType": "tap"`)
+	vm.conf.CapabilityArgs = map[string]any{"ips": []string{"10.0.0.99"}}
+	_, err := r.add(list, vm)
+	wantCode(t, "the address of the peer", err, types.ErrTryAgainLater, "address is taken")
+	if now := devices(); now != empty {
+		t.Errorf("devices of the pod after an ADD that failed:\n%s", now)
+	}
+	vm.conf.CapabilityArgs = nil
+	vm.IP(t, "tuntap add net1 mode tap")
+	before := devices()
+	_, err = r.add(list, vm)
+	wantError(t, "a tap of that name exists", err, "busy")
+	testnet.Must(t, r.del(list, vm))
+	if now := devices(); now != before {
+		t.Errorf("devices of the pod after ADD and DEL:\n%s\nbefore:\n%s", now, before)
+	}
+	vm.conf.NetNS = "" // the namespace is gone
+	testnet.Must(t, r.del(list, vm))
+	c.detachAll([]*member{peer})
+	c.wantNothing()
+}
+
+// A device of the node is the port of one pod at a time. After DEL and GC it is as before.
+func TestCNIExistingDevice(t *testing.T) {
+	t.Parallel()
+	c := newClusterWith(t, apitest.Options{}, "--sweep-grace=1ms") // else a new agent restores devices after a minute
+	c.addRed()
+	c.start(0)
+	peer, reached := c.peer()
+	r := c.runtime(c.n1)
+	// The kernel gives a device its qdisc when it is up for the first time.
+	r.ip("tuntap add vm0 mode tap vnet_hdr", "link set vm0 up", "link set vm0 down"+offer)
+	before := testnet.NodeState(t, c.n1.Netns(), "vm0")
+	restored := func(what string) { t.Helper(); testnet.SameNodeState(t, what, c.n1.Netns(), before, "vm0") }
+	list := r.list("1.1.0", `"network": "red", "device": "vm0"`)
+	a, b := r.sandbox("a", ""), r.sandbox("b", "")
+
+	tap := openTap(t, c.n1.Do, "vm0", 0)
+	result, err := r.add(list, a)
+	testnet.Must(t, err)
+	guest, stop := boot(t, tap, result)
+	_, err = r.add(list, b)
+	wantCode(t, "a second pod", err, types.ErrTryAgainLater, "attached to another pod")
+	testnet.Must(t, r.del(list, b), r.gc(list, a), r.check(list, a))
+	reached(guest)
+	stop()
+	testnet.Must(t, r.del(list, a), r.del(list, a))
+	restored("DEL")
+
+	// The tap need not be open at ADD.
+	_, err = r.add(list, a)
+	testnet.Must(t, err, c.runtime(c.n1).gc(list)) // a new one: libcni sends DEL for what it remembers
+	restored("GC")
+
+	// After a DEL without an agent the next pod gets the device.
+	_, err = r.add(list, a)
+	testnet.Must(t, err, c.n1.Kill(), r.del(list, a), c.n1.Start(within(t, time.Minute)))
+	c.attachAll([]*member{{cri: r, list: list, sandbox: b}})
+	testnet.Must(t, r.check(list, b), r.del(list, b))
+	restored("DEL of the next pod")
+
+	// As with SR-IOV: another plugin moves the port's other end into the pod, and back.
+	r.ip("link add rep0 type veth peer name vf0", "link set rep0 mtu 1446"+offer, "link set vf0 mtu 1446 address 02:00:00:00:0f:00")
+	list, err = libcni.NetworkConfFromBytes(fmt.Appendf(nil, `{"cniVersion": "1.1.0", "name": "sriov", "plugins": [
+		{"type": "host-device", "device": "vf0"}, {"type": "picot", "runDir": %q, "network": "red", "device": "rep0"}]}`, c.n1.RunDir()))
+	testnet.Must(t, err)
+	result, err = r.add(list, a)
+	testnet.Must(t, err)
+	if i := result.Interfaces[*result.IPs[0].Interface]; len(result.Interfaces) != 2 || i.Name != "net1" || i.Mac != "02:00:00:00:0f:00" {
+		t.Errorf("result %+v", result)
+	}
+	reached(a)
+	testnet.Must(t, r.check(list, a))
+	a.IP(t, "-4 address flush dev net1")
+	wantError(t, "CHECK without an address", r.check(list, a), "10.0.0.")
+	testnet.Must(t, r.del(list, a))
+	r.ip("link show vf0", "link show rep0")
+	c.detachAll([]*member{peer})
+	c.wantNothing()
+}
+
+// A tenant writes the network configuration. It gets no device that the node uses, that is not
+// offered to its namespace, or that is a port already.
+func TestCNITakesNoDeviceOfOthers(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	c.addRed()
+	manual := c.addPod(c.n1, "a")
+	testnet.Must(t, c.n1.Start(within(t, time.Minute)), c.n1.WaitReady(within(t, time.Minute), 1))
+	r := c.runtime(c.n1)
+	victim, thief := r.sandbox("victim", ""), r.sandbox("thief", "")
+	red := r.list("1.1.0", `"network": "red"`)
+	result, err := r.add(red, victim)
+	testnet.Must(t, err)
+	r.ip("tuntap add plain mode tap", "tuntap add foreign mode tap", "link set foreign alias picot.dev/allowed-namespaces=default2",
+		"tuntap add used mode tap", "address add 192.0.2.1/24 dev used", "link set used"+offer,
+		"link add bridge0 type bridge", "tuntap add member mode tap", "link set member master bridge0"+offer,
+		"link property add dev used altname other", "link set "+lab.UplinkDevice+offer, "link set "+manual.Device+offer)
+	devices := []string{"plain", "foreign", "used", "member", manual.Device, result.Interfaces[0].Name}
+	before := testnet.NodeState(t, c.n1.Netns(), devices...)
+	for fields, text := range map[string]string{
+		`"device": "plain"`:                             "offers no device plain",
+		`"device": "foreign"`:                           "offers no device foreign",
+		`"device": "missing"`:                           "offers no device missing",
+		`"device": "other"`:                             "offers no device other",
+		`"device": "used"`:                              "uses its address",
+		`"device": "member"`:                            "member of bridge0",
+		`"device": "../picot.sock"`:                     "invalid device",
+		`"device": "` + lab.UplinkDevice + `"`:          "is an uplink",
+		`"device": "` + manual.Device + `"`:             "port of another NetworkEndpoint",
+		`"device": "` + result.Interfaces[0].Name + `"`: "invalid device",
+		`"device": "plain", "deviceType": "tap"`:        "exclude each other",
+		`"deviceID": "0000:3b:00.2"`:                    "host-device or sriov",
+		`"deviceType": "tun"`:                           "invalid deviceType",
+	} {
+		list := r.list("1.1.0", `"network": "red", `+fields)
+		_, err := r.add(list, thief)
+		wantError(t, fields, err, text)
+		testnet.Must(t, r.del(list, thief))
+	}
+	testnet.SameNodeState(t, "refused pods", c.n1.Netns(), before, devices...)
+	if endpoints, _, _ := c.lists(); len(endpoints) != 2 {
+		t.Errorf("%d endpoints, want the 2 from before", len(endpoints))
+	}
+	c.pings(victim, "10.0.0.10")
+}
