@@ -172,6 +172,7 @@ func endpointOf(r *cni.Request, a *cni.Attachment, pod *metav1.PartialObjectMeta
 		TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetworkEndpoint},
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: r.Pod.Namespace, Name: a.Endpoint, Labels: labels,
+			Finalizers:      []string{v1alpha1.EndpointFinalizer}, // saves k8s/bindings a write
 			OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Pod", Name: pod.Name, UID: pod.UID}},
 		},
 		Spec: v1alpha1.NetworkEndpointSpec{
