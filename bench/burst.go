@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -22,23 +23,23 @@ const burstFrames = 512
 // benchBurst counts how many frames of a burst from an idle port arrive if the worker
 // gets no CPU meanwhile. To have that every time, the agent is stopped for the burst.
 func benchBurst(ctx context.Context, s *session) error {
-	s.setup("burst: %d frames at once from each of half of a shard's idle ports, while the agent is stopped (SIGSTOP); it continues afterwards", burstFrames)
-	for _, ports := range []int{2, 4, 16} {
-		name := fmt.Sprintf("%d frames at once, %d ports in the shard", burstFrames, ports)
+	s.setup("burst: %d frames at once from idle ports to as many others, in as few shards as hold them, while the agent is stopped (SIGSTOP); it continues afterwards", burstFrames)
+	for _, senders := range []int{1, 2, 16} {
+		name := fmt.Sprintf("%d frames at once from each of %d ports", burstFrames, senders)
 		if s.Binary == "" {
 			s.add(skipped("burst", name, "the program's own file is not known"))
 			continue
 		}
-		if err := s.burst(ctx, name, ports); err != nil {
+		if err := s.burst(ctx, name, 2*senders); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// burst has half of a shard's ports send at once, each to one of the others.
+// burst has half of the ports send at once, each to one of the others.
 func (s *session) burst(ctx context.Context, name string, ports int) (err error) {
-	a, err := newLiveAgent(s, ports, "--max-ports", "16")
+	a, err := newLiveAgent(s, ports, "--max-ports", strconv.Itoa(max(4, ports)))
 	if err != nil {
 		return err
 	}
@@ -65,7 +66,7 @@ func (s *session) burst(ctx context.Context, name string, ports int) (err error)
 	if err != nil {
 		return err
 	}
-	s.add(single("burst", name, "frames arrived", spreadOf([]float64{float64(r.arrived) / float64(len(st.sources))}), Goal{}))
+	s.add(single("burst", name, "frames arrived", spreadOf([]float64{float64(r.arrived) / float64(len(st.sources))}), atLeast(burstFrames)))
 	return nil
 }
 

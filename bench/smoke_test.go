@@ -103,3 +103,12 @@ func TestRunLeavesNothingBehind(t *testing.T) {
 		t.Errorf("cancelled: %v", err)
 	}
 }
+
+// On kernels with br_netfilter that took the bridge a third of its time.
+func TestPeersDoNotFilter(t *testing.T) {
+	testnet.RequireRoot(t)
+	s, err := newSpace()
+	testnet.Must(t, err)
+	defer s.close()
+	testnet.Must(t, s.script("! grep -s 1 /proc/sys/net/bridge/bridge-nf-call-* || exit 1"))
+}

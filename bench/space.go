@@ -59,6 +59,12 @@ func newSpace() (*space, error) {
 	for _, knob := range []string{"all/disable_ipv6", "default/disable_ipv6"} {
 		err = errors.Join(err, s.sysctl("ipv6/conf/"+knob, "1"))
 	}
+	// Where br_netfilter is loaded, a bridge would also run the IP firewall's hooks, and be a slow peer.
+	for _, tables := range []string{"iptables", "ip6tables", "arptables"} {
+		if off := s.sysctl("bridge/bridge-nf-call-"+tables, "0"); !errors.Is(off, os.ErrNotExist) {
+			err = errors.Join(err, off)
+		}
+	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("set up a new namespace: %w", err), s.close())
 	}
