@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# SPDX-License-Identifier: Apache-2.0
 # The first process of a node: containerd, kubelet and kube-proxy, on a file system that is this machine's where nobody
 # writes and the node's own where they do.
 #
