@@ -79,7 +79,7 @@ func benchRestart(ctx context.Context, s *session) (err error) {
 	r := single("restart", name, "ms", spreadOf(first), atMost(150))
 	r.Note = fmt.Sprintf("CPU time of all its threads until then: %.0f ms", spreadOf(cpus).Median)
 	s.add(r)
-	s.add(single("restart", fmt.Sprintf("the same to the first frame of every port, %d", ports), "ms", spreadOf(all), Goal{}))
+	s.add(single("restart", fmt.Sprintf("the same to the first frame of every port, %d", ports), "ms", spreadOf(all), atMost(500)))
 	return nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
@@ -73,6 +74,9 @@ func (c *Copier) Run(ctx context.Context, l Load) (Result, error) {
 		}
 		if c.sent == before {
 			return 0, ErrNoNAPI
+		}
+		if l.Rate > 0 && n < c.options.Batch {
+			time.Sleep(time.Millisecond) // a call for one frame takes so long that the next would always be due
 		}
 		return int(c.sent - before), nil
 	})
