@@ -54,7 +54,7 @@ cluster-down:
 	test/lab/cluster/cluster down
 
 # Follows docs/install.md line by line on a cluster of its own, then tests outages there. Not part of make test-all: it
-# takes about twenty minutes and needs an idle machine.
+# takes twenty to thirty minutes and needs an idle machine.
 test-cluster: deps
 	PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 1h
 
