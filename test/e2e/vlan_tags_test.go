@@ -5,6 +5,7 @@ package e2e
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"net"
 	"path/filepath"
@@ -128,7 +129,8 @@ func pushTags(t *testing.T, p *lab.Pod, tags []vlanTag) (remove func()) {
 		l, err = link.AttachTCX(link.TCXOptions{Interface: device.Index, Program: prog, Attach: ebpf.AttachTCXEgress})
 		return err
 	}))
-	return func() { testnet.Must(t, l.Close()) }
+	// Close alone leaves it attached while a child of another test has the descriptor, between fork and exec.
+	return func() { testnet.Must(t, errors.Join(l.Detach(), l.Close())) }
 }
 
 // sendOffloaded sends probes whose tags a tc program pushes, and returns them as

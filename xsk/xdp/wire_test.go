@@ -264,5 +264,5 @@ func (w *wire) egress(t *testing.T, insns asm.Instructions) (stop func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return func() { l.Close() }
+	return func() { _, _ = l.Detach(), l.Close() } // a forked child may hold its descriptor too
 }
