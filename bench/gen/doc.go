@@ -7,7 +7,8 @@
 // its own page pool (BPF_PROG_TEST_RUN with BPF_F_TEST_XDP_LIVE_FRAMES,
 // Documentation/bpf/bpf_prog_run.rst) and redirects them out of a device; no
 // frame crosses from user space. Each of its calls takes the kernel a millisecond
-// or so to set up. [NewCopier] comes near it on kernels that refuse this. [NewRing] sends small bursts from many devices at a steady
+// or so to set up. [NewCopier] replaces it on kernels that refuse this.
+// [NewRing] sends small bursts from many devices at a steady
 // rate: an AF_XDP socket. [NewSocket] is the plain one: an AF_PACKET socket and a
 // system call a frame.
 //

@@ -21,7 +21,7 @@ import (
 // answers has a wire answer ARP requests for a host, as one that is there and
 // hears frames with exactly these tags.
 func (w *wire) answers(s host, tags ...byte) {
-	plain := testnet.Serialize(w.t, ethernet(everybody, s.mac, layers.EthernetTypeARP), &layers.ARP{
+	plain := testnet.Serialize(w.t, ethernet(broadcastMAC, s.mac, layers.EthernetTypeARP), &layers.ARP{
 		AddrType: layers.LinkTypeEthernet, Protocol: layers.EthernetTypeIPv4, HwAddressSize: 6, ProtAddressSize: 4, Operation: 2,
 		SourceHwAddress: s.mac, SourceProtAddress: s.v4.AsSlice(), DstHwAddress: make([]byte, 6), DstProtAddress: make([]byte, 4),
 	})

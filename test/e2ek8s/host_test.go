@@ -144,7 +144,7 @@ func hostN(n int) host {
 	}
 }
 
-var everybody = net.HardwareAddr{255, 255, 255, 255, 255, 255}
+var broadcastMAC = net.HardwareAddr{255, 255, 255, 255, 255, 255}
 
 func ethernet(dst, src net.HardwareAddr, typ layers.EthernetType) *layers.Ethernet {
 	return &layers.Ethernet{DstMAC: dst, SrcMAC: src, EthernetType: typ}
@@ -153,7 +153,7 @@ func ethernet(dst, src net.HardwareAddr, typ layers.EthernetType) *layers.Ethern
 // arp is a broadcast ARP request.
 func (s host) arp(t *testing.T, spa, tpa netip.Addr) []byte {
 	t.Helper()
-	return testnet.Serialize(t, ethernet(everybody, s.mac, layers.EthernetTypeARP), &layers.ARP{
+	return testnet.Serialize(t, ethernet(broadcastMAC, s.mac, layers.EthernetTypeARP), &layers.ARP{
 		AddrType: layers.LinkTypeEthernet, Protocol: layers.EthernetTypeIPv4, HwAddressSize: 6, ProtAddressSize: 4, Operation: 1,
 		SourceHwAddress: s.mac, SourceProtAddress: spa.AsSlice(), DstHwAddress: make([]byte, 6), DstProtAddress: tpa.AsSlice(),
 	})
@@ -164,7 +164,7 @@ func (s host) garp(t *testing.T) []byte { return s.arp(t, s.v4, s.v4) }
 // rarp is what a hypervisor sends for a guest that has moved.
 func (s host) rarp(t *testing.T) []byte {
 	t.Helper()
-	return testnet.Serialize(t, ethernet(everybody, s.mac, 0x8035), &layers.ARP{
+	return testnet.Serialize(t, ethernet(broadcastMAC, s.mac, 0x8035), &layers.ARP{
 		AddrType: layers.LinkTypeEthernet, Protocol: layers.EthernetTypeIPv4, HwAddressSize: 6, ProtAddressSize: 4, Operation: 3,
 		SourceHwAddress: s.mac, SourceProtAddress: make([]byte, 4), DstHwAddress: s.mac, DstProtAddress: make([]byte, 4),
 	})
