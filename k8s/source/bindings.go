@@ -76,56 +76,32 @@ func essential(o desired.Owner) desired.Owner {
 	return o
 }
 
-// changeFDB runs f, which may change the row of a key, and records what that
-// changes of what is carried. It reports whether the key concerns the writer:
-// an endpoint here claims it, or this node manages it or did.
-func (p *projection) changeFDB(network string, mac packet.MAC, f func()) (concerns bool) {
-	ll := desired.EUI64(mac)
-	before, beforeLL := p.effectiveFDB(network, mac), p.effectiveNeighbor(network, ll)
-	key := fdbKey(network, mac)
-	concerns = p.fileOwn(key, rowOwner(p.fdb.get(network, mac)), false)
-	old, then := p.fdb.binding(network, mac), epochOf(p.fdb.get(network, mac))
-	f()
-	if now := p.fdb.binding(network, mac); p.stored != nil && now != old {
-		p.notifyStored(key, old.Binding(), now.Binding(), epochOf(p.fdb.get(network, mac)) > then)
-	}
-	concerns = p.fileOwn(key, rowOwner(p.fdb.get(network, mac)), true) || concerns
-	if after := p.effectiveFDB(network, mac); !sameFDB(before, after) {
-		p.emitFDB(network, mac, after)
-	}
-	if after := p.effectiveNeighbor(network, ll); !sameNeighbor(beforeLL, after) {
-		p.emitNeighbor(network, ll, after)
-	}
-	return p.dirtyClaimants(key) || concerns
+// effect is what the object of a key puts into the desired state. An FDBEntry can imply the
+// neighbor of its link-local address.
+type effect struct {
+	fdb      *desired.FDBEntry
+	ip       netip.Addr
+	neighbor *desired.Neighbor
 }
 
-// changeNeighbor is changeFDB for a Neighbor.
-func (p *projection) changeNeighbor(network string, ip netip.Addr, f func()) (concerns bool) {
-	before := p.effectiveNeighbor(network, ip)
-	key := neighborKey(network, ip)
-	concerns = p.fileOwn(key, rowNeighborOwner(p.neighbors.get(network, ip)), false)
-	old, then := p.heldNeighbor(network, ip), epochOf(p.neighbors.get(network, ip))
-	f()
-	if now := p.heldNeighbor(network, ip); p.stored != nil && now != old {
-		p.notifyStored(key, old.Binding(), now.Binding(), epochOf(p.neighbors.get(network, ip)) > then)
+func (p *projection) effectOf(k Key) effect {
+	if k.Kind == v1alpha1.KindNeighbor {
+		return effect{nil, k.IP, p.effectiveNeighbor(k.Network, k.IP)}
 	}
-	concerns = p.fileOwn(key, rowNeighborOwner(p.neighbors.get(network, ip)), true) || concerns
-	if after := p.effectiveNeighbor(network, ip); !sameNeighbor(before, after) {
-		p.emitNeighbor(network, ip, after)
-	}
-	return p.dirtyClaimants(key) || concerns
+	ip := desired.EUI64(k.MAC)
+	return effect{p.effectiveFDB(k.Network, k.MAC), ip, p.effectiveNeighbor(k.Network, ip)}
 }
 
-// heldNeighbor returns the newest state of a Neighbor that binds or reserves its
-// address, else nil: nothing is learned for either.
-func (p *projection) heldNeighbor(network string, ip netip.Addr) *desired.Neighbor {
-	if r := p.neighbors.get(network, ip); r != nil && holds(r) {
-		return r.value
+// emitChanges records how the effect of a key differs from an earlier one.
+func (p *projection) emitChanges(k Key, before effect) {
+	after := p.effectOf(k)
+	if !sameFDB(before.fdb, after.fdb) {
+		p.emitFDB(k.Network, k.MAC, after.fdb)
 	}
-	return nil
+	if !sameNeighbor(before.neighbor, after.neighbor) {
+		p.emitNeighbor(k.Network, after.ip, after.neighbor)
+	}
 }
-
-func holds(r *row[desired.Neighbor]) bool { return r.binds || r.value.Reserved() }
 
 // dirtyClaimants marks the endpoints that claim a key and reports whether there
 // are any.
@@ -136,25 +112,11 @@ func (p *projection) dirtyClaimants(key Key) bool {
 	return len(p.claimed[key]) > 0
 }
 
-func rowOwner(r *row[desired.FDBEntry]) *desired.Owner {
-	if r == nil {
-		return nil
-	}
-	return &r.value.Owner
-}
-
-func rowNeighborOwner(r *row[desired.Neighbor]) *desired.Owner {
-	if r == nil {
-		return nil
-	}
-	return &r.value.Owner
-}
-
 // fileOwn adds a static binding that this node manages for an endpoint to what
 // is filed under the endpoint's UID, or takes it out. It reports whether this
 // node manages the binding at all.
 func (p *projection) fileOwn(key Key, o *desired.Owner, in bool) bool {
-	if o == nil || o.Node != p.self {
+	if o.Node != p.self {
 		return false
 	}
 	if !o.Static || o.Endpoint.UID == "" {
@@ -200,44 +162,4 @@ func (p *projection) projectNetwork(network string) {
 	for ip := range p.neighbors.networks[network] {
 		p.emitNeighbor(network, ip, p.effectiveNeighbor(network, ip))
 	}
-}
-
-// takeFDB takes what view v reports about an entry; gone: v has it no longer. The key
-// is returned, the zero one if the object has none, and those that the writer is
-// to be told of.
-func (p *projection) takeFDB(r *record[desired.FDBEntry], v views, gone bool) (k desired.FDBKey, keys []Key) {
-	keys = p.noteProblems(desired.Ref{Kind: v1alpha1.KindFDBEntry, Name: r.name}, v, gone, r.node, r.version, r.more)
-	k = r.value.FDBKey
-	if k.MAC.IsZero() || k.Name() != r.name {
-		return desired.FDBKey{}, keys // no key to file it under
-	}
-	if p.changeFDB(k.Network, k.MAC, func() {
-		if gone {
-			p.fdb.drop(k.Network, k.MAC, v)
-			return
-		}
-		p.fdb.put(k.Network, k.MAC, v, p.version(r.version.ResourceVersion), r.value, r.binds)
-	}) {
-		keys = append(keys, fdbKey(k.Network, k.MAC))
-	}
-	return k, keys
-}
-
-// takeNeighbor is takeFDB for a Neighbor.
-func (p *projection) takeNeighbor(r *record[desired.Neighbor], v views, gone bool) (k desired.NeighborKey, keys []Key) {
-	keys = p.noteProblems(desired.Ref{Kind: v1alpha1.KindNeighbor, Name: r.name}, v, gone, r.node, r.version, r.more)
-	k = r.value.NeighborKey
-	if !k.IP.IsValid() || k.Name() != r.name {
-		return desired.NeighborKey{}, keys
-	}
-	if p.changeNeighbor(k.Network, k.IP, func() {
-		if gone {
-			p.neighbors.drop(k.Network, k.IP, v)
-			return
-		}
-		p.neighbors.put(k.Network, k.IP, v, p.version(r.version.ResourceVersion), r.value, r.binds)
-	}) {
-		keys = append(keys, neighborKey(k.Network, k.IP))
-	}
-	return k, keys
 }

@@ -263,7 +263,7 @@ func (p *projection) addressHeld(row *Endpoint, n *desired.Network, i int, a net
 		return pr
 	}
 	r := p.neighbors.get(row.Network, a)
-	if r == nil || !holds(r) || !heldByOther(&r.value.Owner, row) || reservedFor(r.value, row) || r.value.HandsOver(p.self, row.Namespace) {
+	if p.neighbors.held(r) == nil || !heldByOther(&r.value.Owner, row) || reservedFor(r.value, row) || r.value.HandsOver(p.self, row.Namespace) {
 		return nil
 	}
 	holder := endpointRef(r.value.Endpoint.EndpointKey)

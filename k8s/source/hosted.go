@@ -140,8 +140,8 @@ func (s *Source) begin(ctx context.Context, networks []string, current *generati
 		}
 	}
 	sel := selector{label: v1alpha1.NetworkLabel + " in (" + strings.Join(networks, ",") + ")"}
-	g.done.Go(func() { s.followFDB(ctx, g.view, sel, synced()) })
-	g.done.Go(func() { s.followNeighbors(ctx, g.view, sel, synced()) })
+	g.done.Go(func() { s.p.fdb.follow(ctx, s, g.view, sel, synced()) })
+	g.done.Go(func() { s.p.neighbors.follow(ctx, s, g.view, sel, synced()) })
 	return g
 }
 
@@ -161,8 +161,8 @@ func (s *Source) abandon(g *generation) {
 	}
 	g.end()
 	s.update(nil, func(p *projection) []Key {
-		keys := p.replaceFDB(nil, g.view, math.MaxUint64)
-		return append(keys, p.replaceNeighbors(nil, g.view, math.MaxUint64)...)
+		keys := p.fdb.replace(nil, g.view, math.MaxUint64)
+		return append(keys, p.neighbors.replace(nil, g.view, math.MaxUint64)...)
 	})
 }
 

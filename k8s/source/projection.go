@@ -25,8 +25,8 @@ type projection struct {
 	networks  map[string]parsed[desired.Network]
 	nodes     map[string]parsed[desired.Node]
 	endpoints map[binding.EndpointKey]*endpointRow
-	fdb       rows[packet.MAC, desired.FDBEntry]
-	neighbors rows[netip.Addr, desired.Neighbor]
+	fdb       *table[packet.MAC, desired.FDBEntry]
+	neighbors *table[netip.Addr, desired.Neighbor]
 
 	held     map[string]desired.Network // networks that are carried
 	carried  map[binding.EndpointKey]desired.Endpoint
@@ -73,14 +73,12 @@ func (a age) compare(b age) int {
 }
 
 func newProjection(self string) *projection {
-	return &projection{
+	p := &projection{
 		unseen:    map[Key]write{},
 		self:      self,
 		networks:  map[string]parsed[desired.Network]{},
 		nodes:     map[string]parsed[desired.Node]{},
 		endpoints: map[binding.EndpointKey]*endpointRow{},
-		fdb:       newRows[packet.MAC, desired.FDBEntry](),
-		neighbors: newRows[netip.Addr, desired.Neighbor](),
 		held:      map[string]desired.Network{},
 		carried:   map[binding.EndpointKey]desired.Endpoint{},
 		devices:   map[string][]binding.EndpointKey{},
@@ -95,6 +93,8 @@ func newProjection(self string) *projection {
 		problems:  map[desired.Ref][]desired.Problem{},
 		refused:   map[desired.Ref]*refusedRow{},
 	}
+	p.fdb, p.neighbors = newFDBTable(p), newNeighborTable(p)
+	return p
 }
 
 // note keeps the problems of one object, or forgets them.

@@ -230,9 +230,9 @@ func TestViewsMergeByName(t *testing.T) {
 	check("late event", "n2")
 	p.setFDB(at("11", fdb("red", 1, "n1", false, "")), byNode, true)
 	// A list that is older than what is known takes nothing away.
-	p.replaceFDB(nil, byNetwork, 10)
+	p.fdb.replace(nil, byNetwork, 10)
 	check("older list", "n2")
-	p.replaceFDB(nil, byNetwork, 11)
+	p.fdb.replace(nil, byNetwork, 11)
 	check("newer list", "")
 	if p.fdb.count != 0 || len(p.fdb.networks) != 0 {
 		t.Errorf("%d rows left", p.fdb.count)

@@ -75,12 +75,12 @@ func TestOneBadObject(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.fdbEvent(o.(*record[desired.FDBEntry]), byNetwork, false)
+	p.fdb.apply(o.(*record[desired.FDBEntry]), byNetwork, false)
 	o, err = decodeNeighbor(watch.Modified, newer(asJSON(t, bigNeighbor(1, ip)), `"managingNode":`, `"lastObserved":"noon","managingNode":`))
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.neighborEvent(o.(*record[desired.Neighbor]), byNetwork, false)
+	p.neighbors.apply(o.(*record[desired.Neighbor]), byNetwork, false)
 
 	d := p.take()
 	k := desired.FDBKey{Network: "red", MAC: macOf(2)}

@@ -14,7 +14,6 @@ import (
 
 	"picot.dev/picot/internal/binding"
 	"picot.dev/picot/internal/cni"
-	"picot.dev/picot/internal/desired"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 )
@@ -188,16 +187,7 @@ func (s *Source) followNetworksWith(ctx context.Context, seen func(name string, 
 				return nil
 			},
 			replace: func(p *projection, list []*v1alpha1.Network, _ string) ([]Key, bool) {
-				there := map[string]bool{}
-				for _, o := range list {
-					there[o.Name] = true
-					set(p, o.Name, o)
-				}
-				for _, name := range p.networkNames() {
-					if !there[name] {
-						set(p, name, nil)
-					}
-				}
+				replaceAll(p.networks, list, (*v1alpha1.Network).GetName, func(name string, o *v1alpha1.Network) { set(p, name, o) })
 				return nil, true
 			},
 			synced: synced,
@@ -212,16 +202,7 @@ func (s *Source) followNodes(ctx context.Context) {
 				return nil
 			},
 			replace: func(p *projection, list []*v1alpha1.SRv6Node, _ string) ([]Key, bool) {
-				there := map[string]bool{}
-				for _, o := range list {
-					there[o.Name] = true
-					p.setNode(o.Name, o)
-				}
-				for _, name := range p.nodeNames() {
-					if !there[name] {
-						p.setNode(name, nil)
-					}
-				}
+				replaceAll(p.nodes, list, (*v1alpha1.SRv6Node).GetName, p.setNode)
 				return nil, true
 			},
 			synced: func() { s.opened(v1alpha1.KindSRv6Node) },
@@ -246,20 +227,28 @@ func (s *Source) followEndpoints(ctx context.Context) {
 			},
 			replace: func(p *projection, list []*v1alpha1.NetworkEndpoint, _ string) (keys []Key, ok bool) {
 				poke(s.hosted)
-				there := map[binding.EndpointKey]bool{}
-				for _, o := range list {
-					there[key(o)] = true
-					keys = append(keys, set(p, key(o), o)...)
-				}
-				for _, k := range p.endpointNames() {
-					if !there[k] {
-						keys = append(keys, set(p, k, nil)...)
-					}
-				}
+				replaceAll(p.endpoints, list, key, func(k binding.EndpointKey, o *v1alpha1.NetworkEndpoint) {
+					keys = append(keys, set(p, k, o)...)
+				})
 				return keys, true
 			},
 			synced: func() { s.opened(v1alpha1.KindNetworkEndpoint) },
 		})
+}
+
+// replaceAll calls set for each object of a list, and then with nil for each key of known that the
+// list lacks. set may change known.
+func replaceAll[K comparable, V, T any](known map[K]V, list []*T, key func(*T) K, set func(K, *T)) {
+	there := map[K]bool{}
+	for _, o := range list {
+		there[key(o)] = true
+		set(key(o), o)
+	}
+	for k := range known {
+		if !there[k] {
+			set(k, nil)
+		}
+	}
 }
 
 func unlessGone[T any](o *T, gone bool) *T {
@@ -267,50 +256,4 @@ func unlessGone[T any](o *T, gone bool) *T {
 		return nil
 	}
 	return o
-}
-
-func (s *Source) followFDB(ctx context.Context, v views, sel selector, synced func()) {
-	follow(ctx, s, v1alpha1.ResourceFDBEntries, sel, &record[desired.FDBEntry]{}, func() runtime.Object { return &v1alpha1.FDBEntryList{} },
-		&sink[*record[desired.FDBEntry]]{
-			decode: decodeFDB,
-			convert: func(obj any) (*record[desired.FDBEntry], bool) {
-				o, ok := obj.(*v1alpha1.FDBEntry)
-				if !ok {
-					return nil, false
-				}
-				return fdbRecord(o), true
-			},
-			set: func(p *projection, o *record[desired.FDBEntry], gone bool) []Key { return p.fdbEvent(o, v, gone) },
-			replace: func(p *projection, list []*record[desired.FDBEntry], rv string) ([]Key, bool) {
-				if p.fdbRegressed(list, p.version(rv)) {
-					return nil, false
-				}
-				defer s.checkWrites(v1alpha1.KindFDBEntry, v, rv)
-				return p.replaceFDB(list, v, p.version(rv)), true
-			},
-			synced: synced,
-		})
-}
-
-func (s *Source) followNeighbors(ctx context.Context, v views, sel selector, synced func()) {
-	follow(ctx, s, v1alpha1.ResourceNeighbors, sel, &record[desired.Neighbor]{}, func() runtime.Object { return &v1alpha1.NeighborList{} },
-		&sink[*record[desired.Neighbor]]{
-			decode: decodeNeighbor,
-			convert: func(obj any) (*record[desired.Neighbor], bool) {
-				o, ok := obj.(*v1alpha1.Neighbor)
-				if !ok {
-					return nil, false
-				}
-				return neighborRecord(o), true
-			},
-			set: func(p *projection, o *record[desired.Neighbor], gone bool) []Key { return p.neighborEvent(o, v, gone) },
-			replace: func(p *projection, list []*record[desired.Neighbor], rv string) ([]Key, bool) {
-				if p.neighborsRegressed(list, p.version(rv)) {
-					return nil, false
-				}
-				defer s.checkWrites(v1alpha1.KindNeighbor, v, rv)
-				return p.replaceNeighbors(list, v, p.version(rv)), true
-			},
-			synced: synced,
-		})
 }

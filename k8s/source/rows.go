@@ -30,10 +30,6 @@ type rows[K comparable, V any] struct {
 	count    int
 }
 
-func newRows[K comparable, V any]() rows[K, V] {
-	return rows[K, V]{networks: map[string]map[K]*row[V]{}}
-}
-
 func (t *rows[K, V]) get(network string, k K) *row[V] { return t.networks[network][k] }
 
 // binding returns the newest state of an object that binds, else nil.
@@ -50,6 +46,9 @@ func (t *rows[K, V]) binding(network string, k K) *V {
 func (t *rows[K, V]) put(network string, k K, v views, rv uint64, value *V, binds bool) {
 	n := t.networks[network]
 	if n == nil {
+		if t.networks == nil {
+			t.networks = map[string]map[K]*row[V]{}
+		}
 		n = map[K]*row[V]{}
 		t.networks[network] = n
 	}
@@ -82,25 +81,6 @@ func (t *rows[K, V]) drop(network string, k K, v views) {
 	if len(n) == 0 {
 		delete(t.networks, network)
 	}
-}
-
-// missing calls f for what view v has and a list of version rv has not. f may
-// drop it.
-func (t *rows[K, V]) missing(v views, rv uint64, listed func(network string, k K) bool, f func(network string, k K)) {
-	for network, n := range t.networks {
-		for k, r := range n {
-			if r.views&v != 0 && r.rv <= rv && !listed(network, k) {
-				f(network, k)
-			}
-		}
-	}
-}
-
-// regressed reports whether an object of a list of version listed is in a state rv
-// older than the one known, though that is no newer than the list.
-func (t *rows[K, V]) regressed(network string, k K, rv, listed uint64) bool {
-	r := t.get(network, k)
-	return r != nil && rv < r.rv && r.rv <= listed
 }
 
 // versionBits are the bits of a resourceVersion, a revision of etcd: 900 years of

@@ -4,10 +4,12 @@ package source
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"net/netip"
 	"reflect"
+	"slices"
 	"testing"
 	"time"
 
@@ -139,8 +141,8 @@ func TestChangesResolveLikeTheWhole(t *testing.T) {
 				continue
 			}
 			p.take()
-			networks, list := desired.ResolveNetworks(byAge(p.networks, p.networkNames()), nil)
-			nodes, more := desired.ResolveNodes(byAge(p.nodes, p.nodeNames()), nil)
+			networks, list := desired.ResolveNetworks(byAge(p.networks, slices.Collect(maps.Keys(p.networks))), nil)
+			nodes, more := desired.ResolveNodes(byAge(p.nodes, slices.Collect(maps.Keys(p.nodes))), nil)
 			want := map[desired.Ref][]desired.Problem{}
 			for _, pr := range append(list, more...) {
 				want[pr.Object] = []desired.Problem{pr}

@@ -118,10 +118,10 @@ func (s *Source) Run(ctx context.Context) {
 	run(s.followNodes)
 	run(s.followEndpoints)
 	run(func(ctx context.Context) {
-		s.followFDB(ctx, byNode, s.ownSelector(), s.ownSynced(v1alpha1.KindFDBEntry))
+		s.p.fdb.follow(ctx, s, byNode, s.ownSelector(), s.ownSynced(v1alpha1.KindFDBEntry))
 	})
 	run(func(ctx context.Context) {
-		s.followNeighbors(ctx, byNode, s.ownSelector(), s.ownSynced(v1alpha1.KindNeighbor))
+		s.p.neighbors.follow(ctx, s, byNode, s.ownSelector(), s.ownSynced(v1alpha1.KindNeighbor))
 	})
 	run(s.followHosted)
 	wg.Wait()

@@ -14,15 +14,9 @@ func (s *Source) Stored(k Key) (b binding.Binding, binds, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if k.Kind == v1alpha1.KindFDBEntry {
-		if r := s.p.fdb.get(k.Network, k.MAC); r != nil {
-			return *r.value.Binding(), r.binds, true
-		}
-		return binding.Binding{}, false, false
+		return s.p.fdb.stored(k.Network, k.MAC)
 	}
-	if r := s.p.neighbors.get(k.Network, k.IP); r != nil {
-		return *r.value.Binding(), holds(r), true
-	}
-	return binding.Binding{}, false, false
+	return s.p.neighbors.stored(k.Network, k.IP)
 }
 
 // notifyStored passes a change of what is stored on; nil: nothing that binds. The first
