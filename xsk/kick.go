@@ -72,22 +72,14 @@ func classify(e unix.Errno) KickResult {
 // this thread: one sendto that does not block. It keeps its P, since it is
 // bounded by the budget and a handover would cost more.
 func (s *Socket) Kick() KickResult {
-	if s.peer != nil {
-		s.errno = s.peer.kick()
-	} else {
-		_, _, s.errno = unix.RawSyscall6(unix.SYS_SENDTO, uintptr(s.fd), 0, 0, unix.MSG_DONTWAIT, 0, 0)
-	}
+	s.errno = s.kernel.kick()
 	return classify(s.errno)
 }
 
 // WakeFill has the kernel check the fill ring again, and with busy polling
 // run the device's receive: one recvfrom that does not block.
 func (s *Socket) WakeFill() KickResult {
-	if s.peer != nil {
-		s.errno = s.peer.wakeFill()
-	} else {
-		_, _, s.errno = unix.RawSyscall6(unix.SYS_RECVFROM, uintptr(s.fd), 0, 0, unix.MSG_DONTWAIT, 0, 0)
-	}
+	s.errno = s.kernel.wakeFill()
 	return classify(s.errno)
 }
 

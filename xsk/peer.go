@@ -42,7 +42,7 @@ func NewPeer(m *Memory, r Region, o Options, first uint32) (*Socket, *Peer, erro
 		rx:         plainRing[ringDesc](o.RX, first),
 		tx:         plainRing[ringDesc](o.TX, first),
 	}
-	s.peer = p
+	s.kernel = p
 	s.attach(p.fill, p.completion, p.rx, p.tx)
 	s.negotiated.TXBudget = max(o.TXBudget, KernelTXBudget)
 	return s, p, nil
@@ -62,11 +62,11 @@ func (p *Peer) wakeFill() unix.Errno {
 	return p.OnWakeFill()
 }
 
-func (p *Peer) stats() Stats {
+func (p *Peer) stats() (Stats, error) {
 	if p.OnStats == nil {
-		return Stats{}
+		return Stats{}, nil
 	}
-	return p.OnStats()
+	return p.OnStats(), nil
 }
 
 func (p *Peer) close() error {

@@ -22,7 +22,7 @@ type Socket struct {
 	outstanding int
 	faults      Faults
 	errno       unix.Errno
-	peer        *Peer // plays the kernel in tests; nil with a real socket
+	kernel      kernel
 
 	// Fixed after Open.
 	fd         int
@@ -100,9 +100,11 @@ func (m *Memory) check(r Region) error {
 }
 
 func newSocket(fd int, r Region, o Options) *Socket {
-	return &Socket{fd: fd, region: r, options: o, negotiated: Negotiated{
+	s := &Socket{fd: fd, region: r, options: o, negotiated: Negotiated{
 		NeedWakeup: o.NeedWakeup, MultiBuffer: o.MultiBuffer, TXMetadata: o.TXMetadata,
 	}}
+	s.kernel = (*descriptor)(&s.fd) // by reference: Close sets it to -1
+	return s
 }
 
 func (s *Socket) setUp(m *Memory) error {
@@ -217,10 +219,7 @@ func (s *Socket) Close() error {
 		return os.ErrClosed
 	}
 	s.closed = true
-	if s.peer != nil {
-		return errors.Join(s.unmap(), s.peer.close())
-	}
-	err := errors.Join(s.unmap(), unix.Close(s.fd))
+	err := errors.Join(s.unmap(), s.kernel.close())
 	s.fd = -1
 	return err
 }

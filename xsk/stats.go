@@ -16,10 +16,7 @@ type Stats struct {
 
 // Stats asks the kernel. Any goroutine may call it until Close.
 func (s *Socket) Stats() (Stats, error) {
-	if s.peer != nil {
-		return s.peer.stats(), nil
-	}
-	st, err := statistics(s.fd)
+	st, err := s.kernel.stats()
 	if err != nil {
 		return st, fmt.Errorf("reading AF_XDP statistics of ifindex %d queue %d: %w", s.options.IfIndex, s.options.Queue, err)
 	}
