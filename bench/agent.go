@@ -24,15 +24,11 @@ func benchAgent(ctx context.Context, s *session) (err error) {
 		s.add(skipped("agent", name, "the program's own file is not known"))
 		return nil
 	}
-	a, err := newLiveAgent(s, agentPorts, "--max-ports", "16")
+	a, p, err := startLiveAgent(ctx, s, agentPorts, "--max-ports", "16")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, a.close()) }()
-	p, err := a.startReady(ctx)
-	if err != nil {
-		return err
-	}
 	// Let what starting left behind settle, then watch.
 	if err := sleep(ctx, 4*s.Duration); err != nil {
 		return err

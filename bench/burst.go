@@ -39,15 +39,11 @@ func benchBurst(ctx context.Context, s *session) error {
 
 // burst has half of the ports send at once, each to one of the others.
 func (s *session) burst(ctx context.Context, name string, ports int) (err error) {
-	a, err := newLiveAgent(s, ports, "--max-ports", strconv.Itoa(max(4, ports)))
+	a, p, err := startLiveAgent(ctx, s, ports, "--max-ports", strconv.Itoa(max(4, ports)))
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, a.close()) }()
-	p, err := a.startReady(ctx)
-	if err != nil {
-		return err
-	}
 	st, err := a.stream(ports / 2)
 	if err != nil {
 		return err

@@ -60,6 +60,19 @@ func newLiveAgent(s *session, ports int, args ...string) (a *liveAgent, err erro
 	return a, agentSurroundings(a.host, a.pods, a.dir, ports)
 }
 
+// startLiveAgent is newLiveAgent and then startReady. After an error there is nothing to close.
+func startLiveAgent(ctx context.Context, s *session, ports int, args ...string) (*liveAgent, *agentProcess, error) {
+	a, err := newLiveAgent(s, ports, args...)
+	if err != nil {
+		return nil, nil, err
+	}
+	p, err := a.startReady(ctx)
+	if err != nil {
+		return nil, nil, errors.Join(err, a.close())
+	}
+	return a, p, nil
+}
+
 // portMAC is the MAC of the endpoint behind the i-th port.
 func portMAC(i int) packet.MAC { return packet.MACFromUint64(0x020000000100 + uint64(i)) }
 

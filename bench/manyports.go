@@ -21,15 +21,11 @@ func benchManyPorts(ctx context.Context, s *session) (err error) {
 		s.add(skipped("manyports", name, "needs the picot program"))
 		return nil
 	}
-	a, err := newLiveAgent(s, ports+1, "--max-ports", fmt.Sprint(ports+1))
+	a, p, err := startLiveAgent(ctx, s, ports+1, "--max-ports", fmt.Sprint(ports+1))
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, a.close()) }()
-	p, err := a.startReady(ctx)
-	if err != nil {
-		return err
-	}
 	f := &fanIn{agent: p.cmd.Process.Pid, lost: map[int]int{}}
 	defer func() { err = errors.Join(err, f.close()) }()
 	if err := a.pods.do(func() error { return f.open(a.pods, ports) }); err != nil {

@@ -24,15 +24,11 @@ func benchRestart(ctx context.Context, s *session) (err error) {
 		s.add(skipped("restart", name, "the program's own file is not known"))
 		return nil
 	}
-	a, err := newLiveAgent(s, ports)
+	a, p, err := startLiveAgent(ctx, s, ports)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, a.close()) }()
-	p, err := a.startReady(ctx)
-	if err != nil {
-		return err
-	}
 	f, err := a.flood()
 	if err != nil {
 		return err

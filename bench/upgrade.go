@@ -33,15 +33,11 @@ func benchUpgrade(ctx context.Context, s *session) (err error) {
 		s.add(skipped("upgrade", name, "the program's own file is not known"))
 		return nil
 	}
-	a, err := newLiveAgent(s, 2*upgradePairs, "--cpus", strconv.Itoa(forwardCPU))
+	a, p, err := startLiveAgent(ctx, s, 2*upgradePairs, "--cpus", strconv.Itoa(forwardCPU))
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, a.close()) }()
-	p, err := a.startReady(ctx)
-	if err != nil {
-		return err
-	}
 	if err := sleep(ctx, settle); err != nil {
 		return err
 	}
