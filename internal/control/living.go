@@ -3,9 +3,12 @@
 package control
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"time"
@@ -134,4 +137,19 @@ func peerOf(conn *net.UnixConn) (peer unix.Ucred) {
 		}
 	})
 	return peer
+}
+
+// BuildID identifies the build of a program by the SHA-256 of its file. It returns "" if the file
+// cannot be read.
+func BuildID(path string) string {
+	f, err := os.Open(path)
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	h := sha256.New()
+	if _, err := io.Copy(h, f); err != nil {
+		return ""
+	}
+	return hex.EncodeToString(h.Sum(nil))
 }

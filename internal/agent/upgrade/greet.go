@@ -3,8 +3,6 @@
 package upgrade
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/internal/control"
 	"picot.dev/picot/xsk"
 )
 
@@ -116,18 +115,7 @@ type refusal struct{ why, instance string }
 func (r *refusal) Error() string { return "the old agent refused: " + r.why }
 
 // buildID identifies this program: an upgrade is one to another build.
-func buildID() string {
-	f, err := os.Open("/proc/self/exe")
-	if err != nil {
-		return ""
-	}
-	defer f.Close()
-	h := sha256.New()
-	if _, err := io.Copy(h, f); err != nil {
-		return ""
-	}
-	return hex.EncodeToString(h.Sum(nil))
-}
+func buildID() string { return control.BuildID("/proc/self/exe") }
 
 func (t *takeover) greet(c *Config, build func() string) error {
 	if err := t.conn.SetDeadline(time.Now().Add(greetFor)); err != nil {

@@ -4,14 +4,11 @@ package doctor
 
 import (
 	"context"
-	"crypto/sha256"
 	"debug/buildinfo"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -92,21 +89,8 @@ func builds(pid int) (build string, same bool) {
 			build = strings.TrimSpace(build + " " + s.Value[:min(12, len(s.Value))])
 		}
 	}
-	a, b := digest(theirs), digest("/proc/self/exe")
+	a, b := control.BuildID(theirs), control.BuildID("/proc/self/exe")
 	return build, a != "" && a == b
-}
-
-func digest(path string) string {
-	f, err := os.Open(path)
-	if err != nil {
-		return ""
-	}
-	defer f.Close()
-	h := sha256.New()
-	if _, err := io.Copy(h, f); err != nil {
-		return ""
-	}
-	return string(h.Sum(nil))
 }
 
 // readLeftovers lists what of picot no one uses.
