@@ -15,6 +15,7 @@ import (
 	"picot.dev/picot/internal/agent/device"
 	"picot.dev/picot/internal/agent/learner"
 	"picot.dev/picot/internal/agent/linkmon"
+	"picot.dev/picot/internal/agent/metrics"
 	"picot.dev/picot/internal/agent/reconcile"
 	"picot.dev/picot/internal/agent/routes"
 	"picot.dev/picot/internal/agent/upgrade"
@@ -32,7 +33,7 @@ type Agent struct {
 	queues []int // of each uplink
 	base   platform
 	vitals *healthState
-	took   timings
+	took   metrics.Timings
 
 	// Gates: nothing is touched before each source listed everything once.
 	linksIn, desiredIn bool
@@ -139,7 +140,7 @@ type platform struct {
 // assemble makes an agent without a data path.
 func assemble(base platform, c Config, queues []int, owner *upgrade.Owner) (*Agent, error) {
 	a := &Agent{
-		config: c, log: c.Log, base: base, vitals: newHealthState(), owner: owner, queues: queues, took: newTimings(newHistogram),
+		config: c, log: c.Log, base: base, vitals: newHealthState(), owner: owner, queues: queues, took: metrics.NewTimings(),
 		incoming: desired.NewState(), checkpoint: checkpoint.New(c.RunDir, c.NodeName, c.Log),
 		links: make(chan []linkmon.Event, 16), desired: make(chan update, 16),
 		routes: make(chan struct{}, 1), unpinned: make(chan string, 16), rewatch: make(chan struct{}, 1), requests: make(chan request), failed: make(chan error, 4),
@@ -152,7 +153,7 @@ func assemble(base platform, c Config, queues []int, owner *upgrade.Owner) (*Age
 		FixedSource: c.FixedSource, AllowGeneric: c.AllowGeneric, LocatorPool: c.LocatorPool, SweepGrace: c.SweepGrace, Owner: c.Owner,
 		PinDir: c.pinDir(), Queues: queues, MaxMTU: c.maxMTU, HashKey: owner.HashKey(), Learns: !c.fromManifests(),
 		Devices: base.devices, Routes: base.routes, Programs: programs, Log: c.Log,
-		Alive: a.alive, Published: a.observePorts, AttachTook: a.took.attach.Observe, ChangeTook: a.took.change.Observe,
+		Alive: a.alive, Published: a.observePorts, AttachTook: a.took.Attach.Observe, ChangeTook: a.took.Change.Observe,
 	})
 	var err error
 	if a.gateway, err = newGateway(&a.config); err != nil {

@@ -15,5 +15,3 @@
 // One goroutine, the one that called Run, owns everything here. Others reach it
 // by channels; the control socket and the metrics ask it by messages.
 package agent
-
-//go:generate go test -run TestMetricsDocument -update

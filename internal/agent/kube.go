@@ -13,6 +13,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"picot.dev/picot/internal/agent/learner"
+	"picot.dev/picot/internal/agent/metrics"
 	"picot.dev/picot/internal/agent/reconcile"
 	"picot.dev/picot/internal/binding"
 	"picot.dev/picot/internal/desired"
@@ -62,7 +63,7 @@ type kube struct {
 	alone    bool
 }
 
-func newKube(c *Config, took timings) (*kube, error) {
+func newKube(c *Config, took metrics.Timings) (*kube, error) {
 	config, err := client.Config(c.Kubeconfig)
 	if err != nil {
 		return nil, fmt.Errorf("--kubeconfig %s: %w", c.Kubeconfig, err)
@@ -70,7 +71,7 @@ func newKube(c *Config, took timings) (*kube, error) {
 	return connect(config, c, took)
 }
 
-func connect(config *rest.Config, c *Config, took timings) (*kube, error) {
+func connect(config *rest.Config, c *Config, took metrics.Timings) (*kube, error) {
 	api, err := client.New(config)
 	if err != nil {
 		return nil, fmt.Errorf("API server: %w", err)
@@ -116,7 +117,7 @@ func connect(config *rest.Config, c *Config, took timings) (*kube, error) {
 		return nil, err
 	}
 	if k.learned, err = bindings.NewLearned(bindings.LearnedOptions{
-		API: api, Source: k.source, Core: k.learner, Took: took.learn.Observe,
+		API: api, Source: k.source, Core: k.learner, Took: took.Learn.Observe,
 		Enqueue: func(key source.Key, class writer.Class) bool { return k.writer.Enqueue(key, class) },
 	}); err != nil {
 		return nil, err

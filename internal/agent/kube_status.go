@@ -7,8 +7,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/k8s/source"
 	"picot.dev/picot/k8s/writer"
@@ -45,30 +43,4 @@ func (k *kube) status() *status.API {
 		return cmp.Or(cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Verb, b.Verb), cmp.Compare(a.Result, b.Result))
 	})
 	return s
-}
-
-// apiMetrics describes what status.API becomes as metrics.
-type apiMetrics struct {
-	writes, queued, deaf *prometheus.Desc
-}
-
-func newAPIMetrics(desc describe) apiMetrics {
-	return apiMetrics{
-		writes: desc("api_writes_total", "Writes to the Kubernetes API by result: ok, conflict, transport or the API's reason.", "resource", "verb", "result"),
-		deaf:   desc("api_watch_failures", "Failures to list or watch the Kubernetes API that have lasted for 2 minutes; the agent is not ready."),
-		queued: desc("api_queued", "Objects that wait for a write, a retry, or its confirmation by the watch.", "class"),
-	}
-}
-
-func (m *apiMetrics) collect(ch chan<- prometheus.Metric, s *status.API) {
-	if s == nil {
-		return
-	}
-	for _, w := range s.Writes {
-		ch <- prometheus.MustNewConstMetric(m.writes, prometheus.CounterValue, float64(w.Count), w.Resource, w.Verb, w.Result)
-	}
-	ch <- prometheus.MustNewConstMetric(m.deaf, prometheus.GaugeValue, float64(s.Deaf))
-	for class, n := range s.Queued {
-		ch <- prometheus.MustNewConstMetric(m.queued, prometheus.GaugeValue, float64(n), class)
-	}
 }

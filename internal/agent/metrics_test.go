@@ -15,7 +15,7 @@ import (
 func TestMetricsAreRegisteredWithoutTheLoop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		if err := prometheus.NewRegistry().Register(newMetrics(&Agent{requests: make(chan request)}, newDesc)); err != nil {
+		if err := prometheus.NewRegistry().Register((&Agent{requests: make(chan request)}).collector()); err != nil {
 			t.Error(err)
 		}
 		if took := time.Since(began); took != 0 {

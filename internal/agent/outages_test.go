@@ -71,7 +71,7 @@ func (w *world) told() map[string][]string {
 	}
 	all["/readyz"] = slices.Concat(readyz.Waiting, readyz.Problems)
 	r := prometheus.NewRegistry()
-	r.MustRegister(newMetrics(w.agent, newDesc))
+	r.MustRegister(w.agent.collector())
 	families, err := r.Gather()
 	if err != nil {
 		w.t.Fatal(err)

@@ -20,6 +20,7 @@ import (
 	"picot.dev/picot/arpnd"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/agent/metrics"
 	"picot.dev/picot/internal/agent/reconcile"
 	"picot.dev/picot/internal/binding"
 	"picot.dev/picot/internal/desired"
@@ -115,7 +116,7 @@ func (n *simNode) start() {
 	bad := func(setting, format string, args ...any) { n.t.Fatalf(setting+": "+format, args...) }
 	c.Leases.complete(bad)
 	c.Learning.Complete(bad)
-	k, err := connect(n.link.Config(), &c, newTimings(newHistogram))
+	k, err := connect(n.link.Config(), &c, metrics.NewTimings())
 	testnet.Must(n.t, err)
 	k.learner.Wall = func() time.Time { return time.Now().Add(time.Duration(n.skew.Load())) }
 	k.alone = true

@@ -42,7 +42,7 @@ func (a *Agent) takeOver(ctx context.Context) error {
 	engine, pause, err := a.owner.TakeOver(a.node)
 	if err == nil {
 		a.engine = engine
-		a.took.pause.Observe(pause.Seconds())
+		a.took.Pause.Observe(pause.Seconds())
 	}
 	return err
 }

@@ -1,10 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package agent
+package metrics
 
 import (
 	"github.com/prometheus/client_golang/prometheus"
+
+	"picot.dev/picot/gateway"
 )
+
+// Gateway is the state of the OVN gateway.
+type Gateway struct {
+	Ready   bool
+	Samples []gateway.Sample
+}
 
 // gatewayHelp has the help text of the gateway's metrics, by name.
 var gatewayHelp = map[string]string{
@@ -27,14 +35,13 @@ var gatewayHelp = map[string]string{
 }
 
 // collect turns the gateway's samples into metrics.
-func (g *gatewayPart) collect(ch chan<- prometheus.Metric) {
+func (g *Gateway) collect(ch chan<- prometheus.Metric) {
 	if g == nil {
 		return
 	}
-	ready, _, _ := g.conditions()
 	ch <- prometheus.MustNewConstMetric(prometheus.NewDesc("picot_gateway_ready", gatewayHelp["ready"], nil, nil),
-		prometheus.GaugeValue, number(ready))
-	for _, s := range g.controller.Samples() {
+		prometheus.GaugeValue, number(g.Ready))
+	for _, s := range g.Samples {
 		var names, values []string
 		for i := 0; i+1 < len(s.Labels); i += 2 {
 			names, values = append(names, s.Labels[i]), append(values, s.Labels[i+1])

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package agent
+package metrics
 
 import (
 	"bytes"
@@ -18,7 +18,7 @@ var updateDocs = flag.Bool("update", false, "write generated documents")
 
 // docs/metrics.md lists every metric. go generate writes it.
 func TestMetricsDocument(t *testing.T) {
-	const path = "../../docs/metrics.md"
+	const path = "../../../docs/metrics.md"
 	var rows []string
 	row := func(name, help string, labels ...string) *prometheus.Desc {
 		kind := "gauge"
@@ -28,7 +28,7 @@ func TestMetricsDocument(t *testing.T) {
 		rows = append(rows, fmt.Sprintf("| `picot_%s` | %s | %s | %s |\n", name, kind, strings.Join(labels, ", "), help))
 		return newDesc(name, help, labels...)
 	}
-	newMetrics(&Agent{}, row)
+	newCollector(row)
 	for name, help := range gatewayHelp {
 		row("gateway_"+name, help, gatewayLabels[name]...)
 	}

@@ -1,0 +1,193 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package metrics defines the agent's Prometheus metrics; docs/metrics.md is generated from it.
+//
+// Except for the histograms in [Timings], a scrape computes all metrics from the agent's status, so
+// they always agree with "picot show". Everything here is safe for concurrent use.
+package metrics
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"picot.dev/picot/internal/control/status"
+)
+
+//go:generate go test -run TestMetricsDocument -update
+
+// State is what one scrape reports.
+type State struct {
+	status.Status
+	Gateway *Gateway // nil without --gateway
+}
+
+// NewCollector returns the collector of picot's metrics. It calls read at each scrape and never
+// before, with a deadline of five seconds. An error of read fails the scrape.
+func NewCollector(read func(context.Context) (State, error), took Timings) prometheus.Collector {
+	m := newCollector(newDesc)
+	m.read, m.took = read, took
+	return m
+}
+
+// Handler serves the metrics of c together with those of the Go runtime and the process.
+func Handler(c prometheus.Collector) (http.Handler, error) {
+	r := prometheus.NewRegistry()
+	for _, c := range []prometheus.Collector{
+		c, collectors.NewGoCollector(), collectors.NewBuildInfoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+	} {
+		if err := r.Register(c); err != nil {
+			return nil, fmt.Errorf("register metrics: %w", err)
+		}
+	}
+	return promhttp.HandlerFor(r, promhttp.HandlerOpts{}), nil
+}
+
+type collector struct {
+	read func(context.Context) (State, error)
+	took Timings
+
+	frames, bytes, drops, kernel, xdp, icmp *prometheus.Desc
+	up, ready, snapshot, rounds, handed     *prometheus.Desc
+	fdb, neighbors, nextHops, rtt, probes   *prometheus.Desc
+	problems, problem, fill                 *prometheus.Desc
+	learning                                learningMetrics
+	api                                     apiMetrics
+}
+
+// describe makes the description of a metric, whose name gets the prefix picot_.
+type describe func(name, help string, labels ...string) *prometheus.Desc
+
+func newDesc(name, help string, labels ...string) *prometheus.Desc {
+	return prometheus.NewDesc("picot_"+name, help, labels, nil)
+}
+
+func newCollector(desc describe) *collector {
+	return &collector{
+		learning:  newLearningMetrics(desc),
+		api:       newAPIMetrics(desc),
+		frames:    desc("port_frames_total", "Frames by port and kind: rx and tx; each rx frame also counts as one of local, remote, answered or dropped.", "device", "network", "kind"),
+		bytes:     desc("port_bytes_total", "Bytes received and sent by port.", "device", "network", "kind"),
+		drops:     desc("drops_total", "Dropped frames by port and reason, see docs/drop-reasons.md. The sum over all reasons equals kind=dropped of picot_port_frames_total.", "device", "network", "reason"),
+		kernel:    desc("socket_losses_total", "Frames lost at a port's AF_XDP sockets, by cause.", "device", "network", "cause"),
+		xdp:       desc("xdp_frames_total", "Frames by action of the XDP program.", "device", "network", "action"),
+		icmp:      desc("icmp_errors_total", "ICMP errors sent to a port.", "device", "network"),
+		up:        desc("port_up", "1 if the port is up.", "device", "network"),
+		fill:      desc("port_fill_chunks", "Chunks in the fill rings of a port: the frames it can receive before its worker runs.", "device", "network"),
+		ready:     desc("ready", "1 if the agent is ready."),
+		snapshot:  desc("snapshot_version", "Version of the tables that the workers use."),
+		rounds:    desc("worker_rounds_total", "Polling rounds of each worker.", "worker"),
+		handed:    desc("worker_handed_over_total", "Frames that a worker handed to another one.", "worker"),
+		fdb:       desc("fdb_entries", "FDB entries."),
+		neighbors: desc("neighbors", "Neighbour entries."),
+		nextHops:  desc("node_next_hops", "Usable next hops to a node.", "node"),
+		rtt:       desc("node_rtt_seconds", "Round-trip time of the last answered probe of a node.", "node"),
+		probes:    desc("node_probes_total", "Probes (ICMPv6 echo requests) of a node by result: answered or lost.", "node", "result"),
+		problems:  desc("problems", "Problems that do not keep the agent from being ready."),
+		problem:   desc("problem", "Each problem with its remedy, as picot show status and /readyz have it. Ready is false if it keeps the agent from being ready. The first 100.", "text", "ready"),
+	}
+}
+
+// Describe implements prometheus.Collector. It sends nothing, which makes the collector an
+// unchecked one: collecting needs the event loop, which has not started yet.
+func (*collector) Describe(chan<- *prometheus.Desc) {}
+
+// Collect implements prometheus.Collector.
+func (m *collector) Collect(ch chan<- prometheus.Metric) {
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	s, err := m.read(ctx)
+	if err != nil {
+		ch <- prometheus.NewInvalidMetric(m.ready, err)
+		return
+	}
+	counter := func(d *prometheus.Desc, v uint64, labels ...string) {
+		ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(v), labels...)
+	}
+	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
+		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
+	}
+	port := func(device, network string, up bool, t status.Traffic) {
+		for kind, v := range map[string]uint64{
+			"rx": t.RX, "tx": t.TX, "local": t.Local, "remote": t.Remote, "answered": t.Answered, "dropped": t.Dropped,
+		} {
+			counter(m.frames, v, device, network, kind)
+		}
+		counter(m.bytes, t.RXBytes, device, network, "rx")
+		counter(m.bytes, t.TXBytes, device, network, "tx")
+		for reason, v := range t.Drops {
+			counter(m.drops, v, device, network, reason)
+		}
+		for cause, v := range map[string]uint64{
+			"rx_dropped": t.Socket.RXDropped, "ring_full": t.Socket.RingFull, "fill_empty": t.Socket.FillEmpty,
+			"tx_busy": t.TXBusy, "tx_invalid": t.Socket.TXInvalid, "bogus": t.Bogus,
+		} {
+			counter(m.kernel, v, device, network, cause)
+		}
+		if x := t.XDP; x != nil {
+			for action, v := range map[string]uint64{
+				"redirected": x.Redirected, "dropped_empty": x.DroppedEmpty, "passed": x.Passed, "error": x.Errors,
+			} {
+				counter(m.xdp, v, device, network, action)
+			}
+		}
+		counter(m.icmp, t.ICMPErrors, device, network)
+		gauge(m.up, number(up), device, network)
+	}
+	for _, p := range s.Ports {
+		port(p.Device, p.Network, p.Up, p.Traffic)
+		filled := 0
+		for _, k := range p.Sockets {
+			filled += k.Filled
+		}
+		if len(p.Sockets) > 0 {
+			gauge(m.fill, float64(filled), p.Device, p.Network)
+		}
+	}
+	for _, u := range s.Uplinks {
+		port(u.Device, "", u.Up, u.Traffic)
+	}
+	for _, w := range s.Workers {
+		counter(m.rounds, w.Rounds, strconv.Itoa(w.Worker))
+		counter(m.handed, w.HandedOver, strconv.Itoa(w.Worker))
+	}
+	for _, n := range s.Nodes {
+		gauge(m.nextHops, float64(len(n.NextHops)), n.Node)
+		if n.RTT > 0 {
+			gauge(m.rtt, n.RTT, n.Node)
+		}
+		counter(m.probes, n.Answered, n.Node, "answered")
+		counter(m.probes, n.Lost, n.Node, "lost")
+	}
+	gauge(m.ready, number(s.Ready))
+	gauge(m.snapshot, float64(s.Snapshot))
+	gauge(m.fdb, float64(s.FDBSize))
+	gauge(m.neighbors, float64(s.Neighbors))
+	gauge(m.problems, float64(len(s.Problems)))
+	for i, text := range slices.Concat(s.Waiting, s.Problems) {
+		if i < maxProblems {
+			gauge(m.problem, 1, text, strconv.FormatBool(i >= len(s.Waiting)))
+		}
+	}
+	m.api.collect(ch, s.API)
+	m.learning.collect(s.Learning, counter, gauge)
+	s.Gateway.collect(ch)
+	m.took.collect(ch)
+}
+
+// maxProblems bounds the time series of problems.
+const maxProblems = 100
+
+func number(b bool) float64 {
+	if b {
+		return 1
+	}
+	return 0
+}
