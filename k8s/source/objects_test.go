@@ -7,10 +7,10 @@ import (
 )
 
 // setFDB and setNeighbor take whole objects, as a list brings them.
-func (p *projection) setFDB(o *v1alpha1.FDBEntry, v views, gone bool) []Key {
-	return p.fdb.apply(fdbRecord(o), v, gone)
+func (p *projection) setFDB(o *v1alpha1.FDBEntry, v views, gone bool) {
+	p.fdb.apply(fdbRecord(o), v, gone)
 }
 
-func (p *projection) setNeighbor(o *v1alpha1.Neighbor, v views, gone bool) []Key {
-	return p.neighbors.apply(neighborRecord(o), v, gone)
+func (p *projection) setNeighbor(o *v1alpha1.Neighbor, v views, gone bool) {
+	p.neighbors.apply(neighborRecord(o), v, gone)
 }

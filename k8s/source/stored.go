@@ -22,15 +22,19 @@ func (s *Source) Stored(k Key) (b binding.Binding, binds, ok bool) {
 // notifyStored passes a change of what is stored on; nil: nothing that binds. The first
 // state in an epoch is passed even if it is the same: a writer may have written
 // since the backup.
-func (p *projection) notifyStored(k Key, old, now *binding.Binding, first bool) {
-	if now == nil || binding.Revision(now.Version.ResourceVersion) >= p.unseen[k].revision {
+func (t *table[K, V]) notifyStored(k Key, old, now *V, first bool) {
+	p := t.p
+	if now == nil {
+		delete(p.unseen, k)
+		p.stored(k, t.learning(old), true)
+		return
+	}
+	b := t.learning(now)
+	if binding.Revision(b.Version.ResourceVersion) >= p.unseen[k].revision {
 		delete(p.unseen, k)
 	}
-	switch {
-	case now == nil:
-		p.stored(k, *old, true)
-	case old == nil || first || *old != *now:
-		p.stored(k, *now, false)
+	if old == nil || first || t.learning(old) != b {
+		p.stored(k, b, false)
 	}
 }
 

@@ -28,10 +28,10 @@ type table[K comparable, V any] struct {
 	convert  func(obj any) (*record[V], bool) // of an item of a list
 	key      func(network string, k K) Key
 	keyOf    func(*V) (network string, k K)
-	name     func(*V) string // that the object must have
+	hasName  func(*V, string) bool // whether the name belongs to the key
 	owner    func(*V) *desired.Owner
-	learning func(*V) *binding.Binding // as package learning sees it; nil for nil
-	reserves func(*V) bool             // keeps its key although it binds nothing
+	learning func(*V) binding.Binding // as package learning sees it
+	reserves func(*V) bool            // keeps its key although it binds nothing
 }
 
 func newFDBTable(p *projection) *table[packet.MAC, desired.FDBEntry] {
@@ -42,9 +42,9 @@ func newFDBTable(p *projection) *table[packet.MAC, desired.FDBEntry] {
 		convert:  converter(fdbRecord),
 		key:      fdbKey,
 		keyOf:    func(e *desired.FDBEntry) (string, packet.MAC) { return e.Network, e.MAC },
-		name:     (*desired.FDBEntry).Name,
+		hasName:  func(e *desired.FDBEntry, name string) bool { return e.Name() == name },
 		owner:    func(e *desired.FDBEntry) *desired.Owner { return &e.Owner },
-		learning: (*desired.FDBEntry).Binding,
+		learning: func(e *desired.FDBEntry) binding.Binding { return *e.Binding() },
 		reserves: func(*desired.FDBEntry) bool { return false },
 	}
 }
@@ -57,9 +57,9 @@ func newNeighborTable(p *projection) *table[netip.Addr, desired.Neighbor] {
 		convert:  converter(neighborRecord),
 		key:      neighborKey,
 		keyOf:    func(n *desired.Neighbor) (string, netip.Addr) { return n.Network, n.IP },
-		name:     (*desired.Neighbor).Name,
+		hasName:  func(n *desired.Neighbor, name string) bool { return n.Name() == name },
 		owner:    func(n *desired.Neighbor) *desired.Owner { return &n.Owner },
-		learning: (*desired.Neighbor).Binding,
+		learning: func(n *desired.Neighbor) binding.Binding { return *n.Binding() },
 		reserves: (*desired.Neighbor).Reserved,
 	}
 }
@@ -79,7 +79,10 @@ func (t *table[K, V]) follow(ctx context.Context, s *Source, v views, sel select
 	follow(ctx, s, t.resource, sel, &record[V]{}, t.newList, &sink[*record[V]]{
 		decode:  t.decode,
 		convert: t.convert,
-		set:     func(_ *projection, r *record[V], gone bool) []Key { return t.apply(r, v, gone) },
+		set: func(_ *projection, r *record[V], gone bool) []Key {
+			keys, _ := t.apply(r, v, gone)
+			return keys
+		},
 		replace: func(p *projection, list []*record[V], rv string) ([]Key, bool) {
 			if t.regressed(list, p.version(rv)) {
 				return nil, false
@@ -91,28 +94,22 @@ func (t *table[K, V]) follow(ctx context.Context, s *Source, v views, sel select
 	})
 }
 
-// filed reports whether a record has a valid key, and the name that belongs to this key.
-func (t *table[K, V]) filed(r *record[V]) bool {
-	var none K
-	_, k := t.keyOf(r.value)
-	return k != none && t.name(r.value) == r.name
-}
-
 // apply records what view v reports about an object; gone: v no longer has it. It returns the keys
-// that the writer must check.
-func (t *table[K, V]) apply(r *record[V], v views, gone bool) []Key {
-	keys := t.p.noteProblems(desired.Ref{Kind: t.kind, Name: r.name}, v, gone, r.node, r.version, r.more)
-	if !t.filed(r) {
-		return keys
-	}
+// that the writer must check, and false if the object's key is invalid or does not match its name.
+func (t *table[K, V]) apply(r *record[V], v views, gone bool) (keys []Key, hasKey bool) {
+	keys = t.p.noteProblems(desired.Ref{Kind: t.kind, Name: r.name}, v, gone, r.node, r.version, r.more)
+	var none K
 	network, k := t.keyOf(r.value)
+	if k == none || !t.hasName(r.value, r.name) {
+		return keys, false
+	}
 	return t.change(keys, network, k, func() {
 		if gone {
 			t.drop(network, k, v)
 			return
 		}
 		t.put(network, k, v, t.p.version(r.version.ResourceVersion), r.value, r.binds)
-	})
+	}), true
 }
 
 // replace makes list what view v has as of version rv, and returns the keys that the writer must check.
@@ -124,8 +121,9 @@ func (t *table[K, V]) replace(list []*record[V], v views, rv uint64) (keys []Key
 	there := make(map[inNetwork]bool, len(list))
 	refused := map[string]bool{}
 	for _, r := range list {
-		keys = append(keys, t.apply(r, v, false)...)
-		if t.filed(r) {
+		more, hasKey := t.apply(r, v, false)
+		keys = append(keys, more...)
+		if hasKey {
 			network, k := t.keyOf(r.value)
 			there[inNetwork{network, k}] = true
 		}
@@ -168,7 +166,7 @@ func (t *table[K, V]) change(keys []Key, network string, k K, edit func()) []Key
 
 	r = t.get(network, k)
 	if now := t.held(r); p.stored != nil && now != old {
-		p.notifyStored(key, t.learning(old), t.learning(now), epochOf(r) > epoch)
+		t.notifyStored(key, old, now, epochOf(r) > epoch)
 	}
 	concerns = r != nil && p.fileOwn(key, t.owner(r.value), true) || concerns
 	p.emitChanges(key, before)
@@ -193,5 +191,5 @@ func (t *table[K, V]) stored(network string, k K) (b binding.Binding, binds, ok 
 	if r == nil {
 		return b, false, false
 	}
-	return *t.learning(r.value), t.held(r) != nil, true
+	return t.learning(r.value), t.held(r) != nil, true
 }
