@@ -22,9 +22,9 @@ type Socket struct {
 	outstanding int
 	faults      Faults
 	errno       unix.Errno
-	kernel      kernel
 
 	// Fixed after Open.
+	kernel     kernel
 	fd         int
 	options    Options
 	negotiated Negotiated

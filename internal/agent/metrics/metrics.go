@@ -2,8 +2,8 @@
 
 // Package metrics defines the agent's Prometheus metrics; docs/metrics.md is generated from it.
 //
-// Except for the histograms in [Timings], a scrape computes all metrics from the agent's status, so
-// they always agree with "picot show". Everything here is safe for concurrent use.
+// Only the histograms in [Timings] keep values. A scrape computes all other metrics from a [State].
+// Everything here is safe for concurrent use.
 package metrics
 
 import (
