@@ -47,20 +47,31 @@ const (
 	Answer
 	// Forward: unicast, it goes to its Ethernet destination like any frame.
 	Forward
-	// Announcement: to a group; learned from, told to no one.
+	// Announcement: to a group; learned from, not forwarded.
 	Announcement
-	SilentUnknown
-	SilentOwnPort
-	SilentOwnerAsks
-	SilentOwnerDown
-	SilentNodeDead
-	SilentDuplicate
+
+	// Requests that get no answer, named like their drop reasons.
+
+	UnansweredUnknown    // no binding has the target address
+	UnansweredSamePort   // its owner is on the asking port
+	UnansweredOwnAddress // the owner itself asks
+	UnansweredPortDown   // the owner's port is down
+	UnansweredNodeDown   // the owner's node is down
+	UnansweredDuplicate  // two hosts claim the address
 	numOutcomes
 )
 
 var outcomeNames = [numOutcomes]string{
-	"not-a-request", "answer", "forward", "announcement", "silent-unknown", "silent-own-port",
-	"silent-owner-asks", "silent-owner-down", "silent-node-dead", "silent-duplicate",
+	NotARequest:          "not-a-request",
+	Answer:               "answer",
+	Forward:              "forward",
+	Announcement:         "announcement",
+	UnansweredUnknown:    "unanswered-unknown",
+	UnansweredSamePort:   "unanswered-same-port",
+	UnansweredOwnAddress: "unanswered-own-address",
+	UnansweredPortDown:   "unanswered-port-down",
+	UnansweredNodeDown:   "unanswered-node-down",
+	UnansweredDuplicate:  "unanswered-duplicate",
 }
 
 // NumOutcomes is the number of Outcome values, for arrays of counters.
@@ -101,17 +112,17 @@ func Decide(m *Message, v *View) Outcome {
 	}
 	switch {
 	case !v.Known:
-		return SilentUnknown
+		return UnansweredUnknown
 	case v.OwnPort:
-		return SilentOwnPort
+		return UnansweredSamePort
 	case m.EtherSrc == v.MAC || m.SenderMAC == v.MAC:
-		return SilentOwnerAsks
+		return UnansweredOwnAddress
 	case v.Duplicate:
-		return SilentDuplicate
+		return UnansweredDuplicate
 	case v.OwnerDown:
-		return SilentOwnerDown
+		return UnansweredPortDown
 	case v.NodeDead:
-		return SilentNodeDead
+		return UnansweredNodeDown
 	}
 	return Answer
 }
@@ -121,9 +132,9 @@ func Decide(m *Message, v *View) Outcome {
 func decideGateway(m *Message, v *View) Outcome {
 	switch {
 	case v.GatewayMAC.IsZero():
-		return SilentUnknown
+		return UnansweredUnknown
 	case m.EtherSrc == v.GatewayMAC || m.SenderMAC == v.GatewayMAC:
-		return SilentOwnerAsks
+		return UnansweredOwnAddress
 	}
 	return Answer
 }

@@ -66,17 +66,17 @@ func dadWith(edit func(*nd)) func(testing.TB) []byte {
 func TestA3_NoReplyToOwnBinding(t *testing.T) {
 	ownPort := viewed(func(v *View) { v.OwnPort = true })
 	decide(t, []decision{
-		{"row 1: probe from the owning port", arpFrom(owner, packet.Broadcast, none4, owner4), ownPort, SilentOwnPort},
-		{"row 1: DAD NS from the owning port", dadWith(func(n *nd) { n.src = owner }), ownPort, SilentOwnPort},
-		{"another MAC on the owning port", arpFrom(third, packet.Broadcast, asker4, owner4), ownPort, SilentOwnPort},
-		{"NS of another MAC on the owning port", ns().frame, ownPort, SilentOwnPort},
-		{"row 2: the owner asks from another port", arpFrom(owner, packet.Broadcast, none4, owner4), held(), SilentOwnerAsks},
-		{"row 2: the owner's DAD on another port", dadWith(func(n *nd) { n.src = owner }), held(), SilentOwnerAsks},
-		{"row 2: the owner's MAC only as sha", arp{op: 1, src: third, sha: owner, dst: packet.Broadcast, spa: none4, tpa: owner4}.frame, held(), SilentOwnerAsks},
-		{"row 2: the owner's MAC only as SLLAO", nsWith(func(n *nd) { n.opts = lladdr(1, owner) }), held(), SilentOwnerAsks},
-		{"row 14: own NS", nsWith(func(n *nd) { n.src, n.opts = owner, lladdr(1, owner) }), ownPort, SilentOwnPort},
+		{"row 1: probe from the owning port", arpFrom(owner, packet.Broadcast, none4, owner4), ownPort, UnansweredSamePort},
+		{"row 1: DAD NS from the owning port", dadWith(func(n *nd) { n.src = owner }), ownPort, UnansweredSamePort},
+		{"another MAC on the owning port", arpFrom(third, packet.Broadcast, asker4, owner4), ownPort, UnansweredSamePort},
+		{"NS of another MAC on the owning port", ns().frame, ownPort, UnansweredSamePort},
+		{"row 2: the owner asks from another port", arpFrom(owner, packet.Broadcast, none4, owner4), held(), UnansweredOwnAddress},
+		{"row 2: the owner's DAD on another port", dadWith(func(n *nd) { n.src = owner }), held(), UnansweredOwnAddress},
+		{"row 2: the owner's MAC only as sha", arp{op: 1, src: third, sha: owner, dst: packet.Broadcast, spa: none4, tpa: owner4}.frame, held(), UnansweredOwnAddress},
+		{"row 2: the owner's MAC only as SLLAO", nsWith(func(n *nd) { n.opts = lladdr(1, owner) }), held(), UnansweredOwnAddress},
+		{"row 14: own NS", nsWith(func(n *nd) { n.src, n.opts = owner, lladdr(1, owner) }), ownPort, UnansweredSamePort},
 		{"own port wins over down and duplicate", ns().frame,
-			viewed(func(v *View) { v.OwnPort, v.OwnerDown, v.Duplicate = true, true, true }), SilentOwnPort},
+			viewed(func(v *View) { v.OwnPort, v.OwnerDown, v.Duplicate = true, true, true }), UnansweredSamePort},
 	})
 }
 
@@ -94,9 +94,9 @@ func TestA4_N7_UnicastProbesAreDecidedHere(t *testing.T) {
 		} {
 			decide(t, []decision{
 				{name, frame, held(), Answer},
-				{name + " for an unknown address", frame, View{}, SilentUnknown},
-				{name + " for the asker's own", frame, viewed(func(v *View) { v.OwnPort = true }), SilentOwnPort},
-				{name + ", owner down", frame, viewed(func(v *View) { v.OwnerDown = true }), SilentOwnerDown},
+				{name + " for an unknown address", frame, View{}, UnansweredUnknown},
+				{name + " for the asker's own", frame, viewed(func(v *View) { v.OwnPort = true }), UnansweredSamePort},
+				{name + ", owner down", frame, viewed(func(v *View) { v.OwnerDown = true }), UnansweredPortDown},
 			})
 		}
 	}
@@ -133,7 +133,7 @@ func TestA6_N6_UnicastRequests(t *testing.T) {
 		{"ARP to the gateway", arpFrom(asker, gateway, asker4, owner4), gw, Answer},
 		{"NS to the gateway", nsWith(toGateway), gw, Answer},
 		{"to the gateway MAC for another's address", nsWith(toGateway), alongside, Answer},
-		{"to the gateway MAC for no one's address", nsWith(toGateway), View{GatewayMAC: gateway}, SilentUnknown},
+		{"to the gateway MAC for no one's address", nsWith(toGateway), View{GatewayMAC: gateway}, UnansweredUnknown},
 		{"no gateway, zero destination", arpFrom(asker, noMAC, asker4, owner4), held(), Forward},
 	})
 }
@@ -146,10 +146,10 @@ func TestA7_Silence(t *testing.T) {
 		frame func(testing.TB) []byte
 	}{{"ARP", request().frame}, {"NS", ns().frame}, {"DAD NS", dad().frame}} {
 		decide(t, []decision{
-			{family.name + " row 16: unknown", family.frame, View{}, SilentUnknown},
-			{family.name + " row 15: owner down", family.frame, viewed(func(v *View) { v.OwnerDown = true }), SilentOwnerDown},
-			{family.name + " node dead", family.frame, viewed(func(v *View) { v.NodeDead = true }), SilentNodeDead},
-			{family.name + " duplicate", family.frame, viewed(func(v *View) { v.Duplicate = true }), SilentDuplicate},
+			{family.name + " row 16: unknown", family.frame, View{}, UnansweredUnknown},
+			{family.name + " row 15: owner down", family.frame, viewed(func(v *View) { v.OwnerDown = true }), UnansweredPortDown},
+			{family.name + " node dead", family.frame, viewed(func(v *View) { v.NodeDead = true }), UnansweredNodeDown},
+			{family.name + " duplicate", family.frame, viewed(func(v *View) { v.Duplicate = true }), UnansweredDuplicate},
 			{family.name + " all well", family.frame, held(), Answer},
 		})
 	}
@@ -197,7 +197,7 @@ func TestN5_RouterFlag(t *testing.T) {
 func TestN7_DADDefended(t *testing.T) {
 	decide(t, []decision{
 		{"row 4: alive", dad().frame, held(), Answer},
-		{"dead node", dad().frame, viewed(func(v *View) { v.NodeDead = true }), SilentNodeDead},
+		{"dead node", dad().frame, viewed(func(v *View) { v.NodeDead = true }), UnansweredNodeDown},
 		{"for the gateway's address", dad().frame, View{Gateway: true, GatewayMAC: gateway}, Answer},
 	})
 }
@@ -210,7 +210,7 @@ func TestN9_LinkLocal(t *testing.T) {
 	decide(t, []decision{
 		{"NS", nsWith(target), held(), Answer},
 		{"DAD NS", dadWith(target), held(), Answer},
-		{"unknown target", nsWith(target), View{}, SilentUnknown},
+		{"unknown target", nsWith(target), View{}, UnansweredUnknown},
 	})
 	_, m := mustParse(t, reply(t, nsWith(target)(t), 0xff, owner, false))
 	if m.Target != ll || m.Sender != ll {
@@ -223,8 +223,8 @@ func TestGateway(t *testing.T) {
 	decide(t, []decision{
 		{"broadcast", request().frame, gw, Answer},
 		{"lives on every node", request().frame, View{Gateway: true, GatewayMAC: gateway, OwnerDown: true, NodeDead: true}, Answer},
-		{"a host with the gateway's MAC asks", arpFrom(gateway, packet.Broadcast, none4, owner4), gw, SilentOwnerAsks},
-		{"addresses but no MAC", request().frame, View{Gateway: true}, SilentUnknown},
+		{"a host with the gateway's MAC asks", arpFrom(gateway, packet.Broadcast, none4, owner4), gw, UnansweredOwnAddress},
+		{"addresses but no MAC", request().frame, View{Gateway: true}, UnansweredUnknown},
 	})
 }
 

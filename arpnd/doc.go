@@ -6,7 +6,7 @@
 // The path of a message:
 //
 //	frame -> Parse   -> Message (or the rule it breaks: Malformed)
-//	Message + View   -> Decide -> Outcome      (rules A1-A8 and N1-N10)
+//	Message + View   -> Decide -> Outcome      (the rules of docs/arp-ndp.md)
 //	Answer           -> Reply, over the request's own bytes, tags kept
 //	Message          -> Evidence, what learning may conclude from it
 //

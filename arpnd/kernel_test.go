@@ -108,7 +108,7 @@ func TestKernelResolves(t *testing.T) {
 	if out, err := s.Try("arping", "-c1", "-w2", "-I", "eth0", "10.0.0.99"); err == nil {
 		t.Errorf("row 16: an unknown address answers: %s", out)
 	}
-	if s.count(SilentUnknown) == 0 {
+	if s.count(UnansweredUnknown) == 0 {
 		t.Error("the request for the unknown address was not seen")
 	}
 }
@@ -139,7 +139,7 @@ func TestKernelDuplicateAddress(t *testing.T) {
 				}
 				return nil
 			})
-			if s.count(SilentOwnPort) == 0 {
+			if s.count(UnansweredSamePort) == 0 {
 				t.Error("the DAD of the pod's own address was not seen")
 			}
 		})

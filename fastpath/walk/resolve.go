@@ -10,12 +10,12 @@ import (
 
 // unansweredReasons maps what arpnd decided to the reason a frame is dropped for.
 var unansweredReasons = [arpnd.NumOutcomes]DropReason{
-	arpnd.SilentUnknown:   ReasonUnansweredUnknown,
-	arpnd.SilentOwnPort:   ReasonUnansweredSamePort,
-	arpnd.SilentOwnerAsks: ReasonUnansweredOwnAddress,
-	arpnd.SilentOwnerDown: ReasonUnansweredPortDown,
-	arpnd.SilentNodeDead:  ReasonUnansweredNodeDown,
-	arpnd.SilentDuplicate: ReasonUnansweredDuplicate,
+	arpnd.UnansweredUnknown:    ReasonUnansweredUnknown,
+	arpnd.UnansweredSamePort:   ReasonUnansweredSamePort,
+	arpnd.UnansweredOwnAddress: ReasonUnansweredOwnAddress,
+	arpnd.UnansweredPortDown:   ReasonUnansweredPortDown,
+	arpnd.UnansweredNodeDown:   ReasonUnansweredNodeDown,
+	arpnd.UnansweredDuplicate:  ReasonUnansweredDuplicate,
 }
 
 // resolve decides about ARP, RARP and ND: answered here, forwarded if unicast,
@@ -62,7 +62,7 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 	case arpnd.Announcement:
 		f.Drop(groupKind(b, l))
 	default:
-		if o == arpnd.SilentUnknown {
+		if o == arpnd.UnansweredUnknown {
 			w.keepUnanswered(p, b, m.Target)
 		}
 		f.Drop(unansweredReasons[o])

@@ -72,7 +72,7 @@ const (
 	ReasonGroupOther
 	ReasonRARP
 
-	// ARP and ND silence.
+	// ARP and ND requests without an answer.
 
 	ReasonUnansweredSamePort   // the binding is on the asking port
 	ReasonUnansweredOwnAddress // the asker's MAC is the binding's
