@@ -14,7 +14,7 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the golden files")
 
-// bridge returns br-ex with the default network and n user-defined ones, gate off.
+// brEx returns br-ex with the default network and n user-defined ones, gate off.
 func brEx(n int, change ...func(*Input)) Input {
 	in := Input{
 		Bridge: "br-ex", MAC: net.HardwareAddr{0x06, 0x38, 0xd6, 0x0b, 0x4b, 0xa7},

@@ -251,7 +251,7 @@ func (r *renderer) steerGroups() {
 	}
 }
 
-// fanout renders today's flows: everything that may concern a gateway router goes to all.
+// fanout renders ovn-kubernetes' flows: everything that may concern a gateway router goes to all.
 func (r *renderer) fanout() {
 	if r.def != nil && r.in.Segmentation {
 		toDefault := []string{output(r.def.OFPort), "NORMAL"}
