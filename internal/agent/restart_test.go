@@ -239,7 +239,8 @@ func TestDeletedAndMadeAgainBeforeAnApplyIsNoChange(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
 		published := w.agent.node.Status().Snapshot
-		w.agent.routes <- struct{}{} // an apply has just been
+		w.agent.routes <- struct{}{}
+		w.pass(0) // the loop has just applied; it would otherwise choose any of its channels first
 		w.say(desired.Diff(good(), desired.NewState()))
 		w.say(all(good()))
 		w.pass(time.Second)
