@@ -93,7 +93,7 @@ type session struct{ *Cluster }
 // since a broken cluster shows in every check.
 const (
 	stepTimeout  = time.Minute
-	readyTimeout = 10 * time.Second
+	readyTimeout = 30 * time.Second
 )
 
 // Check runs every check, also after one that failed, and tells each as it ends.
