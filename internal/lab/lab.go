@@ -152,7 +152,7 @@ func (l *Lab) makeUnderlay() error {
 // UnderlayNetns is the path of the namespace between the nodes.
 func (l *Lab) UnderlayNetns() string { return netns.Path(l.underlayNS()) }
 
-const closeTimeout = 20 * time.Second
+const closeTimeout = 2 * time.Minute
 
 // Close ends the agents and every other process in the lab's namespaces, then
 // removes namespaces, mount and directory (of a directory the caller gave: only

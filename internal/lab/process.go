@@ -176,7 +176,7 @@ func (n *Node) Status(ctx context.Context) (status.Status, error) {
 }
 
 // readyTimeout is for callers whose context has no deadline.
-const readyTimeout = 30 * time.Second
+const readyTimeout = 4 * time.Minute
 
 // WaitReady waits until the agent is ready, has that many workload ports up
 // without an error, its uplink attached and a way to every other node.

@@ -121,9 +121,9 @@ func (s *Server) start(t testing.TB, binary string, port int) {
 				s.etcd = url
 			}
 		}
-	case <-time.After(3 * time.Minute):
+	case <-time.After(5 * time.Minute):
 		_ = s.cmd.Process.Kill()
-		t.Fatal("the API server was not ready after 3 minutes")
+		t.Fatal("the API server was not ready after 5 minutes")
 	}
 	s.admin, err = clientcmd.BuildConfigFromFlags("", s.Kubeconfig)
 	testnet.Must(t, err)

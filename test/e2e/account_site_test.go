@@ -41,7 +41,7 @@ type site struct {
 }
 
 // patience is for what happens within moments on an idle machine.
-const patience = time.Minute
+const patience = 4 * time.Minute
 
 func newSite(t *testing.T, o ...lab.NodeOptions) *site {
 	t.Helper()
@@ -55,7 +55,7 @@ func buildSite(t *testing.T, o ...lab.NodeOptions) *site {
 	t.Helper()
 	testnet.RequireRoot(t)
 	testnet.RequireTool(t, "ip", "nsenter", "sysctl", "ping", "ethtool")
-	s := &site{Lab: newLab(t, lab.Shared), t: t, ctx: within(t, 3*time.Minute), base: map[*lab.Node]lab.Sample{}}
+	s := &site{Lab: newLab(t, lab.Shared), t: t, ctx: testnet.Within(t, wholeTest), base: map[*lab.Node]lab.Sample{}}
 	o = append(o, lab.NodeOptions{}, lab.NodeOptions{})
 	s.must(s.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, "mtu: 1446"))
 	for i, n := range []**lab.Node{&s.n1, &s.n2} {

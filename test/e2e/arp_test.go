@@ -50,10 +50,10 @@ func newDuo(t *testing.T, spec string, pod func(*lab.PodOptions)) *duo {
 		testnet.Must(t, err)
 	}
 	for _, n := range []*lab.Node{d.n1, d.n2} {
-		testnet.Must(t, n.Start(within(t, 20*time.Second)))
+		testnet.Must(t, n.Start(testnet.Within(t, 20*time.Second)))
 	}
 	for _, n := range []*lab.Node{d.n1, d.n2} {
-		testnet.Must(t, n.WaitReady(within(t, 20*time.Second), 2))
+		testnet.Must(t, n.WaitReady(testnet.Within(t, 20*time.Second), 2))
 	}
 	return d
 }
@@ -61,7 +61,7 @@ func newDuo(t *testing.T, spec string, pod func(*lab.PodOptions)) *duo {
 // run runs a command in a pod that must succeed.
 func (d *duo) run(p *lab.Pod, args ...string) string {
 	d.t.Helper()
-	out, err := p.Run(within(d.t, 60*time.Second), args[0], args[1:]...)
+	out, err := p.Run(testnet.Within(d.t, 60*time.Second), args[0], args[1:]...)
 	if err != nil {
 		d.t.Fatalf("pod %s: %s: %v\n%s", p.Name, strings.Join(args, " "), err, out)
 	}
@@ -71,7 +71,7 @@ func (d *duo) run(p *lab.Pod, args ...string) string {
 // fails runs a command in a pod that must not succeed.
 func (d *duo) fails(p *lab.Pod, args ...string) string {
 	d.t.Helper()
-	out, err := p.Run(within(d.t, 60*time.Second), args[0], args[1:]...)
+	out, err := p.Run(testnet.Within(d.t, 60*time.Second), args[0], args[1:]...)
 	if err == nil {
 		d.t.Fatalf("pod %s: %s succeeded:\n%s", p.Name, strings.Join(args, " "), out)
 	}
@@ -143,7 +143,7 @@ func TestAddressResolutionToolsAreAnswered(t *testing.T) {
 	}
 	// Announcements of one's own address, and the probe for it: silence.
 	for _, mode := range []string{"-U", "-A"} {
-		out, _ := d.a.Run(within(t, 20*time.Second), "arping", mode, "-c", "2", "-w", "3", "-I", lab.PodDevice, d.a.IP4().String())
+		out, _ := d.a.Run(testnet.Within(t, 20*time.Second), "arping", mode, "-c", "2", "-w", "3", "-I", lab.PodDevice, d.a.IP4().String())
 		if strings.Contains(out, "reply from") {
 			t.Errorf("arping %s was answered:\n%s", mode, out)
 		}
@@ -166,7 +166,7 @@ func TestNeighbourFlushUnderTraffic(t *testing.T) {
 	for _, to := range []string{d.b.IP4().String(), d.c.IP4().String(), d.b.IP6().String(), d.c.IP6().String()} {
 		done := make(chan error, 1)
 		go func() {
-			_, err := lab.Echoes(within(t, 60*time.Second), d.a, 150, "-i", "0.02", to)
+			_, err := lab.Echoes(testnet.Within(t, 60*time.Second), d.a, 150, "-i", "0.02", "-w", "240", to)
 			done <- err
 		}()
 		for i := 0; i < 10 && len(done) == 0; i++ {
@@ -404,7 +404,7 @@ func TestMalformedNDIsCountedAndHarmless(t *testing.T) {
 // waitDrops waits until a pod's port counts n drops for a reason.
 func (d *duo) waitDrops(n *lab.Node, p *lab.Pod, reason string, want uint64) {
 	d.t.Helper()
-	_, err := n.WaitStatus(within(d.t, 10*time.Second), func(s status.Status) error {
+	_, err := n.WaitStatus(testnet.Within(d.t, 10*time.Second), func(s status.Status) error {
 		for _, port := range s.Ports {
 			if port.Device == p.Device {
 				if got := port.Drops[reason]; got != want {
@@ -459,7 +459,7 @@ func TestOwnerDownIsSilent(t *testing.T) {
 	d := newDuo(t, "", nil)
 	d.run(d.a, "arping", "-c", "1", "-w", "3", "-I", lab.PodDevice, d.b.IP4().String())
 	d.run(d.b, "ip", "link", "set", lab.PodDevice, "down")
-	_, err := d.n1.WaitStatus(within(t, 10*time.Second), func(s status.Status) error {
+	_, err := d.n1.WaitStatus(testnet.Within(t, 10*time.Second), func(s status.Status) error {
 		for _, p := range s.Ports {
 			if p.Device == d.b.Device && p.Up {
 				return fmt.Errorf("port of b still up")
@@ -471,7 +471,7 @@ func TestOwnerDownIsSilent(t *testing.T) {
 	d.fails(d.a, "arping", "-c", "2", "-w", "2", "-I", lab.PodDevice, d.b.IP4().String())
 	d.run(d.b, "ip", "link", "set", lab.PodDevice, "up")
 	testnet.Eventually(t, 10*time.Second, "b answers again", func() error {
-		_, err := d.a.Run(within(t, 5*time.Second), "arping", "-c", "1", "-w", "1", "-I", lab.PodDevice, d.b.IP4().String())
+		_, err := d.a.Run(testnet.Within(t, 5*time.Second), "arping", "-c", "1", "-w", "1", "-I", lab.PodDevice, d.b.IP4().String())
 		return err
 	})
 }
@@ -492,17 +492,17 @@ func TestMovedAddressIsReachedThoughCachesHaveTheOldMAC(t *testing.T) {
 		d.run(p, "ping", "-c", "1", "-W", "2", v4)
 		d.run(p, "ping", "-6", "-c", "1", "-W", "2", v6)
 	}
-	testnet.Must(t, d.DeletePod(within(t, 20*time.Second), d.b))
+	testnet.Must(t, d.DeletePod(testnet.Within(t, 20*time.Second), d.b))
 	e, err := d.AddPod(lab.PodOptions{
 		Name: "e", Node: d.n2, Network: "red", Segment: 1, MAC: "02:00:00:00:00:ee", Addresses: []string{v4, v6},
 	})
 	testnet.Must(t, err)
-	testnet.Must(t, d.n2.WaitReady(within(t, 10*time.Second), 3))
+	testnet.Must(t, d.n2.WaitReady(testnet.Within(t, 10*time.Second), 3))
 	up := time.Now()
 	for _, p := range others {
 		for _, to := range []string{v4, v6} {
 			testnet.Eventually(t, patience, fmt.Sprintf("%s reaches %s", p.Name, to), func() error {
-				_, err := p.Run(within(t, 5*time.Second), "ping", "-c", "1", "-W", "1", to)
+				_, err := p.Run(testnet.Within(t, 5*time.Second), "ping", "-c", "1", "-W", "1", to)
 				return err
 			})
 		}

@@ -84,7 +84,7 @@ func names(checks []demo.Check) (all []string) {
 func TestDemoEveryCheckHolds(t *testing.T) {
 	t.Parallel()
 	testnet.RequireRoot(t)
-	cmd := exec.CommandContext(within(t, demoTimeout), picot, "demo", "--json")
+	cmd := exec.CommandContext(testnet.Within(t, demoTimeout), picot, "demo", "--json")
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	begin := time.Now()
@@ -118,7 +118,7 @@ func TestDemoSaysWhatIsBroken(t *testing.T) {
 	c, err := demo.Build(newLab(t, lab.Routed))
 	testnet.Must(t, err)
 	testnet.Must(t, c.Red[3].RemoveEndpoint())
-	ctx := within(t, demoTimeout)
+	ctx := testnet.Within(t, demoTimeout)
 	testnet.Must(t, c.Start(ctx))
 	r := c.Check(ctx, nil)
 	if r.OK {
@@ -147,7 +147,7 @@ func TestDemoSaysWhatIsBroken(t *testing.T) {
 func started(t *testing.T, text string, args ...string) *exec.Cmd {
 	t.Helper()
 	testnet.RequireRoot(t)
-	cmd := exec.CommandContext(within(t, demoTimeout), picot, append([]string{"demo"}, args...)...)
+	cmd := exec.CommandContext(testnet.Within(t, demoTimeout), picot, append([]string{"demo"}, args...)...)
 	out, err := cmd.StdoutPipe()
 	testnet.Must(t, err)
 	testnet.Must(t, cmd.Start())
@@ -210,7 +210,7 @@ func TestDemoKilledIsSweptByTheNext(t *testing.T) {
 func TestDemoKeepAndDown(t *testing.T) {
 	t.Parallel()
 	testnet.RequireRoot(t)
-	ctx := within(t, demoTimeout)
+	ctx := testnet.Within(t, demoTimeout)
 	cmd := exec.CommandContext(ctx, picot, "demo", "--keep", "--json")
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
@@ -261,7 +261,7 @@ func TestDemoNeedsRoot(t *testing.T) {
 	binary, err := os.ReadFile(picot)
 	testnet.Must(t, err)
 	testnet.WriteProgram(t, filepath.Join(dir, "picot"), binary)
-	cmd := exec.CommandContext(within(t, time.Minute), filepath.Join(dir, "picot"), "demo")
+	cmd := exec.CommandContext(testnet.Within(t, time.Minute), filepath.Join(dir, "picot"), "demo")
 	cmd.Dir = dir
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 	out, err := cmd.CombinedOutput()

@@ -38,10 +38,10 @@ func newRouted(t *testing.T) *duo {
 		testnet.Must(t, err)
 	}
 	for _, n := range []*lab.Node{d.n1, d.n2} {
-		testnet.Must(t, n.Start(within(t, 20*time.Second)))
+		testnet.Must(t, n.Start(testnet.Within(t, 20*time.Second)))
 	}
 	for _, n := range []*lab.Node{d.n1, d.n2} {
-		testnet.Must(t, n.WaitReady(within(t, 20*time.Second), 2))
+		testnet.Must(t, n.WaitReady(testnet.Within(t, 20*time.Second), 2))
 	}
 	for i, p := range d.Pods() {
 		d.run(p, "ip", "route", "add", "default", "via", fmt.Sprintf("10.0.%d.1", i%2))
@@ -67,13 +67,13 @@ func TestGatewayRoutes(t *testing.T) {
 	}
 	for _, to := range []netip.Addr{d.d.IP4(), d.d.IP6()} {
 		gw := map[bool]string{true: "10.0.0.1", false: "fd00:10::1"}[to.Is4()]
-		out, err := d.a.Run(within(t, 20*time.Second), "ping", "-t", "1", "-c", "1", "-W", "2", to.String())
+		out, err := d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-t", "1", "-c", "1", "-W", "2", to.String())
 		if err == nil || !strings.Contains(out, gw) || !strings.Contains(strings.ToLower(out), "exceeded") {
 			t.Errorf("hop limit 1 to %s: %v\n%s", to, err, out)
 		}
 	}
 	for _, to := range []string{"10.0.1.99", "fd00:11::99"} {
-		out, err := d.a.Run(within(t, 20*time.Second), "ping", "-c", "1", "-W", "2", to)
+		out, err := d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-c", "1", "-W", "2", to)
 		if err == nil || !strings.Contains(strings.ToLower(out), "unreachable") {
 			t.Errorf("ping %s, which no one has: %v\n%s", to, err, out)
 		}

@@ -41,6 +41,9 @@ func run(m *testing.M) int {
 	return testnet.Main(m)
 }
 
+// wholeTest bounds all steps of a test together. Only a test that hangs reaches it.
+const wholeTest = 20 * time.Minute
+
 // newLab makes an empty lab that is closed, and its agents' logs shown if the
 // test failed, at the end.
 func newLab(t *testing.T, underlay lab.Underlay) *lab.Lab {
@@ -61,12 +64,4 @@ func newLab(t *testing.T, underlay lab.Underlay) *lab.Lab {
 		}
 	})
 	return l
-}
-
-// within is a context for one step of a test.
-func within(t *testing.T, d time.Duration) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), d)
-	t.Cleanup(cancel)
-	return ctx
 }

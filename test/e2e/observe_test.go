@@ -41,7 +41,7 @@ func TestFlowLog(t *testing.T) {
 		c.must(err)
 		defer out.Close()
 		k := c.captureBy("flows", n, out, args...)
-		c.ping(a, pings, "-i", "0.002", "-w", "60", far.IP4().String())
+		c.ping(a, pings, "-i", "0.002", far.IP4().String())
 		_, _ = a.Run(c.ctx, "ping", "-c1", "-W0.1", "10.0.0.99")
 		c.ping(a, 1, far.IP6().String()) // follows the dropped one
 		c.must(k.cmd.Process.Signal(os.Interrupt))

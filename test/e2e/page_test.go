@@ -45,10 +45,10 @@ func TestStatusPage(t *testing.T) {
 		testnet.Must(t, err)
 	}
 	for _, n := range d.Nodes() {
-		testnet.Must(t, n.Start(within(t, 20*time.Second)))
+		testnet.Must(t, n.Start(testnet.Within(t, 20*time.Second)))
 	}
 	for _, n := range d.Nodes() {
-		testnet.Must(t, n.WaitReady(within(t, 20*time.Second), 1))
+		testnet.Must(t, n.WaitReady(testnet.Within(t, 20*time.Second), 1))
 	}
 	pings := d.a.Command(t.Context(), "ping", "-q", "-i", "0.01", d.b.IP4().String())
 	testnet.Must(t, pings.Start())
@@ -111,7 +111,7 @@ func browse(t *testing.T, n *lab.Node, address string) (context.Context, string)
 	if os.Getuid() == 0 {
 		options = append(options, chromedp.NoSandbox)
 	}
-	ctx, end := chromedp.NewExecAllocator(within(t, 3*time.Minute), options...)
+	ctx, end := chromedp.NewExecAllocator(testnet.Within(t, 3*time.Minute), options...)
 	t.Cleanup(end)
 	ctx, end = chromedp.NewContext(ctx)
 	t.Cleanup(end)

@@ -20,7 +20,7 @@ func TestProbesNameWhatIsBetweenTheNodes(t *testing.T) {
 	d := newDuo(t, "", nil)
 	router := func(script string) {
 		t.Helper()
-		out, err := d.n1.Run(within(t, 10*time.Second), "nsenter", "--net="+d.UnderlayNetns(), "sh", "-ec", script)
+		out, err := d.n1.Run(testnet.Within(t, 10*time.Second), "nsenter", "--net="+d.UnderlayNetns(), "sh", "-ec", script)
 		if err != nil {
 			t.Fatalf("%s: %v\n%s", script, err, out)
 		}
@@ -28,7 +28,7 @@ func TestProbesNameWhatIsBetweenTheNodes(t *testing.T) {
 	// problem waits until the status of the first node has exactly this about the other.
 	problem := func(want string) status.Node {
 		t.Helper()
-		s, err := d.n1.WaitStatus(within(t, 2*time.Minute), func(s status.Status) error {
+		s, err := d.n1.WaitStatus(testnet.Within(t, 2*time.Minute), func(s status.Status) error {
 			text := strings.Join(s.Problems, "\n")
 			if n := s.Nodes[0]; n.Answered == 0 || (n.Error == "") != (want == "") || !strings.Contains(n.Error, want) || (text == "") != (want == "") || !strings.Contains(text, want) {
 				return fmt.Errorf("want %q: %+v, problems %q", want, n, s.Problems)
@@ -56,10 +56,10 @@ func TestProbesNameWhatIsBetweenTheNodes(t *testing.T) {
 		router(x.repaired)
 		problem("")
 	}
-	testnet.Must(t, d.n2.Stop(within(t, 20*time.Second)))
+	testnet.Must(t, d.n2.Stop(testnet.Within(t, 20*time.Second)))
 	if n := problem("node node2 does not answer: check that its agent runs"); n.RecentLoss == 0 {
 		t.Errorf("no loss: %+v", n)
 	}
-	testnet.Must(t, d.n2.Start(within(t, 20*time.Second)))
+	testnet.Must(t, d.n2.Start(testnet.Within(t, 20*time.Second)))
 	problem("")
 }

@@ -19,7 +19,7 @@ import (
 func (d *duo) iperf(from, to *lab.Pod, args ...string) float64 {
 	d.t.Helper()
 	testnet.RequireTool(d.t, "iperf3")
-	ctx := within(d.t, 60*time.Second)
+	ctx := testnet.Within(d.t, 60*time.Second)
 	server := to.Command(ctx, "iperf3", "-s", "-1")
 	testnet.Must(d.t, server.Start())
 	defer func() {
@@ -77,7 +77,7 @@ func TestSendersSettleOnTheWaysMTU(t *testing.T) {
 		// Local: 9,000 bytes in one piece.
 		d.run(d.a, "ping", "-M", "do", "-c", "2", "-W", "2", "-s", fmt.Sprint(9000-headers), ip(d.b))
 		// Remote: told what fits, then it works.
-		out, err := d.a.Run(within(t, 20*time.Second), "ping", "-M", "do", "-c", "1", "-W", "1", "-s", fmt.Sprint(9000-headers), ip(d.c))
+		out, err := d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-M", "do", "-c", "1", "-W", "1", "-s", fmt.Sprint(9000-headers), ip(d.c))
 		if err == nil || !strings.Contains(out, "1446") {
 			t.Errorf("ping of 9000 bytes to the other node: %v\n%s", err, out)
 		}
@@ -105,14 +105,14 @@ func TestSendersSettleOnTheWaysMTU(t *testing.T) {
 func TestUnderlayLowersThePathMTU(t *testing.T) {
 	t.Parallel()
 	d := newDuo(t, "", nil)
-	out, err := d.n1.Run(within(t, 10*time.Second), "nsenter", "--net="+d.UnderlayNetns(), "ip", "link", "set", d.n2.RouterIf, "mtu", "1400")
+	out, err := d.n1.Run(testnet.Within(t, 10*time.Second), "nsenter", "--net="+d.UnderlayNetns(), "ip", "link", "set", d.n2.RouterIf, "mtu", "1400")
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	full := fmt.Sprint(1446 - 28)
 	// The first ones are lost: the router drops them and reports why.
-	_, _ = d.a.Run(within(t, 20*time.Second), "ping", "-M", "do", "-c", "3", "-i", "0.3", "-W", "1", "-s", full, d.c.IP4().String())
-	_, err = d.n1.WaitStatus(within(t, 10*time.Second), func(s status.Status) error {
+	_, _ = d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-M", "do", "-c", "3", "-i", "0.3", "-W", "1", "-s", full, d.c.IP4().String())
+	_, err = d.n1.WaitStatus(testnet.Within(t, 10*time.Second), func(s status.Status) error {
 		for _, n := range s.Nodes {
 			if n.Node == d.n2.Name && n.PathMTU == 1400 {
 				return nil
@@ -121,7 +121,7 @@ func TestUnderlayLowersThePathMTU(t *testing.T) {
 		return fmt.Errorf("nodes: %+v", s.Nodes)
 	})
 	testnet.Must(t, err)
-	out, err = d.a.Run(within(t, 20*time.Second), "ping", "-M", "do", "-c", "2", "-W", "1", "-s", full, d.c.IP4().String())
+	out, err = d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-M", "do", "-c", "2", "-W", "1", "-s", full, d.c.IP4().String())
 	if err == nil || !strings.Contains(out, "1346") {
 		t.Errorf("ping after the path MTU was lowered: %v\n%s", err, out)
 	}
@@ -139,12 +139,12 @@ func TestTooNarrowForIPv6IsACondition(t *testing.T) {
 	t.Parallel()
 	d := newDuo(t, "", nil)
 	for _, device := range []string{lab.UplinkDevice} {
-		out, err := d.n1.Run(within(t, 10*time.Second), "ip", "link", "set", device, "mtu", "1320")
+		out, err := d.n1.Run(testnet.Within(t, 10*time.Second), "ip", "link", "set", device, "mtu", "1320")
 		if err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}
 	}
-	_, err := d.n1.WaitStatus(within(t, 40*time.Second), func(s status.Status) error {
+	_, err := d.n1.WaitStatus(testnet.Within(t, 40*time.Second), func(s status.Status) error {
 		for _, p := range s.Problems {
 			if strings.Contains(p, "underlay MTU 1320") && strings.Contains(p, "1334") {
 				return nil
@@ -154,14 +154,14 @@ func TestTooNarrowForIPv6IsACondition(t *testing.T) {
 	})
 	testnet.Must(t, err)
 	c := startCapture(t, d.a.Netns(), lab.PodDevice)
-	if out, err := d.a.Run(within(t, 20*time.Second), "ping", "-6", "-M", "do", "-c", "3", "-i", "0.3", "-W", "1", "-s", fmt.Sprint(1300-48), d.c.IP6().String()); err == nil {
+	if out, err := d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-6", "-M", "do", "-c", "3", "-i", "0.3", "-W", "1", "-s", fmt.Sprint(1300-48), d.c.IP6().String()); err == nil {
 		t.Errorf("a packet too long for the way arrived:\n%s", out)
 	}
 	if n := len(c.all(func(f captured) bool { return !f.outgoing && icmp6(f.data) == 2 })); n != 0 {
 		t.Errorf("%d Packet Too Big below 1280", n)
 	}
 	// IPv4 has no such floor.
-	out, err := d.a.Run(within(t, 20*time.Second), "ping", "-M", "do", "-c", "2", "-W", "1", "-s", fmt.Sprint(1300-28), d.c.IP4().String())
+	out, err := d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-M", "do", "-c", "2", "-W", "1", "-s", fmt.Sprint(1300-28), d.c.IP4().String())
 	if err == nil || !strings.Contains(out, "1266") {
 		t.Errorf("IPv4: %v\n%s", err, out)
 	}
@@ -178,7 +178,7 @@ func TestSenderLearnsASmallerRemoteReceiver(t *testing.T) {
 	})
 	for _, from := range []*lab.Pod{d.a, d.d} {
 		for to, headers := range map[string]int{d.c.IP4().String(): 28, d.c.IP6().String(): 48} {
-			out, err := from.Run(within(t, 20*time.Second), "ping", "-M", "do", "-c", "3", "-i", "0.3", "-W", "1", "-s", fmt.Sprint(1400-headers), to)
+			out, err := from.Run(testnet.Within(t, 20*time.Second), "ping", "-M", "do", "-c", "3", "-i", "0.3", "-W", "1", "-s", fmt.Sprint(1400-headers), to)
 			if err == nil || !strings.Contains(out, "1300") {
 				t.Errorf("%s sends 1400 bytes to %s: %v\n%s", from.Name, to, err, out)
 			}

@@ -9,7 +9,6 @@ import (
 	"net/netip"
 	"runtime"
 	"testing"
-	"time"
 
 	"picot.dev/picot/bench/gen"
 	"picot.dev/picot/internal/control/status"
@@ -84,7 +83,7 @@ func TestNoReorderOverQueuesWorkersAndHandoff(t *testing.T) {
 		before[i] = s
 	}
 
-	ctx, cancel := context.WithTimeout(c.ctx, 80*time.Second)
+	ctx, cancel := context.WithTimeout(c.ctx, patience)
 	defer cancel()
 	type run struct {
 		gen.Result

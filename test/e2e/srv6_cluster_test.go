@@ -32,7 +32,7 @@ type cluster struct {
 func newCluster(t *testing.T, underlay lab.Underlay) *cluster {
 	t.Helper()
 	testnet.RequireTool(t, "ip", "nsenter", "sysctl", "ping", "ethtool")
-	c := &cluster{Lab: newLab(t, underlay), t: t, ctx: within(t, 3*time.Minute)}
+	c := &cluster{Lab: newLab(t, underlay), t: t, ctx: testnet.Within(t, wholeTest)}
 	c.must(c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, "mtu: 1446"))
 	return c
 }
@@ -134,6 +134,7 @@ func (c *cluster) account() {
 // ping sends echo requests from a pod, a node or the underlay, and wants each answered once.
 func (c *cluster) ping(from lab.Commander, count int, args ...string) {
 	c.t.Helper()
+	args = append([]string{"-w", "240"}, args...) // a busy machine stretches the intervals
 	if _, err := lab.Echoes(c.ctx, from, count, args...); err != nil {
 		c.t.Error(err)
 	}

@@ -44,7 +44,8 @@ func (c *cluster) remote(p *lab.Pod) uint64 {
 	return portOf(c.t, c.status(p.Node), p.Device).Remote
 }
 
-// Ten thousand echoes, as fast as the answers come.
+// Ten thousand echoes, as fast as the answers come. Sixteen are in flight: on a busy machine each
+// round trip waits for the scheduler several times.
 func TestFloodPing(t *testing.T) {
 	t.Parallel()
 	c := fourPods(t)
@@ -52,7 +53,7 @@ func TestFloodPing(t *testing.T) {
 	const count = 10_000
 	for _, to := range []*lab.Pod{pods[1], pods[2]} {
 		for _, a := range to.Addresses {
-			c.ping(pods[0], count, "-A", "-w", "600", a.String()) // -w: the last answer may be lost, and it would wait for it
+			c.ping(pods[0], count, "-A", "-l", "16", "-w", "600", a.String()) // -w: the last answer may be lost, and it would wait for it
 		}
 	}
 	for _, n := range c.Nodes() {

@@ -59,10 +59,10 @@ func newTracing(t *testing.T) *tracing {
 		testnet.Must(t, err)
 	}
 	for _, n := range []*lab.Node{d.n1, d.n2} {
-		testnet.Must(t, n.Start(within(t, 20*time.Second)))
+		testnet.Must(t, n.Start(testnet.Within(t, 20*time.Second)))
 	}
-	testnet.Must(t, d.n1.WaitReady(within(t, 20*time.Second), 3))
-	testnet.Must(t, d.n2.WaitReady(within(t, 20*time.Second), 2))
+	testnet.Must(t, d.n1.WaitReady(testnet.Within(t, 20*time.Second), 3))
+	testnet.Must(t, d.n2.WaitReady(testnet.Within(t, 20*time.Second), 2))
 	return d
 }
 
@@ -76,7 +76,7 @@ func (d *tracing) in(t *testing.T) *tracing {
 // picot runs "picot trace" on the first node.
 func (d *tracing) picot(args ...string) (string, error) {
 	args = append([]string{"trace", "--run-dir", d.n1.RunDir()}, args...)
-	return d.n1.Run(within(d.t, 30*time.Second), picot, args...)
+	return d.n1.Run(testnet.Within(d.t, 30*time.Second), picot, args...)
 }
 
 // trace asks the first node's agent as "picot trace" does, in much less time.
@@ -88,7 +88,7 @@ func (d *tracing) trace(args ...string) (r trace.Result) {
 	}
 	request, err := trace.ParseQuery(query)
 	testnet.Must(d.t, err)
-	body, err := control.Get(within(d.t, 10*time.Second), d.n1.RunDir(), "/trace?"+request.Query())
+	body, err := control.Get(testnet.Within(d.t, 10*time.Second), d.n1.RunDir(), "/trace?"+request.Query())
 	testnet.Must(d.t, err)
 	testnet.Must(d.t, json.Unmarshal(body, &r))
 	return r
@@ -97,7 +97,7 @@ func (d *tracing) trace(args ...string) (r trace.Result) {
 // traffic is what a device of the first node counted.
 func (d *tracing) traffic(device string) status.Traffic {
 	d.t.Helper()
-	s, err := d.n1.Status(within(d.t, 10*time.Second))
+	s, err := d.n1.Status(testnet.Within(d.t, 10*time.Second))
 	testnet.Must(d.t, err)
 	for _, p := range s.Ports {
 		if p.Device == device {
@@ -229,7 +229,7 @@ func TestTraceComesTrue(t *testing.T) {
 // books are the first node's, except for what changes by itself.
 func (d *tracing) books() any {
 	d.t.Helper()
-	s, err := d.n1.Status(within(d.t, 10*time.Second))
+	s, err := d.n1.Status(testnet.Within(d.t, 10*time.Second))
 	testnet.Must(d.t, err)
 	s.Workers, s.Applies = nil, 0
 	return s
@@ -326,7 +326,7 @@ func (d *tracing) capturedByPicot(t *testing.T) {
 	want := d.trace("--in", d.a.Device, "--dst", "fd00:10::99", "--dst-mac", "02:00:00:00:99:99")
 	frame, err := hex.DecodeString(want.Frame.Hex)
 	testnet.Must(t, err)
-	pcap := d.n1.Command(within(t, 60*time.Second), picot, "pcap", "--run-dir", d.n1.RunDir(), "--port", d.a.Device,
+	pcap := d.n1.Command(testnet.Within(t, 60*time.Second), picot, "pcap", "--run-dir", d.n1.RunDir(), "--port", d.a.Device,
 		"--reason", want.Reason, "--count", "1", "-w", file)
 	testnet.Must(t, pcap.Start())
 	ended := make(chan error, 1)

@@ -44,12 +44,12 @@ func TestTroubleshootingPage(t *testing.T) {
 		testnet.Must(t, err)
 	}
 	for _, n := range d.Nodes() {
-		testnet.Must(t, n.Start(within(t, 20*time.Second)))
+		testnet.Must(t, n.Start(testnet.Within(t, 20*time.Second)))
 	}
-	testnet.Must(t, d.n1.WaitReady(within(t, 20*time.Second), 1))
-	testnet.Must(t, d.n2.WaitReady(within(t, 20*time.Second), 2))
+	testnet.Must(t, d.n1.WaitReady(testnet.Within(t, 20*time.Second), 1))
+	testnet.Must(t, d.n2.WaitReady(testnet.Within(t, 20*time.Second), 2))
 
-	_, err := d.n1.WaitStatus(within(t, time.Minute), func(s status.Status) error {
+	_, err := d.n1.WaitStatus(testnet.Within(t, time.Minute), func(s status.Status) error {
 		if s.Nodes[0].Answered == 0 {
 			return errNone
 		}
@@ -71,13 +71,13 @@ func TestTroubleshootingPage(t *testing.T) {
 	}
 	on := func(script string) {
 		t.Helper()
-		if out, err := d.n1.Run(within(t, time.Minute), "sh", "-ec", script); err != nil {
+		if out, err := d.n1.Run(testnet.Within(t, time.Minute), "sh", "-ec", script); err != nil {
 			t.Fatalf("%s: %v\n%s", script, err, out)
 		}
 	}
 	reports := func(problem string) {
 		t.Helper()
-		_, err := d.n1.WaitStatus(within(t, 2*time.Minute), func(s status.Status) error {
+		_, err := d.n1.WaitStatus(testnet.Within(t, 2*time.Minute), func(s status.Status) error {
 			all := strings.Join(slices.Concat(s.Waiting, s.Problems), "\n")
 			if (all == "") != (problem == "") || !strings.Contains(all, problem) {
 				return fmt.Errorf("want %q: %s", problem, all)
@@ -113,7 +113,7 @@ func TestTroubleshootingPage(t *testing.T) {
 		for line := range strings.Lines(text) {
 			if command, ok := strings.CutPrefix(line, "$ "); ok {
 				args := append(strings.Fields(command)[1:], "--run-dir", d.n1.RunDir())
-				out, err := d.n1.Run(within(t, time.Minute), picot, args...)
+				out, err := d.n1.Run(testnet.Within(t, time.Minute), picot, args...)
 				if err != nil {
 					t.Errorf("%s: %v", command, err)
 				}

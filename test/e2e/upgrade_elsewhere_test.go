@@ -38,7 +38,7 @@ func TestUpgradeFromElsewhereIsRefused(t *testing.T) {
 		{"another bpffs, and does not fit", s.n1.Netns(), slices.Concat(with("--bpffs", testnet.BPFFS(t)), []string{"--max-ports", "17"}), "--bpffs"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			cmd := exec.CommandContext(within(t, patience), "nsenter", slices.Concat([]string{"--net=" + c.netns, "--", picot}, c.args, []string{"--takeover=always"})...)
+			cmd := exec.CommandContext(testnet.Within(t, patience), "nsenter", slices.Concat([]string{"--net=" + c.netns, "--", picot}, c.args, []string{"--takeover=always"})...)
 			text, err := cmd.CombinedOutput()
 			out := string(text)
 			if err == nil || !strings.Contains(out, c.want) || !strings.Contains(out, "the running agent, which keeps forwarding") {
@@ -71,7 +71,7 @@ func TestSecondAgentOfANetworkNamespaceIsRefused(t *testing.T) {
 	for flag, value := range map[string]string{"--node-name": "other", "--bpffs": testnet.BPFFS(t), "--run-dir": t.TempDir()} {
 		args[slices.Index(args, flag)+1] = value
 	}
-	cmd := exec.CommandContext(within(t, patience), "nsenter", slices.Concat([]string{"--net=" + s.n1.Netns(), "--", picot}, args)...)
+	cmd := exec.CommandContext(testnet.Within(t, patience), "nsenter", slices.Concat([]string{"--net=" + s.n1.Netns(), "--", picot}, args)...)
 	out, err := cmd.CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "this network namespace already has an agent: node node1, process") {
 		t.Errorf("it ended with %v:\n%s", err, out)

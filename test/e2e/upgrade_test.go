@@ -29,7 +29,7 @@ func TestTakeoverLosesNothing(t *testing.T) {
 	var outs []*bytes.Buffer
 	for _, to := range []*lab.Pod{d.b, d.c} {
 		for _, f := range families {
-			p := d.a.Command(within(t, 2*time.Minute), "ping", "-i", "0.002", "-c", "6000", "-W", "3", "-q", f.of(to).String())
+			p := d.a.Command(testnet.Within(t, 2*time.Minute), "ping", "-i", "0.002", "-c", "6000", "-W", "3", "-q", f.of(to).String())
 			var out bytes.Buffer
 			p.Stdout, p.Stderr = &out, &out
 			testnet.Must(t, p.Start())
@@ -37,10 +37,10 @@ func TestTakeoverLosesNothing(t *testing.T) {
 		}
 	}
 	for i := range 5 {
-		testnet.Must(t, d.n1.TakeOver(within(t, 30*time.Second)))
-		testnet.Must(t, d.n1.WaitReady(within(t, 20*time.Second), 2))
+		testnet.Must(t, d.n1.TakeOver(testnet.Within(t, 30*time.Second)))
+		testnet.Must(t, d.n1.WaitReady(testnet.Within(t, 20*time.Second), 2))
 		if i == 0 {
-			testnet.Must(t, d.n2.TakeOver(within(t, 30*time.Second)))
+			testnet.Must(t, d.n2.TakeOver(testnet.Within(t, 30*time.Second)))
 		}
 	}
 	for i, p := range pings {
@@ -49,7 +49,7 @@ func TestTakeoverLosesNothing(t *testing.T) {
 		}
 	}
 	for _, n := range []*lab.Node{d.n1, d.n2} {
-		_, err := n.WaitStatus(within(t, 10*time.Second), func(s status.Status) error {
+		_, err := n.WaitStatus(testnet.Within(t, 10*time.Second), func(s status.Status) error {
 			for _, p := range s.Ports {
 				if l := p.Socket; l.RXDropped+l.RingFull+l.FillEmpty+l.TXInvalid != 0 {
 					return fmt.Errorf("port %s lost frames: %+v", p.Device, l)

@@ -34,12 +34,12 @@ func TestKindIsAbsent(t *testing.T) {
 	a, b := c.addPod(c.n1, "a"), c.addPod(c.n2, "b")
 	c.removeKind(v1alpha1.ResourceNeighbors)
 	for _, n := range c.Nodes() {
-		testnet.Must(t, n.Start(within(t, 20*time.Second)))
+		testnet.Must(t, n.Start(testnet.Within(t, 20*time.Second)))
 	}
 	c.wantAbsent(v1alpha1.ResourceNeighbors, 0)
 	c.installKind(v1alpha1.ResourceNeighbors)
 	for _, n := range c.Nodes() {
-		testnet.Must(t, n.WaitReady(within(t, time.Minute), 1))
+		testnet.Must(t, n.WaitReady(testnet.Within(t, time.Minute), 1))
 	}
 	c.wantImplied(time.Minute)
 	c.reaches(a, b)
@@ -58,11 +58,11 @@ func TestKindIsAbsent(t *testing.T) {
 	}
 	c.removeKind(v1alpha1.ResourceNeighbors) // and every object of it
 	for _, n := range c.Nodes() {
-		testnet.Must(t, n.Start(within(t, 20*time.Second)))
+		testnet.Must(t, n.Start(testnet.Within(t, 20*time.Second)))
 	}
 	c.wantAbsent(v1alpha1.ResourceNeighbors, 1)
 	for _, p := range []*lab.Pod{a, b} {
-		if _, err := p.Run(within(t, 10*time.Second), "ip", "neigh", "flush", "all"); err != nil {
+		if _, err := p.Run(testnet.Within(t, 10*time.Second), "ip", "neigh", "flush", "all"); err != nil {
 			t.Error(err)
 		}
 	}
@@ -70,7 +70,7 @@ func TestKindIsAbsent(t *testing.T) {
 	c.reaches(b, a)
 	c.installKind(v1alpha1.ResourceNeighbors)
 	for _, n := range c.Nodes() {
-		testnet.Must(t, n.WaitReady(within(t, time.Minute), 1))
+		testnet.Must(t, n.WaitReady(testnet.Within(t, time.Minute), 1))
 	}
 	c.wantImplied(time.Minute)
 	c.reaches(a, b)
@@ -82,7 +82,7 @@ func (c *cluster) wantAbsent(resource string, ports int) {
 	c.t.Helper()
 	name := resource + "." + v1alpha1.Group + ": "
 	for _, n := range c.Nodes() {
-		_, err := n.WaitStatus(within(c.t, 30*time.Second), func(s status.Status) error {
+		_, err := n.WaitStatus(testnet.Within(c.t, 30*time.Second), func(s status.Status) error {
 			up := 0
 			for _, p := range s.Ports {
 				if p.Up && p.Error == "" && len(p.Sockets) > 0 {

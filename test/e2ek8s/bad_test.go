@@ -30,13 +30,13 @@ func TestBadObjectsPastTheServer(t *testing.T) {
 	}
 	c.server.Bypass(t)
 	endpoint := func(name, mac string, ips ...v1alpha1.IPAddress) error {
-		return c.api.Create(within(t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceNetworkEndpoints, Namespace: lab.EndpointNamespace},
+		return c.api.Create(testnet.Within(t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceNetworkEndpoints, Namespace: lab.EndpointNamespace},
 			&v1alpha1.NetworkEndpoint{TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetworkEndpoint},
 				ObjectMeta: metav1.ObjectMeta{Name: name},
 				Spec:       v1alpha1.NetworkEndpointSpec{Network: "red", NodeName: "node1", MAC: v1alpha1.MACAddress(mac), Addresses: ips, Interface: "x-" + name}})
 	}
 	network := func(name string, id int32, prefix string) error {
-		return c.api.Create(within(t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceNetworks},
+		return c.api.Create(testnet.Within(t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceNetworks},
 			&v1alpha1.Network{TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetwork},
 				ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.NetworkSpec{ID: id, Prefixes: []v1alpha1.Prefix{v1alpha1.Prefix(prefix)}}})
 	}
@@ -52,13 +52,13 @@ func TestBadObjectsPastTheServer(t *testing.T) {
 	fdb := &v1alpha1.FDBEntry{ObjectMeta: objectMeta("red.nonsense"), TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindFDBEntry},
 		Spec: v1alpha1.FDBEntrySpec{Network: "red", MAC: "nonsense", Source: "guessed"}, Status: &v1alpha1.FDBEntryStatus{ManagingNode: "node2"}}
 	c.eventually(30*time.Second, "a bad FDBEntry to go through", func() error {
-		return c.api.Create(within(t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceFDBEntries}, fdb)
+		return c.api.Create(testnet.Within(t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceFDBEntries}, fdb)
 	})
 	neighbor := &v1alpha1.Neighbor{ObjectMeta: objectMeta("red.mapped"), TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNeighbor},
 		Spec:   v1alpha1.NeighborSpec{Network: "red", IP: "::ffff:10.0.0.12", Source: "static"},
 		Status: &v1alpha1.NeighborStatus{ManagingNode: "node2", MAC: "02:00:00:00:00:0C"}}
 	c.eventually(30*time.Second, "a bad Neighbor to go through", func() error {
-		return c.api.Create(within(t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceNeighbors}, neighbor)
+		return c.api.Create(testnet.Within(t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceNeighbors}, neighbor)
 	})
 	for name, field := range bad {
 		c.eventually(20*time.Second, "endpoint "+name+" to be refused", func() error {
@@ -73,7 +73,7 @@ func TestBadObjectsPastTheServer(t *testing.T) {
 			return nil
 		})
 	}
-	_, err := c.n2.WaitStatus(within(t, 20*time.Second), func(s status.Status) error {
+	_, err := c.n2.WaitStatus(testnet.Within(t, 20*time.Second), func(s status.Status) error {
 		all := strings.Join(s.Problems, "\n")
 		for _, want := range []string{"Network hostbits", "Network big", "FDBEntry red.nonsense", "Neighbor red.mapped"} {
 			if !strings.Contains(all, want) {
@@ -87,8 +87,8 @@ func TestBadObjectsPastTheServer(t *testing.T) {
 	c.eventually(20*time.Second, "the bad bindings to report what is wrong with them", func() error {
 		var f v1alpha1.FDBEntry
 		var n v1alpha1.Neighbor
-		err := errors.Join(c.api.Get(within(t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceFDBEntries}, fdb.Name, &f),
-			c.api.Get(within(t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceNeighbors}, neighbor.Name, &n))
+		err := errors.Join(c.api.Get(testnet.Within(t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceFDBEntries}, fdb.Name, &f),
+			c.api.Get(testnet.Within(t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceNeighbors}, neighbor.Name, &n))
 		if err != nil {
 			return err
 		}
@@ -103,7 +103,7 @@ func TestBadObjectsPastTheServer(t *testing.T) {
 	for name, kind := range map[string]string{"hostbits": "Ready=False", "big": "Ready=False", "twin": "DuplicateID=True", "red": "Ready=True"} {
 		c.eventually(time.Minute, "Network "+name+" to have "+kind, func() error {
 			var n v1alpha1.Network
-			if err := c.api.Get(within(t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceNetworks}, name, &n); err != nil {
+			if err := c.api.Get(testnet.Within(t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceNetworks}, name, &n); err != nil {
 				return err
 			}
 			for _, x := range n.Status.Conditions {

@@ -75,7 +75,7 @@ func TestGuestBridgesTwoPorts(t *testing.T) {
 // dropped is how many frames of a pod's port ended for a reason.
 func (l *learnLab) dropped(n *lab.Node, pod, reason string) uint64 {
 	l.t.Helper()
-	s, err := n.Status(within(l.t, 10*time.Second))
+	s, err := n.Status(testnet.Within(l.t, 10*time.Second))
 	testnet.Must(l.t, err)
 	for _, p := range s.Ports {
 		if p.Endpoint == "default/"+pod {

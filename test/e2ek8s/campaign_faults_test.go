@@ -114,7 +114,7 @@ func (c *campaign) faults(p *witness) []fault {
 		{"netlink overflows", agent, func() func() { return c.overflow(n) }},
 		{"ten more agents", agent, func() func() { return c.crowd(n) }},
 		{"agent upgraded", agent, func() func() {
-			done, ctx := make(chan error, 1), within(c.t, time.Minute)
+			done, ctx := make(chan error, 1), testnet.Within(c.t, time.Minute)
 			go func() { done <- n.TakeOver(ctx) }()
 			return func() { c.upgrades = append(c.upgrades, done) } // it may wait for the API server
 		}},
@@ -165,7 +165,7 @@ func (c *campaign) overflow(n *lab.Node) (undo func()) {
 // crowd starts further agents of the same node, which have to give up.
 func (c *campaign) crowd(n *lab.Node) (undo func()) {
 	var group sync.WaitGroup
-	ctx := within(c.t, time.Minute)
+	ctx := testnet.Within(c.t, time.Minute)
 	for range 10 {
 		group.Go(func() {
 			if out, err := n.Command(ctx, picot, n.Args()...).CombinedOutput(); err == nil || ctx.Err() != nil {
@@ -222,7 +222,7 @@ func (c *campaign) limitMemory(n *lab.Node) (undo func()) {
 	c.t.Cleanup(release)
 	return func() {
 		release()
-		if _, err := n.WaitStatus(within(c.t, time.Minute), func(status.Status) error { return nil }); err != nil {
+		if _, err := n.WaitStatus(testnet.Within(c.t, time.Minute), func(status.Status) error { return nil }); err != nil {
 			c.count["killed for its memory"]++
 			testnet.Must(c.t, n.Start(c.t.Context()))
 		}

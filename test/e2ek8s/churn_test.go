@@ -54,7 +54,7 @@ func TestChurn(t *testing.T) {
 	testnet.Must(t, c.AddNetwork("red", 100, []string{"10.1.0.0/16", "fd00:11::/64"}, ""))
 	c.start(0)
 	resource := client.Resource{Name: v1alpha1.ResourceNetworkEndpoints, Namespace: lab.EndpointNamespace}
-	create := func(i int) error { return c.api.Create(within(t, 30*time.Second), resource, manyEndpoint(i)) }
+	create := func(i int) error { return c.api.Create(testnet.Within(t, 30*time.Second), resource, manyEndpoint(i)) }
 	began := time.Now()
 	var group sync.WaitGroup
 	errs := make(chan error, many)
@@ -113,7 +113,7 @@ func TestChurn(t *testing.T) {
 		mu.Unlock()
 		deleted++
 		group.Go(func() {
-			errs <- c.api.Delete(within(t, 30*time.Second), resource, fmt.Sprintf("many-%d", i), "", "")
+			errs <- c.api.Delete(testnet.Within(t, 30*time.Second), resource, fmt.Sprintf("many-%d", i), "", "")
 			<-inFlight
 		})
 	}

@@ -29,13 +29,13 @@ func (c *cluster) plant(source v1alpha1.Source, node, mac string, ips ...string)
 	f := &v1alpha1.FDBEntry{ObjectMeta: objectMeta(name("red", mac)), TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindFDBEntry},
 		Spec:   v1alpha1.FDBEntrySpec{Network: "red", MAC: v1alpha1.MACAddress(mac), Source: source},
 		Status: &v1alpha1.FDBEntryStatus{Endpoint: ref, ManagingNode: node}}
-	testnet.Must(c.t, c.api.Create(within(c.t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceFDBEntries}, f))
+	testnet.Must(c.t, c.api.Create(testnet.Within(c.t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceFDBEntries}, f))
 	uids = map[string]string{mac: string(f.UID)}
 	for _, ip := range ips {
 		n := &v1alpha1.Neighbor{ObjectMeta: objectMeta(name("red", ip)), TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNeighbor},
 			Spec:   v1alpha1.NeighborSpec{Network: "red", IP: v1alpha1.IPAddress(ip), Source: source},
 			Status: &v1alpha1.NeighborStatus{Endpoint: ref, ManagingNode: node, MAC: v1alpha1.MACAddress(mac)}}
-		testnet.Must(c.t, c.api.Create(within(c.t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceNeighbors}, n))
+		testnet.Must(c.t, c.api.Create(testnet.Within(c.t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceNeighbors}, n))
 		uids[ip] = string(n.UID)
 	}
 	return uids
@@ -49,7 +49,7 @@ var remoteIPs = []string{"10.0.0.33", "fd00:10::33"}
 // uproot deletes what plant wrote, as far as it is there.
 func (c *cluster) uproot(mac string, ips ...string) error {
 	remove := func(kind, key string) error {
-		err := c.api.Delete(within(c.t, 10*time.Second), client.Resource{Name: kind}, name("red", key), "", "")
+		err := c.api.Delete(testnet.Within(c.t, 10*time.Second), client.Resource{Name: kind}, name("red", key), "", "")
 		if apierrors.IsNotFound(err) {
 			return nil
 		}
@@ -74,7 +74,7 @@ func TestStaticClaimsLearned(t *testing.T) {
 	pods := []*lab.Pod{c.addPod(c.n1, "a"), c.addPod(c.n2, "c")}
 	// node2 later: what it learned behind an endpoint that is not there it would
 	// delete, and may do so first.
-	testnet.Must(t, c.n1.Start(within(t, 20*time.Second)))
+	testnet.Must(t, c.n1.Start(testnet.Within(t, 20*time.Second)))
 	c.eventually(20*time.Second, "the claim", func() error {
 		_, fdb, neighbors := c.lists()
 		for _, f := range fdb {
@@ -89,9 +89,9 @@ func TestStaticClaimsLearned(t *testing.T) {
 		}
 		return nil
 	})
-	testnet.Must(t, c.n2.Start(within(t, 20*time.Second)))
+	testnet.Must(t, c.n2.Start(testnet.Within(t, 20*time.Second)))
 	for _, p := range pods {
-		testnet.Must(t, p.Node.WaitReady(within(t, time.Minute), 1))
+		testnet.Must(t, p.Node.WaitReady(testnet.Within(t, time.Minute), 1))
 		c.wantReady(p)
 	}
 	// The Network owns what an agent creates; the planted ones had no owner.
@@ -163,7 +163,7 @@ func TestTwoStaticClaims(t *testing.T) {
 		t.Errorf("%d entries of %s", held, a.MAC)
 	}
 	c.reaches(d, a)
-	testnet.Must(t, c.DeletePod(within(t, 20*time.Second), a))
+	testnet.Must(t, c.DeletePod(testnet.Within(t, 20*time.Second), a))
 	c.wantGone("a")
 	c.wantReady(f)
 	c.wantImplied(20 * time.Second)

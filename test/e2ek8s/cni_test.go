@@ -138,7 +138,7 @@ func (c *cluster) wantNothing() {
 			return fmt.Errorf("%d endpoints, %d FDB entries, %d neighbours", len(endpoints), len(fdb), len(neighbors))
 		}
 		for _, n := range c.Nodes() {
-			out, err := n.Run(within(c.t, 10*time.Second), "ip", "-brief", "link", "show", "type", "veth")
+			out, err := n.Run(testnet.Within(c.t, 10*time.Second), "ip", "-brief", "link", "show", "type", "veth")
 			if err != nil {
 				return err
 			}

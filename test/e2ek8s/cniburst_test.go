@@ -127,7 +127,7 @@ func TestCNIAgentIsKilled(t *testing.T) {
 		var err error
 		for range 3 {
 			time.Sleep(200 * time.Millisecond) // anywhere in their way
-			err = errors.Join(err, c.n1.Kill(), c.n1.Start(within(t, time.Minute)))
+			err = errors.Join(err, c.n1.Kill(), c.n1.Start(testnet.Within(t, time.Minute)))
 		}
 		killed <- err
 	}()
@@ -138,7 +138,7 @@ func TestCNIAgentIsKilled(t *testing.T) {
 	}
 	testnet.Must(t, c.n1.Kill())
 	c.detachAll(all)
-	testnet.Must(t, c.n1.Start(within(t, time.Minute)))
+	testnet.Must(t, c.n1.Start(testnet.Within(t, time.Minute)))
 	c.eventually(2*time.Minute, "the agent to delete what its pods left", func() error {
 		if endpoints, _, _ := c.lists(); len(endpoints) > 0 {
 			return fmt.Errorf("%d endpoints", len(endpoints))

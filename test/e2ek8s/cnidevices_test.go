@@ -31,7 +31,7 @@ const offer = " alias picot.dev/allowed-namespaces=other,default"
 func (r *cri) ip(commands ...string) {
 	r.c.t.Helper()
 	for _, args := range commands {
-		_, err := r.node.Run(within(r.c.t, time.Minute), "ip", strings.Fields(args)...)
+		_, err := r.node.Run(testnet.Within(r.c.t, time.Minute), "ip", strings.Fields(args)...)
 		testnet.Must(r.c.t, err)
 	}
 }
@@ -214,7 +214,7 @@ func TestCNIExistingDevice(t *testing.T) {
 
 	// After a DEL without an agent the next pod gets the device.
 	_, err = r.add(list, a)
-	testnet.Must(t, err, c.n1.Kill(), r.del(list, a), c.n1.Start(within(t, time.Minute)))
+	testnet.Must(t, err, c.n1.Kill(), r.del(list, a), c.n1.Start(testnet.Within(t, time.Minute)))
 	c.attachAll([]*member{{cri: r, list: list, sandbox: b}})
 	testnet.Must(t, r.check(list, b), r.del(list, b))
 	restored("DEL of the next pod")
@@ -246,7 +246,7 @@ func TestCNITakesNoDeviceOfOthers(t *testing.T) {
 	c := newCluster(t)
 	c.addRed()
 	manual := c.addPod(c.n1, "a")
-	testnet.Must(t, c.n1.Start(within(t, time.Minute)), c.n1.WaitReady(within(t, time.Minute), 1))
+	testnet.Must(t, c.n1.Start(testnet.Within(t, time.Minute)), c.n1.WaitReady(testnet.Within(t, time.Minute), 1))
 	r := c.runtime(c.n1)
 	victim, thief := r.sandbox("victim", ""), r.sandbox("thief", "")
 	red := r.list("1.1.0", `"network": "red"`)

@@ -125,11 +125,11 @@ func TestDamping(t *testing.T) {
 	l.staysAt(s, nodes[at].Name, 2*time.Second)
 	l.reachesHost(s, wires[at])
 	stop()
-	if out, err := nodes[1-at].Run(within(t, 10*time.Second), picot, "fdb", "clear", "red", s.mac.String(), "--run-dir", nodes[1-at].RunDir()); err == nil {
+	if out, err := nodes[1-at].Run(testnet.Within(t, 10*time.Second), picot, "fdb", "clear", "red", s.mac.String(), "--run-dir", nodes[1-at].RunDir()); err == nil {
 		t.Errorf("the other node cleared it: %s", out)
 	}
 	for _, key := range []string{s.mac.String(), s.v4.String()} {
-		_, err := nodes[at].Run(within(t, 10*time.Second), picot, "fdb", "clear", "red", key, "--run-dir", nodes[at].RunDir())
+		_, err := nodes[at].Run(testnet.Within(t, 10*time.Second), picot, "fdb", "clear", "red", key, "--run-dir", nodes[at].RunDir())
 		testnet.Must(t, err)
 	}
 	l.eventually(20*time.Second, "the release by command", func() error {

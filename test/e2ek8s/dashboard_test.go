@@ -40,15 +40,15 @@ func TestDashboardAndAlerts(t *testing.T) {
 		testnet.Must(t, ping.Start())
 		defer func() { _ = ping.Process.Kill(); _ = ping.Wait() }()
 	}
-	_, err := c.n1.WaitStatus(within(t, time.Minute), func(s status.Status) error {
+	_, err := c.n1.WaitStatus(testnet.Within(t, time.Minute), func(s status.Status) error {
 		if len(s.Nodes) == 0 || s.Nodes[0].RTT == 0 {
 			return errors.New("the other node was not probed yet")
 		}
 		return nil
 	})
 	testnet.Must(t, err)
-	testnet.Must(t, c.n2.Stop(within(t, time.Minute))) // probes are lost
-	overflow := func() {                               // more frames than a ring holds
+	testnet.Must(t, c.n2.Stop(testnet.Within(t, time.Minute))) // probes are lost
+	overflow := func() {                                       // more frames than a ring holds
 		testnet.Must(t, unix.Kill(c.n1.PID(), unix.SIGSTOP))
 		_, err := pods[0].Run(t.Context(), "bash", "-ec", "ip neigh replace 10.0.0.99 lladdr "+pods[1].MAC+" dev eth0; for i in {1..3000}; do echo; done >/dev/udp/10.0.0.99/9")
 		testnet.Must(t, errors.Join(err, unix.Kill(c.n1.PID(), unix.SIGCONT)))
@@ -64,7 +64,7 @@ func TestDashboardAndAlerts(t *testing.T) {
 	}
 	testnet.Must(t, json.Unmarshal(text, &dashboard))
 	hasData := func(expr string) error {
-		out, err := c.n1.Run(within(t, 20*time.Second), "promtool", "query", "instant", "http://"+server, expr)
+		out, err := c.n1.Run(testnet.Within(t, 20*time.Second), "promtool", "query", "instant", "http://"+server, expr)
 		if err == nil && strings.TrimSpace(out) == "" {
 			err = fmt.Errorf("no data: %s", expr)
 		}

@@ -60,13 +60,13 @@ func (c *cluster) wantAlive(n, at *lab.Node, alive bool) {
 	c.t.Helper()
 	c.eventually(30*time.Second, fmt.Sprintf("Alive of %s to be %t", n.Name, alive), func() error {
 		var o v1alpha1.SRv6Node
-		if err := c.api.Get(within(c.t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceSRv6Nodes}, n.Name, &o); err != nil {
+		if err := c.api.Get(testnet.Within(c.t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceSRv6Nodes}, n.Name, &o); err != nil {
 			return err
 		}
 		if meta.IsStatusConditionTrue(o.Status.Conditions, v1alpha1.ConditionAlive) != alive {
 			return fmt.Errorf("conditions %+v", o.Status.Conditions)
 		}
-		s, err := at.Status(within(c.t, 10*time.Second))
+		s, err := at.Status(testnet.Within(c.t, 10*time.Second))
 		if err != nil {
 			return err
 		}
@@ -215,7 +215,7 @@ func (l *learnLab) silentHost() host {
 	l.t.Helper()
 	s := host{mac: l.deviceMAC(l.vm2), v4: netip.MustParseAddr("10.0.0.90"), v6: netip.MustParseAddr("fd00:10::90")}
 	for _, a := range []string{"10.0.0.90/24", "fd00:10::90/64"} {
-		_, err := l.vm2.Run(within(l.t, 10*time.Second), "ip", "addr", "add", a, "dev", lab.PodDevice, "nodad")
+		_, err := l.vm2.Run(testnet.Within(l.t, 10*time.Second), "ip", "addr", "add", a, "dev", lab.PodDevice, "nodad")
 		testnet.Must(l.t, err)
 	}
 	stop := l.w2.repeat(200*time.Millisecond, s.garp(l.t), s.na(l.t, 0x20))
@@ -229,7 +229,7 @@ func (l *learnLab) wantReachable(s host) {
 	l.t.Helper()
 	for _, a := range []netip.Addr{s.v4, s.v6} {
 		l.eventually(30*time.Second, fmt.Sprintf("c reaches %s", a), func() error {
-			_, err := l.c.Run(within(l.t, 10*time.Second), "ping", "-c", "1", "-W", "1", a.String())
+			_, err := l.c.Run(testnet.Within(l.t, 10*time.Second), "ping", "-c", "1", "-W", "1", a.String())
 			return err
 		})
 	}
@@ -240,9 +240,9 @@ func (l *learnLab) wantReachable(s host) {
 func (l *learnLab) freeze(s host) {
 	l.t.Helper()
 	patch := []byte(fmt.Sprintf(`{"status":{"frozenUntil":%q}}`, time.Now().Add(time.Hour).UTC().Format("2006-01-02T15:04:05.000000Z")))
-	testnet.Must(l.t, l.api.Patch(within(l.t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceFDBEntries}, name("red", s.mac.String()), "", patch, &v1alpha1.FDBEntry{}))
+	testnet.Must(l.t, l.api.Patch(testnet.Within(l.t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceFDBEntries}, name("red", s.mac.String()), "", patch, &v1alpha1.FDBEntry{}))
 	for _, ip := range []netip.Addr{s.v4, s.v6} {
-		testnet.Must(l.t, l.api.Patch(within(l.t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceNeighbors}, name("red", ip.String()), "", patch, &v1alpha1.Neighbor{}))
+		testnet.Must(l.t, l.api.Patch(testnet.Within(l.t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceNeighbors}, name("red", ip.String()), "", patch, &v1alpha1.Neighbor{}))
 	}
 }
 
@@ -265,7 +265,7 @@ func TestDeadNode(t *testing.T) {
 	l.freeze(moving)
 	l.eventually(20*time.Second, "node1 to refuse a frozen host", func() error {
 		l.w1.send(moving.garp(t))
-		s, err := l.n1.Status(within(t, 10*time.Second))
+		s, err := l.n1.Status(testnet.Within(t, 10*time.Second))
 		if err != nil || s.Learning == nil || s.Learning.Refused["frozen"] == 0 {
 			return fmt.Errorf("learning %+v, %w", s.Learning, cmp.Or(err, errThere))
 		}

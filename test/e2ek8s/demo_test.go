@@ -17,7 +17,7 @@ func TestDemo(t *testing.T) {
 	t.Parallel()
 	testnet.RequireRoot(t)
 	s := apitest.Start(t, apitest.Options{})
-	out, err := exec.CommandContext(within(t, 3*time.Minute), picot, "demo", "--kubeconfig", s.Kubeconfig, "--json").Output()
+	out, err := exec.CommandContext(testnet.Within(t, 3*time.Minute), picot, "demo", "--kubeconfig", s.Kubeconfig, "--json").Output()
 	var r struct {
 		OK     bool
 		Checks []any

@@ -21,7 +21,7 @@ import (
 func (c *cluster) failures(n *lab.Node) map[string]doctor.Check {
 	c.t.Helper()
 	args := append([]string{"doctor", "-o", "json"}, n.Args()[1:]...)
-	out, err := n.Command(within(c.t, time.Minute), picot, args...).Output()
+	out, err := n.Command(testnet.Within(c.t, time.Minute), picot, args...).Output()
 	var exit *exec.ExitError
 	if err != nil && !errors.As(err, &exit) {
 		c.t.Fatal(err)

@@ -18,7 +18,7 @@ import (
 func (l *learnLab) addOpenPod(name string) *wire {
 	l.t.Helper()
 	p := l.addPod(l.n1, name, func(o *lab.PodOptions) { o.MAC, o.Addresses = "", nil })
-	testnet.Must(l.t, l.n1.WaitReady(within(l.t, time.Minute), 3))
+	testnet.Must(l.t, l.n1.WaitReady(testnet.Within(l.t, time.Minute), 3))
 	return l.newWire(p)
 }
 
@@ -28,7 +28,7 @@ func (l *learnLab) host(p *lab.Pod, w *wire, n int) host {
 	s := hostN(n)
 	s.mac = l.deviceMAC(p)
 	for _, a := range []string{s.v4.String() + "/24", s.v6.String() + "/64"} {
-		_, err := p.Run(within(l.t, 10*time.Second), "ip", "addr", "add", a, "dev", lab.PodDevice, "nodad")
+		_, err := p.Run(testnet.Within(l.t, 10*time.Second), "ip", "addr", "add", a, "dev", lab.PodDevice, "nodad")
 		testnet.Must(l.t, err)
 	}
 	w.send(s.garp(l.t))
@@ -206,7 +206,7 @@ func TestSilentHost(t *testing.T) {
 	s.mac = l.deviceMAC(l.vm1)
 	run := func(args ...string) {
 		t.Helper()
-		_, err := l.vm1.Run(within(t, 10*time.Second), args[0], args[1:]...)
+		_, err := l.vm1.Run(testnet.Within(t, 10*time.Second), args[0], args[1:]...)
 		testnet.Must(t, err)
 	}
 	run("sysctl", "-w", "net.ipv6.conf."+lab.PodDevice+".accept_dad=1", "net.ipv6.conf."+lab.PodDevice+".dad_transmits=1",
@@ -216,7 +216,7 @@ func TestSilentHost(t *testing.T) {
 	run("ip", "addr", "add", s.v4.String()+"/24", "dev", lab.PodDevice)
 	l.wantHolder(s, "node1", s.v4, s.v6)
 	for _, ip := range []netip.Addr{s.v4, s.v6} {
-		_, err := l.c.Run(within(t, 20*time.Second), "ping", "-c", "1", "-W", "5", ip.String())
+		_, err := l.c.Run(testnet.Within(t, 20*time.Second), "ping", "-c", "1", "-W", "5", ip.String())
 		testnet.Must(t, err)
 	}
 }

@@ -44,8 +44,8 @@ func TestWatchExpired(t *testing.T) {
 	c.way.Cut()
 	testnet.Must(t, c.uproot(remoteMAC, remoteIPs...))
 	endpoints := client.Resource{Name: v1alpha1.ResourceNetworkEndpoints, Namespace: lab.EndpointNamespace}
-	testnet.Must(t, c.api.Delete(within(t, 10*time.Second), endpoints, pods[3].Name, "", ""))
-	testnet.Must(t, c.api.Create(within(t, 10*time.Second), endpoints, &v1alpha1.NetworkEndpoint{
+	testnet.Must(t, c.api.Delete(testnet.Within(t, 10*time.Second), endpoints, pods[3].Name, "", ""))
+	testnet.Must(t, c.api.Create(testnet.Within(t, 10*time.Second), endpoints, &v1alpha1.NetworkEndpoint{
 		TypeMeta:   metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetworkEndpoint},
 		ObjectMeta: metav1.ObjectMeta{Name: "e"},
 		Spec: v1alpha1.NetworkEndpointSpec{Network: "red", NodeName: "node2", MAC: "02:00:00:00:00:0e", Segment: 7,
@@ -55,7 +55,7 @@ func TestWatchExpired(t *testing.T) {
 	c.server.Restart(t)
 	c.server.Compact(t)
 	for _, n := range c.Nodes() {
-		if s, err := n.Status(within(t, 10*time.Second)); err != nil || !s.Ready || len(s.Ports) != 2 {
+		if s, err := n.Status(testnet.Within(t, 10*time.Second)); err != nil || !s.Ready || len(s.Ports) != 2 {
 			t.Errorf("%s while its watches are broken: ready %t, %d ports, %v", n.Name, s.Ready, len(s.Ports), err)
 		}
 		testnet.Must(t, c.knows(n, remoteMAC, true))

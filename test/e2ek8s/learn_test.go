@@ -55,12 +55,12 @@ func newLearnLab(t *testing.T, args ...string) *learnLab {
 	l.vm1, l.vm2 = l.addPod(l.n1, "vm1", open), l.addPod(l.n2, "vm2", open)
 	l.c = l.addPod(l.n1, "c")
 	for i, n := range []*lab.Node{l.n1, l.n2} {
-		testnet.Must(t, n.Start(within(t, 20*time.Second)))
-		testnet.Must(t, n.WaitReady(within(t, time.Minute), 2-i))
+		testnet.Must(t, n.Start(testnet.Within(t, 20*time.Second)))
+		testnet.Must(t, n.WaitReady(testnet.Within(t, time.Minute), 2-i))
 	}
 	l.wantReady(l.c)
 	for _, n := range l.Nodes() {
-		_, err := n.WaitStatus(within(t, time.Minute), func(s status.Status) error {
+		_, err := n.WaitStatus(testnet.Within(t, time.Minute), func(s status.Status) error {
 			if s.Learning == nil || !s.Learning.Open {
 				return fmt.Errorf("learning %+v", s.Learning)
 			}
@@ -76,7 +76,7 @@ func newLearnLab(t *testing.T, args ...string) *learnLab {
 func (c *cluster) fdbEntry(mac net.HardwareAddr) *v1alpha1.FDBEntry {
 	c.t.Helper()
 	var o v1alpha1.FDBEntry
-	err := c.api.Get(within(c.t, time.Minute), client.Resource{Name: v1alpha1.ResourceFDBEntries}, name("red", mac.String()), &o)
+	err := c.api.Get(testnet.Within(c.t, time.Minute), client.Resource{Name: v1alpha1.ResourceFDBEntries}, name("red", mac.String()), &o)
 	if apierrors.IsNotFound(err) {
 		return nil
 	}
@@ -87,7 +87,7 @@ func (c *cluster) fdbEntry(mac net.HardwareAddr) *v1alpha1.FDBEntry {
 func (c *cluster) neighbor(ip netip.Addr) *v1alpha1.Neighbor {
 	c.t.Helper()
 	var o v1alpha1.Neighbor
-	err := c.api.Get(within(c.t, time.Minute), client.Resource{Name: v1alpha1.ResourceNeighbors}, name("red", ip.String()), &o)
+	err := c.api.Get(testnet.Within(c.t, time.Minute), client.Resource{Name: v1alpha1.ResourceNeighbors}, name("red", ip.String()), &o)
 	if apierrors.IsNotFound(err) {
 		return nil
 	}
@@ -169,7 +169,7 @@ func (c *cluster) roundTrip() string {
 	var round []time.Duration
 	for range 50 {
 		began := time.Now()
-		testnet.Must(c.t, c.api.Get(within(c.t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceNetworks}, "red", &v1alpha1.Network{}))
+		testnet.Must(c.t, c.api.Get(testnet.Within(c.t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceNetworks}, "red", &v1alpha1.Network{}))
 		round = append(round, time.Since(began))
 	}
 	return percentiles(round)
@@ -208,7 +208,7 @@ func TestMoves(t *testing.T) {
 		t.Logf("%s: from the announcement to the third pod's first datagram on the new node: %s", kind.name, percentiles(took))
 	}
 	var moves []status.Move
-	body, err := control.Get(within(t, 10*time.Second), l.n2.RunDir(), "/moves")
+	body, err := control.Get(testnet.Within(t, 10*time.Second), l.n2.RunDir(), "/moves")
 	testnet.Must(t, err)
 	testnet.Must(t, json.Unmarshal(body, &moves))
 	if len(moves) < 2*number || moves[0].Node != "node2" || moves[0].FromNode != "node1" || moves[0].Network != "red" {
@@ -287,7 +287,7 @@ func TestLivesAndEnds(t *testing.T) {
 	// A real stack that no one has speak after its first word: it answers.
 	silent := host{mac: l.deviceMAC(l.vm2), v4: netip.MustParseAddr("10.0.0.90"), v6: netip.MustParseAddr("fd00:10::90")}
 	for _, a := range []string{"10.0.0.90/24", "fd00:10::90/64"} {
-		_, err := l.vm2.Run(within(t, 10*time.Second), "ip", "addr", "add", a, "dev", lab.PodDevice, "nodad")
+		_, err := l.vm2.Run(testnet.Within(t, 10*time.Second), "ip", "addr", "add", a, "dev", lab.PodDevice, "nodad")
 		testnet.Must(t, err)
 	}
 	l.w2.send(silent.garp(t))
@@ -329,7 +329,7 @@ func TestLivesAndEnds(t *testing.T) {
 		t.Errorf("the static binding of c was written: %v", got)
 	}
 	for _, a := range []netip.Addr{silent.v4, silent.v6} {
-		_, err := l.c.Run(within(t, 20*time.Second), "ping", "-c", "3", "-W", "2", a.String())
+		_, err := l.c.Run(testnet.Within(t, 20*time.Second), "ping", "-c", "3", "-W", "2", a.String())
 		testnet.Must(t, err)
 	}
 }
@@ -358,7 +358,7 @@ func (c *cluster) reasons(endpoint string) (all []string) {
 	r, err := rest.RESTClientFor(config)
 	testnet.Must(c.t, err)
 	var list corev1.EventList
-	testnet.Must(c.t, r.Get().Resource("events").Do(within(c.t, 10*time.Second)).Into(&list))
+	testnet.Must(c.t, r.Get().Resource("events").Do(testnet.Within(c.t, 10*time.Second)).Into(&list))
 	for _, e := range list.Items {
 		if e.InvolvedObject.Name == endpoint {
 			all = append(all, e.Reason)

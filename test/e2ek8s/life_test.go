@@ -29,7 +29,7 @@ func TestLifeOfEndpoints(t *testing.T) {
 	}
 
 	b := pods[1]
-	testnet.Must(t, c.DeletePod(within(t, 20*time.Second), b))
+	testnet.Must(t, c.DeletePod(testnet.Within(t, 20*time.Second), b))
 	c.wantGone("b")
 	c.wantImplied(20 * time.Second)
 	gone := map[string]int{"patch networkendpoints": 5, "delete fdbentries": 1, "delete neighbors": 2}
@@ -56,7 +56,7 @@ func TestLifeOfEndpoints(t *testing.T) {
 	}
 	c.reaches(pods[0], pods[2])
 	for _, a := range b.Addresses {
-		if out, err := pods[0].Run(within(t, 10*time.Second), "ping", "-c", "1", "-W", "1", a.String()); err == nil {
+		if out, err := pods[0].Run(testnet.Within(t, 10*time.Second), "ping", "-c", "1", "-W", "1", a.String()); err == nil {
 			t.Errorf("a deleted pod answers at %s:\n%s", a, out)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apitest"
 	"picot.dev/picot/k8s/client"
@@ -24,7 +25,7 @@ func TestNodesGetTheirSRv6Nodes(t *testing.T) {
 	c := newClusterWith(t, apitest.Options{}, "--locator-pool", "2001:db8:0:2::/64")
 	nodes := client.Resource{Name: v1alpha1.ResourceSRv6Nodes}
 	for _, n := range c.Nodes() {
-		if err := c.api.Delete(within(t, 10*time.Second), nodes, n.Name, "", ""); err != nil && !apierrors.IsNotFound(err) {
+		if err := c.api.Delete(testnet.Within(t, 10*time.Second), nodes, n.Name, "", ""); err != nil && !apierrors.IsNotFound(err) {
 			t.Fatal(err)
 		}
 	}
@@ -37,7 +38,7 @@ func TestNodesGetTheirSRv6Nodes(t *testing.T) {
 	for _, n := range []*lab.Node{c.n1, c.n2} {
 		c.eventually(20*time.Second, "the SRv6Node of "+n.Name, func() error {
 			var o v1alpha1.SRv6Node
-			err := c.api.Get(within(t, 10*time.Second), nodes, n.Name, &o)
+			err := c.api.Get(testnet.Within(t, 10*time.Second), nodes, n.Name, &o)
 			if err == nil && (o.Spec.Locator != n.Locator.String() || o.Labels[v1alpha1.ManagedByLabel] != v1alpha1.ManagedByPicot || o.Status.UnderlayMTU == 0) {
 				err = fmt.Errorf("%+v %+v %+v", o.Labels, o.Spec, o.Status)
 			}

@@ -51,7 +51,7 @@ func TestMACFlood(t *testing.T) {
 	stop()
 
 	grown := residentKiB(t, l.n1) - rss
-	s, err := l.n1.Status(within(t, 20*time.Second))
+	s, err := l.n1.Status(testnet.Within(t, 20*time.Second))
 	testnet.Must(t, err)
 	made, spent := 0, l.writes()[written:]
 	for _, w := range spent {
@@ -114,7 +114,7 @@ func (l *learnLab) wave(frames int, random bool) float64 {
 // delivered is how many frames of a pod went to others of its node.
 func (l *learnLab) delivered(p *lab.Pod) uint64 {
 	l.t.Helper()
-	s, err := p.Node.Status(within(l.t, 20*time.Second))
+	s, err := p.Node.Status(testnet.Within(l.t, 20*time.Second))
 	testnet.Must(l.t, err)
 	i := slices.IndexFunc(s.Ports, func(x status.Port) bool { return x.Device == p.Device })
 	if i < 0 {

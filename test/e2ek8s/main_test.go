@@ -160,10 +160,10 @@ func writeKubeconfig(t *testing.T, file string, config *rest.Config) {
 func (c *cluster) start(ports int) {
 	c.t.Helper()
 	for _, n := range c.Nodes() {
-		testnet.Must(c.t, n.Start(within(c.t, 20*time.Second)))
+		testnet.Must(c.t, n.Start(testnet.Within(c.t, 20*time.Second)))
 	}
 	for _, n := range c.Nodes() {
-		testnet.Must(c.t, n.WaitReady(within(c.t, time.Minute), ports))
+		testnet.Must(c.t, n.WaitReady(testnet.Within(c.t, time.Minute), ports))
 	}
 }
 
@@ -216,7 +216,7 @@ func (c *cluster) reaches(from, to *lab.Pod) {
 	c.t.Helper()
 	for _, a := range to.Addresses {
 		c.eventually(20*time.Second, fmt.Sprintf("%s reaches %s at %s", from.Name, to.Name, a), func() error {
-			_, err := from.Run(within(c.t, 10*time.Second), "ping", "-c", "1", "-W", "2", a.String())
+			_, err := from.Run(testnet.Within(c.t, 10*time.Second), "ping", "-c", "1", "-W", "2", a.String())
 			return err
 		})
 	}
@@ -236,7 +236,7 @@ type flood struct {
 
 func (c *cluster) flood(from *lab.Pod, to string) flood {
 	c.t.Helper()
-	f := flood{from.Command(within(c.t, 10*time.Minute), "ping", "-i", "0.01", "-W", "3", "-q", to), &strings.Builder{}}
+	f := flood{from.Command(testnet.Within(c.t, 10*time.Minute), "ping", "-i", "0.01", "-W", "3", "-q", to), &strings.Builder{}}
 	f.cmd.Stdout, f.cmd.Stderr = f.out, f.out
 	testnet.Must(c.t, f.cmd.Start())
 	return f
@@ -274,12 +274,4 @@ func (f flood) end(t *testing.T) {
 	if err != nil || sent == 0 || sent-received > singles || strings.Contains(out, "duplicates") {
 		t.Errorf("%s: %v\n%s", strings.Join(f.cmd.Args, " "), err, out)
 	}
-}
-
-// within is a context for one step of a test. A busy machine gets some minutes for it.
-func within(t *testing.T, d time.Duration) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), max(d, 4*time.Minute))
-	t.Cleanup(cancel)
-	return ctx
 }

@@ -48,7 +48,7 @@ func (c *cluster) migrateTo(from *lab.Pod, name string, to *lab.Node) *lab.Pod {
 // patchTarget sets where the workload of an endpoint migrates to.
 func (c *cluster) patchTarget(p *lab.Pod, node string) {
 	c.t.Helper()
-	testnet.Must(c.t, c.api.Patch(within(c.t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceNetworkEndpoints, Namespace: lab.EndpointNamespace},
+	testnet.Must(c.t, c.api.Patch(testnet.Within(c.t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceNetworkEndpoints, Namespace: lab.EndpointNamespace},
 		p.Name, "", []byte(`{"spec":{"migrationTargetNode":`+node+`}}`), &v1alpha1.NetworkEndpoint{}))
 }
 
@@ -111,7 +111,7 @@ func TestMigrationOfStaticMAC(t *testing.T) {
 		} else {
 			vm = target
 		}
-		testnet.Must(t, c.DeletePod(within(t, 20*time.Second), before))
+		testnet.Must(t, c.DeletePod(testnet.Within(t, 20*time.Second), before))
 		c.wantGone(before.Name)
 		c.wantReason(vm.Name, "Programmed")
 		c.wantImplied(20 * time.Second)

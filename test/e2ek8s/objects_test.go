@@ -30,7 +30,7 @@ import (
 
 func (c *cluster) endpoint(name string) (*v1alpha1.NetworkEndpoint, error) {
 	var e v1alpha1.NetworkEndpoint
-	err := c.api.Get(within(c.t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceNetworkEndpoints, Namespace: lab.EndpointNamespace}, name, &e)
+	err := c.api.Get(testnet.Within(c.t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceNetworkEndpoints, Namespace: lab.EndpointNamespace}, name, &e)
 	return &e, err
 }
 
@@ -39,7 +39,7 @@ func (c *cluster) lists() (endpoints []v1alpha1.NetworkEndpoint, fdb []v1alpha1.
 	var e v1alpha1.NetworkEndpointList
 	var f v1alpha1.FDBEntryList
 	var n v1alpha1.NeighborList
-	ctx := within(c.t, 30*time.Second)
+	ctx := testnet.Within(c.t, 30*time.Second)
 	testnet.Must(c.t, c.api.List(ctx, client.Resource{Name: v1alpha1.ResourceNetworkEndpoints}, metav1.ListOptions{}, &e))
 	testnet.Must(c.t, c.api.List(ctx, client.Resource{Name: v1alpha1.ResourceFDBEntries}, metav1.ListOptions{}, &f))
 	testnet.Must(c.t, c.api.List(ctx, client.Resource{Name: v1alpha1.ResourceNeighbors}, metav1.ListOptions{}, &n))
@@ -110,7 +110,7 @@ func (c *cluster) implied() []binding {
 	c.t.Helper()
 	endpoints, _, _ := c.lists()
 	var red v1alpha1.Network
-	testnet.Must(c.t, c.api.Get(within(c.t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceNetworks}, "red", &red))
+	testnet.Must(c.t, c.api.Get(testnet.Within(c.t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceNetworks}, "red", &red))
 	out := []binding{}
 	for _, e := range endpoints {
 		b := binding{
@@ -191,7 +191,7 @@ type tables struct {
 
 func (c *cluster) tables(n *lab.Node) (out tables, err error) {
 	for path, into := range map[string]any{"/fdb": &out.FDB, "/neighbors": &out.Neighbors} {
-		body, err := control.Get(within(c.t, 10*time.Second), n.RunDir(), path)
+		body, err := control.Get(testnet.Within(c.t, 10*time.Second), n.RunDir(), path)
 		if err != nil {
 			return out, err
 		}

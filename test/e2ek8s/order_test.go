@@ -27,7 +27,7 @@ func TestOrderOfArrival(t *testing.T) {
 		pods = append(pods, c.addPod(n, string(rune('a'+i)), func(o *lab.PodOptions) { o.NoEndpoint = true }))
 	}
 	for _, n := range []*lab.Node{c.n1, c.n2} {
-		testnet.Must(t, n.Start(within(t, 20*time.Second)))
+		testnet.Must(t, n.Start(testnet.Within(t, 20*time.Second)))
 	}
 	// A plain one: there is a way to it.
 	_, err := c.AddNode(lab.NodeOptions{Name: "node3", NoAgent: true})
@@ -64,7 +64,7 @@ func TestOrderOfArrival(t *testing.T) {
 			time.Sleep(time.Duration(r.IntN(60)) * time.Millisecond) // so that some arrive alone
 		}
 		for i, n := range []*lab.Node{c.n1, c.n2} {
-			testnet.Must(t, n.WaitReady(within(t, 30*time.Second), 2))
+			testnet.Must(t, n.WaitReady(testnet.Within(t, 30*time.Second), 2))
 			c.eventually(20*time.Second, fmt.Sprintf("the tables of %s in the order %v", n.Name, order), func() error {
 				got, err := c.tables(n)
 				if err != nil {
@@ -110,7 +110,7 @@ func (c *cluster) clear(pods []*lab.Pod) {
 			if err != nil {
 				return err
 			}
-			s, err := n.Status(within(c.t, 5*time.Second))
+			s, err := n.Status(testnet.Within(c.t, 5*time.Second))
 			if err == nil && (len(s.Ports) > 0 || s.Locator != "") {
 				err = fmt.Errorf("%d ports, locator %s", len(s.Ports), s.Locator)
 			}

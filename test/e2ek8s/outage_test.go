@@ -35,7 +35,7 @@ func TestServerAway(t *testing.T) {
 	c.server.Kill(t)
 	time.Sleep(outage) // the span is the test
 	for _, n := range c.Nodes() {
-		if s, err := n.Status(within(t, 10*time.Second)); err != nil || !s.Ready || len(s.Ports) != 2 {
+		if s, err := n.Status(testnet.Within(t, 10*time.Second)); err != nil || !s.Ready || len(s.Ports) != 2 {
 			t.Errorf("%s while the server is away: ready %t, %d ports, %v", n.Name, s.Ready, len(s.Ports), err)
 		}
 	}
@@ -44,7 +44,7 @@ func TestServerAway(t *testing.T) {
 		t.Errorf("bindings after the outage: %v", err)
 	}
 	e := c.addPod(c.n2, "e")
-	testnet.Must(t, c.DeletePod(within(t, 20*time.Second), pods[3]))
+	testnet.Must(t, c.DeletePod(testnet.Within(t, 20*time.Second), pods[3]))
 	c.wantReady(e)
 	c.wantGone("d")
 	c.wantImplied(time.Minute)
@@ -87,11 +87,11 @@ func TestAgentsRestartWhileServerIsAway(t *testing.T) {
 	}
 	written := len(c.writes())
 	c.server.Kill(t)
-	testnet.Must(t, c.n1.Stop(within(t, 20*time.Second)))
+	testnet.Must(t, c.n1.Stop(testnet.Within(t, 20*time.Second)))
 	testnet.Must(t, c.n2.Kill())
 	for i, n := range c.Nodes() {
-		testnet.Must(t, n.Start(within(t, 20*time.Second)))
-		_, err := n.WaitStatus(within(t, 30*time.Second), func(s status.Status) error {
+		testnet.Must(t, n.Start(testnet.Within(t, 20*time.Second)))
+		_, err := n.WaitStatus(testnet.Within(t, 30*time.Second), func(s status.Status) error {
 			if s.Ready {
 				return errors.New("it says it is in sync with a server that is away")
 			}
@@ -123,7 +123,7 @@ func TestAgentsRestartWhileServerIsAway(t *testing.T) {
 	floods := c.floods(pods[0], pods[2])
 	c.server.Restart(t)
 	for _, n := range c.Nodes() {
-		testnet.Must(t, n.WaitReady(within(t, time.Minute), 2))
+		testnet.Must(t, n.WaitReady(testnet.Within(t, time.Minute), 2))
 	}
 	c.wantImplied(time.Minute)
 	wantWrites(t, "the restarts, after which nothing had changed", countWrites(c.writes()[written:], ""), map[string]int{})

@@ -49,7 +49,7 @@ func TestEtcdFull(t *testing.T) {
 	c.server.Fill(t, nearly)
 	made := 0
 	for resource := (client.Resource{Name: v1alpha1.ResourceNetworkEndpoints, Namespace: lab.EndpointNamespace}); ; made++ {
-		err := c.api.Create(within(t, 30*time.Second), resource, manyEndpoint(made))
+		err := c.api.Create(testnet.Within(t, 30*time.Second), resource, manyEndpoint(made))
 		if err != nil && strings.Contains(err.Error(), "space exceeded") {
 			break
 		}
@@ -62,10 +62,10 @@ func TestEtcdFull(t *testing.T) {
 		t.Fatal("etcd is not full")
 	}
 	// Something that every agent wants to write down: a device goes.
-	testnet.Must(t, c.n2.DelDevice(within(t, 10*time.Second), pods[3].Device))
+	testnet.Must(t, c.n2.DelDevice(testnet.Within(t, 10*time.Second), pods[3].Device))
 	for end := time.Now().Add(fullFor); time.Now().Before(end); time.Sleep(time.Second) {
 		for _, n := range c.Nodes() {
-			s, err := n.Status(within(t, 10*time.Second))
+			s, err := n.Status(testnet.Within(t, 10*time.Second))
 			switch {
 			case err != nil || !n.Running() || s.API == nil:
 				t.Fatalf("%s while etcd is full: %v", n.Name, err)

@@ -53,13 +53,13 @@ func TestScale(t *testing.T) {
 
 	// What an agent takes that has nothing to carry but one port.
 	server := cpu(c.server.PID)
-	testnet.Must(t, c.n1.Start(within(t, 20*time.Second)))
+	testnet.Must(t, c.n1.Start(testnet.Within(t, 20*time.Second)))
 	began = time.Now()
 	var synced, programmed time.Duration
 	var peak int64
 	c.eventually(20*time.Minute, "all to be programmed", func() error {
 		peak = max(peak, memory(c.n1.PID(), "VmHWM"))
-		s, err := c.n1.Status(within(t, time.Minute))
+		s, err := c.n1.Status(testnet.Within(t, time.Minute))
 		if err != nil {
 			return err
 		}
@@ -93,12 +93,12 @@ func TestScale(t *testing.T) {
 	var took []time.Duration
 	used := m["process_cpu_seconds_total"]
 	for i := range changes {
-		was, err := c.n1.Status(within(t, time.Minute))
+		was, err := c.n1.Status(testnet.Within(t, time.Minute))
 		testnet.Must(t, err)
 		began = time.Now()
-		testnet.Must(t, c.api.Create(within(t, time.Minute), client.Resource{Name: v1alpha1.ResourceFDBEntries}, c.entry(entries+1+i)))
+		testnet.Must(t, c.api.Create(testnet.Within(t, time.Minute), client.Resource{Name: v1alpha1.ResourceFDBEntries}, c.entry(entries+1+i)))
 		c.eventually(time.Minute, "one more entry to be programmed", func() error {
-			now, err := c.n1.Status(within(t, time.Minute))
+			now, err := c.n1.Status(testnet.Within(t, time.Minute))
 			if err == nil && (now.FDBSize <= was.FDBSize || now.Snapshot <= was.Snapshot) {
 				err = errGone
 			}
@@ -212,7 +212,7 @@ func (c *cluster) fill(entries int) {
 	c.eventually(10*time.Minute, "the server to show what was stored", func() error {
 		var list v1alpha1.NeighborList
 		at := client.Resource{Name: v1alpha1.ResourceNeighbors}
-		if err := c.api.List(within(c.t, 5*time.Minute), at, metav1.ListOptions{Limit: 1}, &list); err != nil {
+		if err := c.api.List(testnet.Within(c.t, 5*time.Minute), at, metav1.ListOptions{Limit: 1}, &list); err != nil {
 			return err
 		}
 		if left := list.RemainingItemCount; left == nil || *left < int64(2*entries-1) {
@@ -228,7 +228,7 @@ func (c *cluster) open(watches int) {
 	at := client.Resource{Name: v1alpha1.ResourceFDBEntries}
 	// From now on: a watch from nowhere begins with every object.
 	var now v1alpha1.FDBEntryList
-	testnet.Must(c.t, c.api.List(within(c.t, time.Minute), at, metav1.ListOptions{Limit: 1}, &now))
+	testnet.Must(c.t, c.api.List(testnet.Within(c.t, time.Minute), at, metav1.ListOptions{Limit: 1}, &now))
 	began := time.Now()
 	for i := range watches {
 		w, err := c.api.Watch(context.Background(), at,

@@ -20,8 +20,8 @@ func TestTakeoverWritesNothing(t *testing.T) {
 	floods := c.floods(pods[0], pods[2])
 	written := len(c.writes())
 	for _, n := range c.Nodes() {
-		testnet.Must(t, n.TakeOver(within(t, time.Minute)))
-		testnet.Must(t, n.WaitReady(within(t, time.Minute), 2))
+		testnet.Must(t, n.TakeOver(testnet.Within(t, time.Minute)))
+		testnet.Must(t, n.WaitReady(testnet.Within(t, time.Minute), 2))
 	}
 	c.wantImplied(20 * time.Second)
 	e := c.addPod(c.n1, "e")

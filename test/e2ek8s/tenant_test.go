@@ -49,7 +49,7 @@ func TestCreatorOfEndpointsTakesNothingOfANode(t *testing.T) {
 	for _, d := range devices {
 		c.eventually(0, "an endpoint on "+d.Name+" without the policy", func() error { return create("on-"+d.Name, d.Name) })
 	}
-	_, err = c.n1.WaitStatus(within(t, time.Minute), func(st status.Status) error {
+	_, err = c.n1.WaitStatus(testnet.Within(t, time.Minute), func(st status.Status) error {
 		said := map[string]string{}
 		for _, p := range st.Ports {
 			if len(p.Sockets) > 0 {

@@ -3,6 +3,7 @@
 package testnet
 
 import (
+	"context"
 	"errors"
 	"os"
 	"os/exec"
@@ -71,6 +72,14 @@ func Eventually(t testing.TB, within time.Duration, what string, check func() er
 		time.Sleep(pause)
 		pause = min(pause*3/2, 50*time.Millisecond)
 	}
+}
+
+// Within returns a context for one step of a test that takes at most d on an idle machine. It ends
+// after d or some minutes, whichever is longer, or with the test's cleanup.
+func Within(t testing.TB, d time.Duration) context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), max(d, patience))
+	t.Cleanup(cancel)
+	return ctx
 }
 
 // Until is Eventually for a condition.
