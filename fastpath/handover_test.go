@@ -213,7 +213,7 @@ func TestWorkerLateForTheHold(t *testing.T) {
 	for i := range e.workers {
 		select {
 		case <-e.life.began:
-		case <-time.After(10 * time.Second):
+		case <-time.After(testnet.Patience):
 			t.Fatalf("%d of %d workers said that they began", i, len(e.workers))
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/internal/lab/testnet"
 )
 
 // A worker that cannot run must not leave the others running, nor Stop waiting
@@ -38,7 +40,7 @@ func TestStartFailsWholeAndStopReturns(t *testing.T) {
 				if err != nil {
 					t.Error(err)
 				}
-			case <-time.After(10 * time.Second):
+			case <-time.After(testnet.Patience):
 				t.Fatal("Stop does not return")
 			}
 		})

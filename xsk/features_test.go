@@ -213,7 +213,7 @@ func TestWithoutMultiBuffer(t *testing.T) {
 func statsReach(t *testing.T, s *xsk.Socket, ok func(xsk.Stats) bool) {
 	t.Helper()
 	var st xsk.Stats
-	deadline := time.Now().Add(5 * time.Second)
+	deadline := time.Now().Add(testnet.Patience)
 	for {
 		var err error
 		if st, err = s.Stats(); err != nil {

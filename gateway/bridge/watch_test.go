@@ -65,7 +65,7 @@ func observe(t *testing.T, r *rig) *observer {
 	t.Cleanup(func() { cancel(); _ = cmd.Wait(); pw.Close(); <-done })
 	select {
 	case <-ready:
-	case <-time.After(10 * time.Second):
+	case <-time.After(testnet.Patience):
 		t.Fatal("the observer did not start")
 	}
 	return o
@@ -121,8 +121,8 @@ func (r *rig) watch(onChange func(bridge.Event)) {
 	r.t.Cleanup(func() { cancel(); <-done })
 	select {
 	case <-watching:
-	case <-time.After(30 * time.Second):
-		r.t.Fatal("the flow monitor is not in force after 30 s")
+	case <-time.After(testnet.Patience):
+		r.t.Fatal("the flow monitor does not come into force")
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 	db "picot.dev/picot/gateway/ovsdb"
 	"picot.dev/picot/gateway/ovsdb/ovsdbtest"
 	"picot.dev/picot/gateway/topology"
+	"picot.dev/picot/internal/lab/testnet"
 )
 
 // Site is one node's databases.
@@ -90,7 +91,7 @@ func (s *Site) Dir() string { return s.dir }
 
 // Do runs operations on a database as another program would.
 func (s *Site) Do(database string, ops ...ovsdb.Operation) ([]ovsdb.OperationResult, error) {
-	for end := time.Now().Add(30 * time.Second); ; time.Sleep(5 * time.Millisecond) {
+	for end := time.Now().Add(testnet.Patience); ; time.Sleep(5 * time.Millisecond) {
 		if sess := s.admin[database].Session(); sess != nil {
 			return sess.Transact(s.ctx, ops...)
 		}

@@ -114,7 +114,7 @@ func TestReconnectForgetsRowsDeletedMeanwhile(t *testing.T) {
 func TestMoreRowsThanTheEventBuffer(t *testing.T) {
 	const rows = 70_000
 	srv := ovsdbtest.Start(t, ovsdbtest.NB)
-	d := run(t, Options{Database: Northbound, Remote: remote(t, srv.Remote()), ProbeInterval: 10 * time.Minute, TransactTimeout: 10 * time.Minute}, Table{Name: TableStaticMACBinding})
+	d := run(t, Options{Database: Northbound, Remote: remote(t, srv.Remote()), ProbeInterval: 10 * time.Minute, SyncTimeout: 10 * time.Minute, TransactTimeout: 10 * time.Minute}, Table{Name: TableStaticMACBinding})
 	s := session(t, d)
 	out, err := s.Batch(t.Context(), rows, 5000, func(i int) (ovsdb.Operation, bool) { return insertStatic(i), true })
 	if err != nil || !out[rows-1].Done {
@@ -361,7 +361,7 @@ func TestCancelWhileTheRowsArrive(t *testing.T) {
 		cancel()
 		select {
 		case <-done:
-		case <-time.After(20 * time.Second):
+		case <-time.After(testnet.Patience):
 			t.Fatalf("cancelled after %d ms: does not stop", i)
 		}
 	}

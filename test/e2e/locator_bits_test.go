@@ -104,7 +104,7 @@ func (c *cluster) hostTCP(from, to *lab.Node) {
 		return
 	}
 	defer conn.Close()
-	c.must(conn.SetDeadline(time.Now().Add(10 * time.Second)))
+	c.must(conn.SetDeadline(time.Now().Add(testnet.Patience)))
 	want := bytes.Repeat([]byte("as ssh would "), 10_000)
 	go func() {
 		_, _ = conn.Write(want)

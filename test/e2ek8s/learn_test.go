@@ -256,7 +256,7 @@ func (l *learnLab) timeMove(s host, to netip.Addr, announcement []byte) time.Dur
 		select {
 		case at := <-c:
 			return at
-		case <-time.After(20 * time.Second):
+		case <-time.After(testnet.Patience):
 			l.t.Fatalf("no datagram for %s %s the move", s.mac, what)
 			return time.Time{}
 		}

@@ -53,7 +53,7 @@ func follow(t *testing.T, dir string) *follower {
 // until waits for a result that satisfies ok.
 func (f *follower) until(t *testing.T, what string, ok func(State, []Error) bool) {
 	t.Helper()
-	deadline := time.Now().Add(30 * time.Second)
+	deadline := time.Now().Add(testnet.Patience)
 	for {
 		f.mu.Lock()
 		good := f.calls > 0 && ok(f.state, f.errs)

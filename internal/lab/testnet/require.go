@@ -47,9 +47,9 @@ func RequireKernelSRv6(t testing.TB) {
 	}
 }
 
-// patience is the least time that tests wait for something. A busy machine can take a hundred
+// Patience is the least time that tests wait for something. A busy machine can take a hundred
 // times as long as an idle one, and only a failing test waits to the end.
-const patience = 4 * time.Minute
+const Patience = 4 * time.Minute
 
 // Eventually polls check until it returns nil, and fails the test with its last error when
 // that did not happen within the given time, or within some minutes if it is shorter (not with
@@ -57,7 +57,7 @@ const patience = 4 * time.Minute
 func Eventually(t testing.TB, within time.Duration, what string, check func() error) {
 	t.Helper()
 	if !testing.Short() || within == 0 {
-		within = max(within, patience)
+		within = max(within, Patience)
 	}
 	deadline := time.Now().Add(within)
 	pause := 100 * time.Microsecond
@@ -77,7 +77,7 @@ func Eventually(t testing.TB, within time.Duration, what string, check func() er
 // Within returns a context for one step of a test that takes at most d on an idle machine. It ends
 // after d or some minutes, whichever is longer, or with the test's cleanup.
 func Within(t testing.TB, d time.Duration) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), max(d, patience))
+	ctx, cancel := context.WithTimeout(context.Background(), max(d, Patience))
 	t.Cleanup(cancel)
 	return ctx
 }
