@@ -51,9 +51,16 @@ const (
 	DefaultBurst = 600
 )
 
-// rest is how long a key waits for the cache to show a write before it is
-// decided again regardless. It is long: only a watch that lost its way needs it.
-const rest = 15 * time.Second
+// rest returns how long a key waits for the cache to show a result before it is decided again
+// regardless. The cache may never show an object that was written and then deleted by another
+// client, so that wait delays the repair. It does show that an object is gone, so that wait
+// can outlast a watch that reconnects after an outage (two backoffs of client.Reflect).
+func rest(r Result) time.Duration {
+	if r.Gone {
+		return time.Minute
+	}
+	return 15 * time.Second
+}
 
 // Writer is the queue and its workers. Make one with New.
 type Writer[K comparable] struct {
@@ -319,7 +326,7 @@ func (w *Writer[K]) done(k K, e *entry, op Op, result Result, err error) {
 	switch {
 	case err == nil, op.Verb == Delete && apierrors.IsNotFound(err):
 		e.failures = 0
-		e.resting, e.until = &result, time.Now().Add(rest)
+		e.resting, e.until = &result, time.Now().Add(rest(result))
 		w.makeReady(k, e)
 		return
 	case apierrors.IsConflict(err), apierrors.IsAlreadyExists(err), apierrors.IsNotFound(err):

@@ -391,39 +391,42 @@ func TestConflictIsDecidedAgainOnceTheCacheChanged(t *testing.T) {
 	}
 }
 
-// vanished has one object to delete, which the server does not have any more.
-type vanished struct {
+// staleCache has one object to delete and never shows that it is gone.
+type staleCache struct {
 	world
+	answer  error // of the API server
 	deletes atomic.Int32
 }
 
-func (v *vanished) Decide(int) Op          { return Op{Verb: Delete, Name: "x", UID: "u"} }
-func (v *vanished) Shows(int, Result) bool { return false }
-func (v *vanished) Delete(context.Context, client.Resource, string, string, string) error {
-	v.deletes.Add(1)
-	return apierrors.NewNotFound(gr, "x")
+func (c *staleCache) Decide(int) Op          { return Op{Verb: Delete, Name: "x", UID: "u"} }
+func (c *staleCache) Shows(int, Result) bool { return false }
+func (c *staleCache) Delete(context.Context, client.Resource, string, string, string) error {
+	c.deletes.Add(1)
+	return c.answer
 }
 
-// A delete of an object that is not there is done: it is not repeated before the cache
-// had its time to show that.
-func TestDeleteOfWhatIsGoneIsDone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		v := &vanished{}
-		q, err := New[int](v, Options{API: v})
-		if err != nil {
-			t.Fatal(err)
-		}
-		ctx, cancel := context.WithCancel(t.Context())
-		var wg sync.WaitGroup
-		wg.Go(func() { q.Run(ctx) })
-		q.Enqueue(1, Static)
-		time.Sleep(rest - time.Second)
-		if n := v.deletes.Load(); n != 1 {
-			t.Errorf("%d deletes, want 1", n)
-		}
-		cancel()
-		wg.Wait()
-	})
+// After an outage a watch backs off for up to 20 s, is refused with 410, and backs off again.
+// A delete is not repeated meanwhile. It is repeated later: a restore can bring the object back.
+func TestDeleteIsNotRepeatedWhileTheWatchReconnects(t *testing.T) {
+	for name, answer := range map[string]error{"deleted": nil, "already gone": apierrors.NewNotFound(gr, "x")} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := &staleCache{answer: answer}
+				q, err := New[int](c, Options{API: c})
+				if err != nil {
+					t.Fatal(err)
+				}
+				go q.Run(t.Context())
+				q.Enqueue(1, Static)
+				for want := int32(1); want <= 2; want++ {
+					time.Sleep(2 * 20 * time.Second)
+					if n := c.deletes.Load(); n != want {
+						t.Errorf("%d deletes after %d s, want %d", n, want*40, want)
+					}
+				}
+			})
+		})
+	}
 }
 
 // A key that became more urgent while it waited is written once.
