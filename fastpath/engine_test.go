@@ -4,7 +4,6 @@ package fastpath
 
 import (
 	"bytes"
-	"context"
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
@@ -414,9 +413,7 @@ func TestQuiesceWaitsForEveryWorker(t *testing.T) {
 	for range 50 {
 		s := r.Snapshot()
 		r.Publish(s)
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-		r.Must(r.Quiesce(ctx, s.Version))
-		cancel()
+		r.Must(r.Quiesce(testnet.Within(t, time.Second), s.Version))
 		for _, w := range r.workers {
 			if seen := w.seen.Load(); seen != offline && seen != online && seen < s.Version {
 				t.Fatalf("worker %d at %d, published %d", w.id, seen, s.Version)

@@ -4,7 +4,6 @@ package fastpath
 
 import (
 	"bytes"
-	"context"
 	"testing"
 	"time"
 
@@ -43,9 +42,7 @@ func TestTraceAgreesWithTheWorkers(t *testing.T) {
 			set(p)
 			s := full.Snapshot()
 			r.Publish(s)
-			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-			r.Must(r.Quiesce(ctx, s.Version))
-			cancel()
+			r.Must(r.Quiesce(testnet.Within(t, time.Second), s.Version))
 			r.agree(c, s, full)
 		}
 	}

@@ -757,8 +757,7 @@ func TestCleanupRemovesStaticRowsAndNothingElse(t *testing.T) {
 	r.base("a")
 	r.do(r.PutStatic(topology.RouterPort("a", "n1"), "169.254.0.4", macC, true), r.PutStatic("rtoj-GR_n1", "100.64.0.9", macC, false),
 		r.LeaveStatic(topology.RouterPort("a", "n1"), "172.18.0.3", macA), r.Learn("", "172.18.0.1", macA, time.Now()))
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
+	ctx := testnet.Within(t, 20*time.Second)
 	// there is no switch here, and that must be said, but not stop the rest
 	if err := Cleanup(ctx, r.cfg); err == nil || !strings.Contains(err.Error(), "br-ex") {
 		t.Error(err)
@@ -771,8 +770,7 @@ func TestExplainReadsAndWritesNothing(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.base("a", "b")
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
+	ctx := testnet.Within(t, 20*time.Second)
 	for _, gate := range []bool{false, true} {
 		set, err := Explain(ctx, r.cfg, "br-ex", gate)
 		if err != nil {

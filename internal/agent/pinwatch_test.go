@@ -21,7 +21,7 @@ func TestPinWatchNamesTheDevice(t *testing.T) {
 	go func() { ended <- watchPins(ctx, dir, taken, nil) }()
 	named := func(want string) {
 		t.Helper()
-		for late := time.After(20 * time.Second); ; {
+		for late := time.After(testnet.Patience); ; {
 			select {
 			case got := <-taken:
 				if got == want {

@@ -68,8 +68,7 @@ func set(s *Sample, f func(*Device)) {
 func TestAccountOfRealTraffic(t *testing.T) {
 	l := newLab(t, Options{Picot: build(t)})
 	nodes, pods := twoNodes(t, l, NodeOptions{Queues: 2})
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
+	ctx := testnet.Within(t, time.Minute)
 	for _, n := range nodes {
 		testnet.Must(t, n.Start(ctx))
 	}

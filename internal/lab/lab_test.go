@@ -3,7 +3,6 @@
 package lab
 
 import (
-	"context"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -83,8 +82,7 @@ func TestRoutedAndSharedUnderlay(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t, Options{Picot: bin, Underlay: u})
 			nodes, pods := twoNodes(t, l, NodeOptions{})
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			defer cancel()
+			ctx := testnet.Within(t, time.Minute)
 			for _, n := range nodes {
 				testnet.Must(t, n.Start(ctx))
 			}

@@ -26,8 +26,7 @@ func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 func TestKillAndStartAgain(t *testing.T) {
 	l := newLab(t, Options{Picot: build(t)})
 	nodes, pods := twoNodes(t, l, NodeOptions{})
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
+	ctx := testnet.Within(t, time.Minute)
 	for _, n := range nodes {
 		testnet.Must(t, n.Start(ctx))
 	}

@@ -19,6 +19,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"picot.dev/picot/internal/binding"
+	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 )
@@ -155,7 +156,7 @@ func TestRestoredServerIsReadAgain(t *testing.T) {
 			defer func() { cancel(); <-ended }()
 			until := func(want map[Key]string) {
 				t.Helper()
-				for late := time.After(30 * time.Second); ; {
+				for late := time.After(testnet.Patience); ; {
 					mu.Lock()
 					same := reflect.DeepEqual(told, want)
 					mu.Unlock()

@@ -13,6 +13,7 @@ import (
 
 	"k8s.io/client-go/rest"
 
+	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/client"
 )
 
@@ -62,7 +63,7 @@ func TestRelistIsCountedWithWhatItChanges(t *testing.T) {
 
 	wait := func(there bool) {
 		t.Helper()
-		for late := time.After(20 * time.Second); ; {
+		for late := time.After(testnet.Patience); ; {
 			select {
 			case <-s.Changes():
 			case <-late:

@@ -51,8 +51,8 @@ func trials(from, to *lab.Pod, want outcome) (all []trial) {
 const trialPings = 3
 
 // run makes all trials at once and reports which came out otherwise. The number
-// makes their marks different from those of any other run.
-func (c *cluster) run(number int, all []trial) error {
+// makes their marks different from those of any other run. An expected frame has wait to arrive.
+func (c *cluster) run(number int, all []trial, wait time.Duration) error {
 	watches := make([]*watch, len(all))
 	marks := make([]string, len(all))
 	for i, x := range all {
@@ -72,7 +72,7 @@ func (c *cluster) run(number int, all []trial) error {
 	var wrong []string
 	for i, x := range all {
 		n, _ := watches[i].count(marks[i])
-		for end := time.Now().Add(5 * time.Second); x.want.arrived && n == 0 && time.Now().Before(end); n, _ = watches[i].count(marks[i]) {
+		for end := time.Now().Add(wait); x.want.arrived && n == 0 && time.Now().Before(end); n, _ = watches[i].count(marks[i]) {
 			time.Sleep(10 * time.Millisecond) // the watcher is behind
 		}
 		if got[i].arrived = n > 0; got[i] != x.want {
@@ -128,10 +128,10 @@ func TestIsolationOnTheSendingSide(t *testing.T) {
 			c.isolate(policy.isolation)
 			all := append(append(append(trials(one, two, policy.toTwo), trials(one, farOne, policy.toFarOne)...),
 				trials(one, farTwo, policy.toFarTwo)...), trials(two, one, policy.fromTwo)...)
-			testnet.Eventually(t, patience, "the policy", func() error { number++; return c.run(number, all) })
+			testnet.Eventually(t, patience, "the policy", func() error { number++; return c.run(number, all, 5*time.Second) })
 			before := map[*lab.Pod]uint64{one: c.denied(one), two: c.denied(two), farTwo: c.denied(farTwo)}
 			number++
-			if err := c.run(number, all); err != nil {
+			if err := c.run(number, all, patience); err != nil {
 				t.Errorf("once it held: %v", err)
 			}
 			for p, want := range map[*lab.Pod]bool{one: policy.deniedAtOne, two: policy.deniedAtTwo, farTwo: policy.deniedAtFarTwo} {
@@ -162,10 +162,10 @@ func TestIsolationOnTheReceivingSide(t *testing.T) {
 				fmt.Sprintf("ip -6 route replace %s/128 %s", k.pod.IP6(), via))
 			allowed := segment == 7
 			all := trials(k.host, k.pod, outcome{allowed, allowed})
-			testnet.Eventually(t, patience, "the policy", func() error { number++; return k.run(number, all) })
+			testnet.Eventually(t, patience, "the policy", func() error { number++; return k.run(number, all, 5*time.Second) })
 			before := denied()
 			number++
-			if err := k.run(number, all); err != nil {
+			if err := k.run(number, all, patience); err != nil {
 				t.Errorf("once it held: %v", err)
 			}
 			if allowed {
