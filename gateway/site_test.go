@@ -11,7 +11,6 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -336,14 +335,10 @@ func TestDeadDatabaseBlocksNoOther(t *testing.T) {
 	r.has("static", r.Static, map[string]string{"a 172.18.0.3": macB})
 	r.has("mirrored", r.Dynamic, map[string]string{"default 172.18.0.1": macA, "a 172.18.0.1": macA})
 	// SB hangs: NB continues
-	if err := syscall.Kill(r.SB.PID(), syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
+	resume := testnet.Pause(t, r.SB.PID())
 	r.c.SetInputs(nodes(annotated("n2", macC, "172.18.0.3/16")))
 	r.has("static while SB hangs", r.Static, map[string]string{"a 172.18.0.3": macC})
-	if err := syscall.Kill(r.SB.PID(), syscall.SIGCONT); err != nil {
-		t.Fatal(err)
-	}
+	resume()
 	// NB dead: SB continues
 	r.NB.Kill()
 	r.do(r.Learn("", "172.18.0.1", macB, time.Now()))

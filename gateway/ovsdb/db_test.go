@@ -9,7 +9,6 @@ import (
 	"net"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -169,10 +168,7 @@ func TestHungServerMissesTheDeadline(t *testing.T) {
 	srv := ovsdbtest.Start(t, ovsdbtest.NB)
 	d := run(t, Options{Database: Northbound, Remote: remote(t, srv.Remote()), TransactTimeout: 200 * time.Millisecond, ProbeInterval: time.Hour}, Table{Name: TableNBGlobal})
 	s := session(t, d)
-	if err := syscall.Kill(srv.PID(), syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = syscall.Kill(srv.PID(), syscall.SIGCONT) }()
+	defer testnet.Pause(t, srv.PID())()
 	start := time.Now()
 	if _, err := s.Transact(t.Context(), insertStatic(1)); !errors.Is(err, ErrGone) {
 		t.Fatalf("want ErrGone, got %v", err)
@@ -187,16 +183,12 @@ func TestProbeFindsHungServer(t *testing.T) {
 	srv := ovsdbtest.Start(t, ovsdbtest.NB)
 	d := run(t, Options{Database: Northbound, Remote: remote(t, srv.Remote()), ProbeInterval: 100 * time.Millisecond, TransactTimeout: 2 * time.Second}, Table{Name: TableNBGlobal})
 	s := session(t, d)
-	if err := syscall.Kill(srv.PID(), syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
+	resume := testnet.Pause(t, srv.PID())
 	<-s.Done()
 	if err := s.Err(); err == nil || !strings.Contains(err.Error(), "no answer") {
 		t.Fatal(err)
 	}
-	if err := syscall.Kill(srv.PID(), syscall.SIGCONT); err != nil {
-		t.Fatal(err)
-	}
+	resume()
 	session(t, d)
 }
 
@@ -205,17 +197,13 @@ func TestBusyServerKeepsItsSession(t *testing.T) {
 	srv := ovsdbtest.Start(t, ovsdbtest.NB)
 	d := run(t, Options{Database: Northbound, Remote: remote(t, srv.Remote()), ProbeInterval: 20 * time.Millisecond}, Table{Name: TableNBGlobal})
 	s := session(t, d)
-	if err := syscall.Kill(srv.PID(), syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
+	resume := testnet.Pause(t, srv.PID())
 	select {
 	case <-s.Done():
 		t.Error(s.Err())
 	case <-time.After(500 * time.Millisecond):
 	}
-	if err := syscall.Kill(srv.PID(), syscall.SIGCONT); err != nil {
-		t.Fatal(err)
-	}
+	resume()
 }
 
 func TestConditionalWatchSeesOnlySourcePorts(t *testing.T) {

@@ -98,6 +98,17 @@ func TestNoInitFunctions(t *testing.T) {
 	}
 }
 
+// A process keeps running for a moment after kill(2) returns, so a test that only sends the signal
+// races with it.
+func TestTestsWaitForAProcessToStop(t *testing.T) {
+	signal := regexp.MustCompile(`\.SIGSTO[P]|\bkill -STO[P]`) // the brackets keep this line from matching
+	for _, f := range goFiles(t) {
+		if f.test() && signal.Match(f.src) {
+			t.Errorf("%s sends SIGSTOP: use testnet.Pause", f.path)
+		}
+	}
+}
+
 // Every package says what it is for.
 func TestPackagesAreDocumented(t *testing.T) {
 	documented, dirs := map[string]bool{}, map[string]bool{}

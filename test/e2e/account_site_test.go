@@ -316,8 +316,7 @@ func (s *site) flood(by family, from, to *lab.Pod, marker string) *flood {
 // pause stops it for as long as f takes: what two places count can be compared.
 func (f *flood) pause(during func()) {
 	f.s.t.Helper()
-	f.s.must(f.cmd.Process.Signal(unix.SIGSTOP))
-	defer func() { f.s.must(f.cmd.Process.Signal(unix.SIGCONT)) }()
+	defer testnet.Pause(f.s.t, f.cmd.Process.Pid)()
 	during()
 }
 

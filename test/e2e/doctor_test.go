@@ -134,10 +134,10 @@ func TestDoctorBesideAHangingAgent(t *testing.T) {
 	}
 
 	// The agent is stopped for a moment, lest it repairs the guard before it is checked.
-	c.on(node, fmt.Sprintf("kill -STOP %d", node.PID()))
+	resume := testnet.Pause(t, node.PID())
 	c.on(node, "ip -6 rule del pref 70")
 	bad = c.examine(node, "--ping=false")
-	c.on(node, fmt.Sprintf("kill -CONT %d", node.PID()))
+	resume()
 	if x := bad["locator /guard"]; x.Outcome != doctor.Fail || !strings.Contains(x.Found, "rule 70") {
 		t.Errorf("without the guard's first rule: %v", bad)
 	}

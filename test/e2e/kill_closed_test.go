@@ -11,8 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/xsk/xdp"
@@ -184,7 +182,7 @@ func TestControlUnpinnedDeadAgentLeaks(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	s.reachAll()
-	s.must(unix.Kill(s.n1.PID(), unix.SIGSTOP)) // else it would be repaired
+	testnet.Pause(t, s.n1.PID()) // or it would restore the pin
 	s.must(os.Remove(filepath.Join(s.pinDir(s.n1), s.a1.Device, "link")))
 	s.must(s.n1.Kill())
 	w := watchNetns(t, "node1's stack", s.n1.Netns(), families[0].mark(dead), families[1].mark(dead))

@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -291,7 +290,7 @@ func TestPcapEndsWithItsReader(t *testing.T) {
 
 	// A reader that takes nothing.
 	slow := c.pcap(n, reader())
-	c.must(slow.cmd.Process.Signal(syscall.SIGSTOP))
+	testnet.Pause(t, slow.cmd.Process.Pid)
 	_, err = a.Run(c.ctx, "ping", "-q", "-f", "-c", "2000", "-s", "1300", "-W", "5", b.IP4().String())
 	c.must(err)
 	c.pcapOff(n, 60*time.Second)

@@ -42,22 +42,6 @@ func (s *site) answered(when string) {
 	}
 }
 
-// stopAgent stops an agent, until SIGCONT, with every thread, if it lives.
-func (s *site) stopAgent(pid int) {
-	s.t.Helper()
-	_ = syscall.Kill(pid, syscall.SIGSTOP)
-	testnet.Eventually(s.t, patience, "the agent stands still", func() error {
-		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
-		for _, path := range threads {
-			text, err := os.ReadFile(path)
-			if err == nil && !strings.Contains(string(text), ") T ") {
-				return fmt.Errorf("%s: %s", path, text)
-			}
-		}
-		return err
-	})
-}
-
 // What happens to one agent while another prepares to take its place ends with
 // one of them forwarding, unaided: never with none, never with a live one that
 // had to go for nothing.
@@ -94,14 +78,14 @@ func TestUpgradeRaces(t *testing.T) {
 
 	// A question that lay there while the agent stood still is from no one.
 	from = len(s.n1.Log())
-	s.stopAgent(s.n1.PID())
+	resume := testnet.Pause(t, s.n1.PID())
 	conn := s.dialTakeover()
 	(&pretender{t, conn}).say(struct {
 		Leave bool
 		Node  string
 	}{true, s.n1.Name})
 	s.must(conn.Close())
-	s.must(syscall.Kill(s.n1.PID(), syscall.SIGCONT))
+	resume()
 	s.said(from, "the new agent is gone")
 	if !s.n1.Running() {
 		t.Fatal("it left for no one")

@@ -110,7 +110,7 @@ func (c *campaign) faults(p *witness) []fault {
 		{"picot's routes deleted", uplink, c.shell(n, "ip -6 route flush table all type unreachable || true", "")},
 		{"agent killed", agent, func() func() { testnet.Must(c.t, n.Kill()); return start }},
 		{"agent ended", agent, func() func() { testnet.Must(c.t, n.Stop(c.t.Context())); return start }},
-		{"agent stopped", agent, func() func() { return c.freeze(n.PID()) }},
+		{"agent stopped", agent, func() func() { return testnet.Pause(c.t, n.PID()) }},
 		{"netlink overflows", agent, func() func() { return c.overflow(n) }},
 		{"ten more agents", agent, func() func() { return c.crowd(n) }},
 		{"agent upgraded", agent, func() func() {
@@ -121,7 +121,7 @@ func (c *campaign) faults(p *witness) []fault {
 		{"no file descriptors", agent, limit(unix.RLIMIT_NOFILE)},
 		{"log and checkpoint cannot grow", agent, limit(unix.RLIMIT_FSIZE)},
 		{"API server unreachable", "API server", func() func() { c.way.Cut(); return c.way.Restore }},
-		{"API server stopped", "API server", func() func() { return c.freeze(c.server.PID) }},
+		{"API server stopped", "API server", func() func() { return testnet.Pause(c.t, c.server.PID) }},
 		{"API server slow", "API server", func() func() { way.Delay(500 * time.Millisecond); return func() { way.Delay(0) } }},
 		answers(http.StatusGone), answers(http.StatusTooManyRequests), answers(http.StatusInternalServerError),
 	}...)
@@ -137,7 +137,7 @@ func (c *campaign) rareFaults(p *witness) []fault {
 	}
 	return []fault{
 		{"agent stopped for 30 s", agent, func() func() {
-			thaw, over := c.freeze(n.PID()), time.After(30*time.Second)
+			thaw, over := testnet.Pause(c.t, n.PID()), time.After(30*time.Second)
 			return func() { <-over; thaw() }
 		}},
 		{"worker stalled", agent, func() func() { return c.stall(n) }},
@@ -147,14 +147,9 @@ func (c *campaign) rareFaults(p *witness) []fault {
 	}
 }
 
-func (c *campaign) freeze(pid int) (undo func()) {
-	testnet.Must(c.t, unix.Kill(pid, unix.SIGSTOP))
-	return func() { testnet.Must(c.t, unix.Kill(pid, unix.SIGCONT)) }
-}
-
 // overflow fills the netlink sockets of a stopped agent, so that it misses the faults that follow.
 func (c *campaign) overflow(n *lab.Node) (undo func()) {
-	undo = c.freeze(n.PID())
+	undo = testnet.Pause(c.t, n.PID())
 	c.sh(n, `dropped() { awk '{ sum += $9 } END { print sum }' /proc/net/netlink; }
 		before=$(dropped)
 		for i in $(seq 2000); do echo "link set lo alias a$i"; done | ip -batch -

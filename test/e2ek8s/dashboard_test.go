@@ -13,8 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/apitest"
@@ -49,9 +47,9 @@ func TestDashboardAndAlerts(t *testing.T) {
 	testnet.Must(t, err)
 	testnet.Must(t, c.n2.Stop(testnet.Within(t, time.Minute))) // probes are lost
 	overflow := func() {                                       // more frames than a ring holds
-		testnet.Must(t, unix.Kill(c.n1.PID(), unix.SIGSTOP))
+		defer testnet.Pause(t, c.n1.PID())()
 		_, err := pods[0].Run(t.Context(), "bash", "-ec", "ip neigh replace 10.0.0.99 lladdr "+pods[1].MAC+" dev eth0; for i in {1..3000}; do echo; done >/dev/udp/10.0.0.99/9")
-		testnet.Must(t, errors.Join(err, unix.Kill(c.n1.PID(), unix.SIGCONT)))
+		testnet.Must(t, err)
 	}
 
 	text, err := os.ReadFile("../../deploy/monitoring/dashboard.json")
