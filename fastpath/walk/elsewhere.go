@@ -2,7 +2,12 @@
 
 package walk
 
-import "picot.dev/picot/fastpath/table"
+import (
+	"hash/maphash"
+	"math/bits"
+
+	"picot.dev/picot/fastpath/table"
+)
 
 // elsewhere.go ends frames that circle. A guest that bridges two of its ports sends
 // what comes out of one into the other, with the source MAC it had; a hop limit does
@@ -14,13 +19,22 @@ import "picot.dev/picot/fastpath/table"
 // one may have moved, and its first frames must pass until its binding has followed;
 // so there is a rate, which one circling frame uses up in a moment. So it is with a
 // MAC that moved too often and is frozen, whichever port has it.
+//
+// The rate does not end a frame that circles slowly, or whose binding follows it to P2
+// first. But such a frame is the same each time, so P2 also counts repeats for a while.
 
 const (
 	// movingRate is how many frames a second of such hosts a port may send. A
-	// frame circles some ten thousand times a second, and movingBurst times are
-	// over long before a binding can follow it.
+	// frame usually circles some ten thousand times a second.
 	movingRate  = 1000
 	movingBurst = 100
+
+	// A port checks for repeats in watchedFrames frames after one of such a host. It drops
+	// a frame that comes for the maxTurns-th time, and picks another to count if that one was
+	// not among the last maxGap. This ends up to 25 frames that circle together.
+	watchedFrames = 1 << 16
+	maxTurns      = 128 // a power of two
+	maxGap        = 256
 )
 
 // checkSourcePort returns why frame b of a MAC that is not the endpoint's own does not enter
@@ -31,13 +45,48 @@ func (w *Walk) checkSourcePort(s *table.Snapshot, p *table.Port, b []byte, src u
 	}
 	t := s.FDB(p.Net, src)
 	here := t.Kind() == table.KindLocal && t.Index() == p.ID.Index()
-	switch {
-	case t.Kind() == table.KindNone, here && !t.Frozen():
-		return ReasonNone
-	case t.Static():
-		return ReasonSourceElsewhere
-	case w.limitsOf(p).moving.Take(w.Now):
+	if t.Kind() == table.KindNone {
 		return ReasonNone
 	}
-	return ReasonSourceMoves
+	moving := !here || t.Frozen()
+	if moving && t.Static() {
+		return ReasonSourceElsewhere
+	}
+	l := w.limitsOf(p)
+	if moving {
+		if !l.moving.Take(w.Now) {
+			return ReasonSourceMoves
+		}
+		l.repeats.left = watchedFrames
+	}
+	if l.repeats.left > 0 && l.repeats.circles(maphash.Bytes(w.seed, b)) {
+		return ReasonSourceMoves
+	}
+	return ReasonNone
+}
+
+// repeats counts how often one frame enters at a port. It counts frames, not time, so that
+// it works at any speed.
+type repeats struct {
+	left  int    // frames still to check
+	frame uint64 // hash of the frame that is counted
+	turns uint   // how often it came
+	gap   int    // other frames that may come before another is counted
+}
+
+// circles counts the frame with this hash and reports whether to drop it. One drop ends a frame
+// that circles. A host that really sends one frame again and again loses it only each time the
+// count doubles.
+func (r *repeats) circles(frame uint64) bool {
+	r.left--
+	if frame != r.frame {
+		if r.gap > 0 {
+			r.gap--
+			return false
+		}
+		r.frame, r.turns = frame, 0
+	}
+	r.gap = maxGap
+	r.turns++
+	return r.turns >= maxTurns && bits.OnesCount(r.turns) == 1
 }

@@ -3,6 +3,7 @@
 package walk_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -139,5 +140,109 @@ func TestCirclingFramesEnd(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// movedHost is a host whose frames enter at port B while its MAC is bound to another node.
+type movedHost struct {
+	*learner
+	t   *testing.T
+	mac packet.MAC
+}
+
+func newMovedHost(t *testing.T) movedHost {
+	h := movedHost{newLearner(t, learning.SuppressorOptions{}), t, packet.MAC{2, 0, 0, 0, 0, 0x88}}
+	BindVM(h.Node, h.PortA)
+	h.bind(table.FDBEntry{Node: "node2"})
+	return h
+}
+
+func (h movedHost) bind(e table.FDBEntry) {
+	e.MAC, e.Segment = h.mac, 7
+	h.Must(h.SetFDB(Red, e))
+	h.s = h.Snapshot()
+}
+
+// frames returns n frames of the host that differ in their padding.
+func (h movedHost) frames(n int) (all [][]byte) {
+	b := sources(h.t, h.mac)["IPv4"]
+	for i := range n {
+		all = append(all, append(slices.Clone(b), byte(i>>8), byte(i)))
+	}
+	return all
+}
+
+// enters sends a frame, too slowly for the port's rate to matter.
+func (h movedHost) enters(frame []byte) bool {
+	h.w.Now += int64(10 * time.Millisecond)
+	f := Run(h.t, h.s, h.s.Ports[h.PortB.Index()], h.w, Case{Frame: frame, Change: func(p *table.Port) { p.MAC = packet.MAC{} }})
+	if f.Verdict != walk.Local && f.Reason != walk.ReasonSourceMoves {
+		h.t.Fatalf("a frame ended as %v %v", f.Verdict, f.Reason)
+	}
+	return f.Verdict == walk.Local
+}
+
+// TestSlowlyCirclingFramesEnd: frames that stay below the port's rate end too, also after their
+// binding has followed them to the guest (S12).
+func TestSlowlyCirclingFramesEnd(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		frames  int
+		follows bool // the binding, after the first frame
+		most    int  // turns
+	}{
+		{"the binding stays", 1, false, 128},
+		{"the binding follows", 1, true, 400},
+		{"25 frames, the binding follows", 25, true, 5000},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			h := newMovedHost(t)
+			circling := h.frames(c.frames + 1)
+			if c.follows {
+				h.enters(circling[0]) // this one does not come back
+				h.bind(table.FDBEntry{Port: h.PortB})
+			}
+			circling = circling[1:]
+			for turns := 0; len(circling) > 0; turns++ {
+				if turns == c.most {
+					t.Fatalf("%d frames still circle after %d turns", len(circling), turns)
+				}
+				circling = slices.DeleteFunc(circling, func(b []byte) bool { return !h.enters(b) })
+			}
+		})
+	}
+}
+
+// TestMovedHostIsNotALoop: the check for repeats drops none of a moved host's frames if they
+// differ, ten if they are all the same, and then ends.
+func TestMovedHostIsNotALoop(t *testing.T) {
+	for name, c := range map[string]struct{ different, lost int }{"different": {1 << 16, 0}, "the same": {1, 10}} {
+		t.Run(name, func(t *testing.T) {
+			h := newMovedHost(t)
+			frames, lost := h.frames(c.different), 0
+			h.enters(frames[0])
+			h.bind(table.FDBEntry{Port: h.PortB})
+			for i := range 1 << 17 {
+				if !h.enters(frames[i%len(frames)]) {
+					lost++
+				}
+			}
+			if lost != c.lost {
+				t.Errorf("%d frames were dropped, want %d", lost, c.lost)
+			}
+		})
+	}
+}
+
+func TestCheckForRepeatsDoesNotAllocate(t *testing.T) {
+	h := newMovedHost(t)
+	port, frame := h.s.Ports[h.PortB.Index()], h.frames(1)[0]
+	buf, fs := make([]byte, 4096), make([]walk.Frame, 1)
+	port.MAC = packet.MAC{}
+	if got := testing.AllocsPerRun(20, func() {
+		fs[0] = walk.Frame{Buf: buf, Off: walk.Headroom, Len: copy(buf[walk.Headroom:], frame)}
+		h.w.FromPort(h.s, &port, fs)
+	}); got != 0 || fs[0].Verdict != walk.Local {
+		t.Errorf("%v allocations, verdict %v", got, fs[0].Verdict)
 	}
 }

@@ -3,7 +3,9 @@
 package walk_test
 
 import (
+	"encoding/binary"
 	"maps"
+	"slices"
 	"testing"
 	"time"
 
@@ -69,8 +71,11 @@ func TestDefaultRatesAndBursts(t *testing.T) {
 		"errors about echo requests": {icmp("2001:db8:ff::1", 1, request[14:]), 100, echoErrorBurst},
 	} {
 		w := walk.New(16, walk.Limits{})
+		c.Frame = append(slices.Clip(c.Frame), 0, 0) // padding, so that frames differ: repeats have their own limit
+		count := c.Frame[len(c.Frame)-2:]
 		passed := func() (n int) {
 			for ; n <= c.burst; n++ {
+				binary.BigEndian.PutUint16(count, binary.BigEndian.Uint16(count)+1)
 				f := Run(t, s, s.Ports[x.PortA.Index()], w, c.Case)
 				ok := f.Verdict != walk.Dropped || f.Reply
 				if w.TakeEchoes(func(srv6.EchoAnswer) { ok = true }); !ok {

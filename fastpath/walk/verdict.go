@@ -56,7 +56,7 @@ const (
 	ReasonNetwork    // the port's network is not (or no longer) known
 
 	ReasonSourceElsewhere // the source MAC is bound statically to another port or node, or is the gateway's
-	ReasonSourceMoves     // the source MAC was learned at another port, or is frozen: too many a second
+	ReasonSourceMoves     // the source MAC was learned at another port, or is frozen: too many a second, or a frame circles
 
 	// Group destinations, by kind.
 

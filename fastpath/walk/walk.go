@@ -4,6 +4,7 @@ package walk
 
 import (
 	"encoding/binary"
+	"hash/maphash"
 
 	"picot.dev/picot/arpnd"
 	"picot.dev/picot/fastpath/srv6"
@@ -92,6 +93,8 @@ type Walk struct {
 	pathMTUCount int
 	echoes       [table.Batch]srv6.EchoAnswer
 	echoCount    int
+
+	seed maphash.Seed // of the hashes in repeats
 }
 
 // ingress is what the steps know about the frame from a workload port that they decide.
@@ -109,12 +112,14 @@ type portLimits struct {
 	id             table.PortID // whose state it is; another port of the index begins with a full one
 	answer, errors arpnd.Bucket
 	moving         arpnd.Bucket // frames of hosts that are bound to another port
+	repeats        repeats
 }
 
 // New makes a walk for port indexes below ports, which is at least 1.
 func New(ports int, l Limits) *Walk {
 	ring, _ := spsc.New[learning.Observation](observations) // fails only if that is not a power of two
 	w := &Walk{ports: make([]portLimits, ports), learn: &observing{ports: make([]observer, ports), ring: ring}}
+	w.seed = maphash.MakeSeed()
 	w.SetLimits(l)
 	w.peers = arpnd.NewBucket(peerRate, peerBurst, 0)
 	w.echoErrors = arpnd.NewBucket(echoErrorRate, echoErrorBurst, 0)
@@ -154,4 +159,5 @@ func (l *portLimits) begin(id table.PortID, w *Walk) {
 	l.answer = arpnd.NewBucket(w.limits.AnswerRate, w.limits.AnswerBurst, w.Now)
 	l.errors = arpnd.NewBucket(w.limits.ErrorRate, w.limits.ErrorBurst, w.Now)
 	l.moving = arpnd.NewBucket(movingRate, movingBurst, w.Now)
+	l.repeats = repeats{}
 }

@@ -28,7 +28,7 @@ func TestGuestBridgesTwoPorts(t *testing.T) {
 	l.wantHolder(m, "node1", m.v4, m.v6)
 	c, static := l.newWire(l.c), hostOf(t, l.c)
 	// A host for each frame: the loop moves its binding to the guest.
-	learned := []host{hostN(91), hostN(92)}
+	learned := []host{hostN(91), hostN(92), hostN(93), hostN(94)}
 	for _, s := range learned {
 		l.w2.send(s.garp(t))
 		l.w2.send(s.na(t, 0x20))
@@ -40,10 +40,12 @@ func TestGuestBridgesTwoPorts(t *testing.T) {
 		from   []host
 		most   int64 // turns
 		reason string
+		delay  time.Duration // of the guest, for each turn
 	}{
-		{"static", c, []host{static, static}, 1, "static_mac_conflict"},
-		// Burst and rate of the port, for the seconds it may take.
-		{"learned", l.w2, learned, 10_000, "mac_flapping"},
+		{"static", c, []host{static, static}, 1, "static_mac_conflict", 0},
+		{"learned", l.w2, learned[:2], 1000, "mac_flapping", 0},
+		// Below the port's rate, and the binding follows the frame to the guest.
+		{"learned, slowly bridged", l.w2, learned[2:], 1000, "mac_flapping", 5 * time.Millisecond},
 	} {
 		for i, from := range s.from {
 			frame := from.packets(t, m)[i]
@@ -51,6 +53,7 @@ func TestGuestBridgesTwoPorts(t *testing.T) {
 			l.w1.onFrame(func(b []byte) {
 				if bytes.Equal(b[:6], m.mac) && bytes.Equal(b[6:12], from.mac) {
 					turns.Add(1)
+					time.Sleep(s.delay)
 					_, _ = unix.Write(w3.fd, b)
 				}
 			})

@@ -31,7 +31,7 @@ var explanations = map[walk.DropReason]explanation{
 	walk.ReasonRogueDHCP:       {"port security: the endpoint sends to DHCP clients without the role dhcpServer", "spec.roles of the NetworkEndpoint: add dhcpServer if it is a DHCP server or relay"},
 	walk.ReasonUnreadable:      {"port security cannot inspect this encapsulation: mac+ip allows IPv4, IPv6 and ARP behind at most two VLAN tags; mac allows no third tag and no 802.2 SNAP header", "what the pod sends; set portSecurity to off on the NetworkEndpoint and the Network if it must send this"},
 	walk.ReasonSourceElsewhere: {"the source MAC is statically bound to another port or node, or is the gateway's, and port security is off", "whether a guest bridges two of its ports (a loop), or another endpoint uses this MAC"},
-	walk.ReasonSourceMoves:     {"the source MAC was learned on another port, or is frozen after too many moves, and the port exceeds 1000 such frames per second", "picot show moves: two hosts with one MAC, a guest that bridges two of its ports, or an API server that does not answer"},
+	walk.ReasonSourceMoves:     {"the source MAC was learned on another port, or is frozen after too many moves, and the port exceeds 1000 such frames per second or sends the same frame 128 times", "picot show moves: two hosts with one MAC, a guest that bridges two of its ports, or an API server that does not answer"},
 	walk.ReasonNetwork:         {"the port's network is not programmed", "picot show status, and the Network that the endpoint names"},
 
 	walk.ReasonGroupDHCP:  {"DHCP broadcast or multicast: addresses come from the NetworkEndpoint", expected},
