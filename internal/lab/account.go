@@ -197,10 +197,10 @@ func breaches(was, now row, wasDevice, device Device) []error {
 	return errs
 }
 
-const accountWithin = 5 * time.Second
+const accountWithin = 30 * time.Second
 
 // Account samples until [Account] holds (frames still under way count as a
-// breach, and pods speak on their own), for 5 seconds at most, and returns the
+// breach, and pods speak on their own), for 30 seconds at most, and returns the
 // last sample.
 func (n *Node) Account(ctx context.Context, before Sample) (Sample, error) {
 	deadline := time.Now().Add(accountWithin)

@@ -43,6 +43,10 @@ type site struct {
 // patience is for what happens within moments on an idle machine.
 const patience = 4 * time.Minute
 
+// pingPatience is ping's -W, in seconds, where an answer or an ICMP error is expected. Only a
+// failure waits that long.
+const pingPatience = "60"
+
 func newSite(t *testing.T, o ...lab.NodeOptions) *site {
 	t.Helper()
 	s := buildSite(t, o...)

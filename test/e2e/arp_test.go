@@ -125,8 +125,8 @@ func TestAddressResolutionToolsAreAnswered(t *testing.T) {
 	d.watchOthers()
 	for _, to := range []*lab.Pod{d.b, d.c} {
 		v4, v6 := to.IP4().String(), to.IP6().String()
-		d.run(d.a, "ping", "-c", "2", "-W", "2", v4)
-		d.run(d.a, "ping", "-6", "-c", "2", "-W", "2", v6)
+		d.run(d.a, "ping", "-c", "2", "-W", pingPatience, v4)
+		d.run(d.a, "ping", "-6", "-c", "2", "-W", pingPatience, v6)
 		out := d.run(d.a, "arping", "-c", "3", "-w", "5", "-I", lab.PodDevice, v4)
 		if !strings.Contains(strings.ToLower(out), to.MAC) || !strings.Contains(out, "Received 3 response") {
 			t.Errorf("arping %s:\n%s", v4, out)
@@ -204,8 +204,8 @@ func TestReachabilityIsConfirmed(t *testing.T) {
 	}
 	owner := startCapture(t, d.c.Netns(), lab.PodDevice)
 	ping := func() {
-		d.run(d.a, "ping", "-c", "1", "-W", "2", d.c.IP4().String())
-		d.run(d.a, "ping", "-6", "-c", "1", "-W", "2", d.c.IP6().String())
+		d.run(d.a, "ping", "-c", "1", "-W", pingPatience, d.c.IP4().String())
+		d.run(d.a, "ping", "-6", "-c", "1", "-W", pingPatience, d.c.IP6().String())
 	}
 	ping()
 	time.Sleep(20 * time.Second) // idle: entries go stale
@@ -246,6 +246,9 @@ func TestDuplicateIsToldAndTheOwnerNever(t *testing.T) {
 					return nil
 				})
 			}
+			// DAD waits that long after its one probe, and ignores a later answer.
+			retrans := "net.ipv6.neigh." + lab.PodDevice + ".retrans_time_ms="
+			d.run(d.a, "sysctl", "-qw", retrans+"60000")
 			// a takes addresses of b (same node) and c (the other node).
 			for _, victim := range []*lab.Pod{d.b, d.c} {
 				taken := victim.IP6().String()
@@ -262,6 +265,7 @@ func TestDuplicateIsToldAndTheOwnerNever(t *testing.T) {
 				d.run(d.a, "ip", "-6", "addr", "del", taken+"/64", "dev", lab.PodDevice)
 			}
 			// The owner takes its own again: no one contradicts.
+			d.run(d.a, "sysctl", "-qw", retrans+"1000")
 			own := d.a.IP6().String()
 			d.run(d.a, "ip", "-6", "addr", "del", own+"/64", "dev", lab.PodDevice)
 			d.run(d.a, "ip", "-6", "addr", "add", own+"/64", "dev", lab.PodDevice)
@@ -436,9 +440,10 @@ func TestUnicastRequestGetsExactlyTheOwnersReply(t *testing.T) {
 		replies := func(f captured) bool {
 			return !f.outgoing && (isARP(f.data) && f.data[21] == 2 || icmp6(f.data) == 136)
 		}
+		own := func(f captured) bool { return f.outgoing && (isARP(f.data) && f.data[21] == 2 || icmp6(f.data) == 136) }
 		testnet.Eventually(t, 5*time.Second, "both replies", func() error {
-			if n := len(c.all(replies)); n < 2 {
-				return fmt.Errorf("%d replies", n)
+			if n, sent := len(c.all(replies)), len(owner.all(own)); n < 2 || sent < 2 {
+				return fmt.Errorf("%d replies, the owner sent %d", n, sent)
 			}
 			return nil
 		})
@@ -446,7 +451,7 @@ func TestUnicastRequestGetsExactlyTheOwnersReply(t *testing.T) {
 		if n := len(c.all(replies)); n != 2 {
 			t.Errorf("%d replies from %s, want one each", n, to.Name)
 		}
-		sent := owner.all(func(f captured) bool { return f.outgoing && (isARP(f.data) && f.data[21] == 2 || icmp6(f.data) == 136) })
+		sent := owner.all(own)
 		if len(sent) != 2 {
 			t.Errorf("the owner %s sent %d replies: they are not its own", to.Name, len(sent))
 		}
@@ -489,8 +494,8 @@ func TestMovedAddressIsReachedThoughCachesHaveTheOldMAC(t *testing.T) {
 		for _, f := range []string{"ipv4", "ipv6"} {
 			d.run(p, "sysctl", "-qw", fmt.Sprintf("net.%s.neigh.%s.base_reachable_time_ms=3600000", f, lab.PodDevice))
 		}
-		d.run(p, "ping", "-c", "1", "-W", "2", v4)
-		d.run(p, "ping", "-6", "-c", "1", "-W", "2", v6)
+		d.run(p, "ping", "-c", "1", "-W", pingPatience, v4)
+		d.run(p, "ping", "-6", "-c", "1", "-W", pingPatience, v6)
 	}
 	testnet.Must(t, d.DeletePod(testnet.Within(t, 20*time.Second), d.b))
 	e, err := d.AddPod(lab.PodOptions{

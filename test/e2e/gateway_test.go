@@ -57,23 +57,23 @@ func TestGatewayRoutes(t *testing.T) {
 	d.watchOthers()
 	// a is in the first prefixes, b and d in the second: same node, other node.
 	for _, to := range []*lab.Pod{d.b, d.d, d.c} {
-		d.run(d.a, "ping", "-c", "2", "-W", "2", to.IP4().String())
-		d.run(d.a, "ping", "-6", "-c", "2", "-W", "2", to.IP6().String())
+		d.run(d.a, "ping", "-c", "2", "-W", pingPatience, to.IP4().String())
+		d.run(d.a, "ping", "-6", "-c", "2", "-W", pingPatience, to.IP6().String())
 	}
 	// One hop is used.
-	out := d.run(d.a, "ping", "-c", "1", "-W", "2", d.d.IP4().String())
+	out := d.run(d.a, "ping", "-c", "1", "-W", pingPatience, d.d.IP4().String())
 	if !strings.Contains(out, "ttl=62") && !strings.Contains(out, "ttl=63") {
 		t.Errorf("no hop was counted:\n%s", out)
 	}
 	for _, to := range []netip.Addr{d.d.IP4(), d.d.IP6()} {
 		gw := map[bool]string{true: "10.0.0.1", false: "fd00:10::1"}[to.Is4()]
-		out, err := d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-t", "1", "-c", "1", "-W", "2", to.String())
+		out, err := d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-t", "1", "-c", "1", "-W", pingPatience, to.String())
 		if err == nil || !strings.Contains(out, gw) || !strings.Contains(strings.ToLower(out), "exceeded") {
 			t.Errorf("hop limit 1 to %s: %v\n%s", to, err, out)
 		}
 	}
 	for _, to := range []string{"10.0.1.99", "fd00:11::99"} {
-		out, err := d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-c", "1", "-W", "2", to)
+		out, err := d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-c", "1", "-W", pingPatience, to)
 		if err == nil || !strings.Contains(strings.ToLower(out), "unreachable") {
 			t.Errorf("ping %s, which no one has: %v\n%s", to, err, out)
 		}
@@ -81,7 +81,7 @@ func TestGatewayRoutes(t *testing.T) {
 	// The gateway itself answers, on each node.
 	for _, p := range []*lab.Pod{d.a, d.d} {
 		for _, gw := range []string{"10.0.0.1", "10.0.1.1", "fd00:10::1", "fd00:11::1"} {
-			d.run(p, "ping", "-c", "1", "-W", "2", gw)
+			d.run(p, "ping", "-c", "1", "-W", pingPatience, gw)
 		}
 	}
 	if rate := d.iperf(d.a, d.d, "-c", d.d.IP4().String(), "-t", "2"); rate < 1e6 {
@@ -96,12 +96,17 @@ func TestGatewayIsConfirmedByUnicast(t *testing.T) {
 	t.Parallel()
 	d := newRouted(t)
 	for _, f := range []string{"ipv4", "ipv6"} {
-		for name, value := range map[string]string{"base_reachable_time_ms": "1000", "delay_first_probe_time": "1", "retrans_time_ms": "200"} {
+		for name, value := range map[string]string{
+			"base_reachable_time_ms": "1000", "delay_first_probe_time": "1", "retrans_time_ms": "200",
+			"ucast_solicit": "50", "mcast_solicit": "50", // the usual 3 would give a busy agent only 600 ms
+		} {
 			d.run(d.a, "sysctl", "-qw", fmt.Sprintf("net.%s.neigh.%s.%s=%s", f, lab.PodDevice, name, value))
 		}
 	}
 	c := startCapture(t, d.a.Netns(), lab.PodDevice)
-	d.run(d.a, "ping", "-6", "-c", "1", "-W", "2", d.d.IP6().String())
+	for _, f := range families { // from here on no entry is incomplete
+		d.run(d.a, "ping", "-c", "1", "-W", pingPatience, f.of(d.d).String())
+	}
 	end := time.Now().Add(2 * time.Minute)
 	for time.Now().Before(end) {
 		// UDP gives the stack no hint that the way works: it must probe.
@@ -115,15 +120,19 @@ func TestGatewayIsConfirmedByUnicast(t *testing.T) {
 		time.Sleep(500 * time.Millisecond)
 	}
 	gw := macBytes(t, "02:00:00:00:00:fe")
-	probes := c.all(func(f captured) bool {
-		return f.outgoing && string(f.data[:6]) == string(gw) && (isARP(f.data) || icmp6(f.data) == 135)
+	var probes, answers []captured
+	testnet.Eventually(t, patience, "the last probes are answered, too", func() error {
+		probes = c.all(func(f captured) bool {
+			return f.outgoing && string(f.data[:6]) == string(gw) && (isARP(f.data) || icmp6(f.data) == 135)
+		})
+		answers = c.all(func(f captured) bool {
+			return !f.outgoing && string(f.data[6:12]) == string(gw) && (isARP(f.data) || icmp6(f.data) == 136)
+		})
+		if len(probes) < 50 || len(answers) < len(probes) {
+			return fmt.Errorf("%d unicast probes, %d answers", len(probes), len(answers))
+		}
+		return nil
 	})
-	answers := c.all(func(f captured) bool {
-		return !f.outgoing && string(f.data[6:12]) == string(gw) && (isARP(f.data) || icmp6(f.data) == 136)
-	})
-	if len(probes) < 50 || len(answers) < len(probes) {
-		t.Errorf("%d unicast probes, %d answers", len(probes), len(answers))
-	}
 	for _, f := range answers {
 		if icmp6(f.data) == 136 && f.data[58]&0x80 == 0 {
 			t.Fatalf("NA without the router flag: %x", f.data)

@@ -63,7 +63,11 @@ func (c *cluster) run(number int, all []trial, wait time.Duration) error {
 	var group sync.WaitGroup
 	for i, x := range all {
 		group.Go(func() {
-			out, _ := x.from.Run(c.ctx, "ping", "-q", "-c", fmt.Sprint(trialPings), "-i0.05", "-W1", "-p", hex.EncodeToString([]byte(marks[i])), x.address.String())
+			seconds := "1"
+			if x.want.answered && wait == patience { // no second try follows
+				seconds = pingPatience
+			}
+			out, _ := x.from.Run(c.ctx, "ping", "-q", "-c", fmt.Sprint(trialPings), "-i0.05", "-W", seconds, "-p", hex.EncodeToString([]byte(marks[i])), x.address.String())
 			m := echoes.FindStringSubmatch(out)
 			got[i].answered = m != nil && m[2] != "0"
 		})

@@ -75,13 +75,13 @@ func TestSendersSettleOnTheWaysMTU(t *testing.T) {
 			headers = 48
 		}
 		// Local: 9,000 bytes in one piece.
-		d.run(d.a, "ping", "-M", "do", "-c", "2", "-W", "2", "-s", fmt.Sprint(9000-headers), ip(d.b))
+		d.run(d.a, "ping", "-M", "do", "-c", "2", "-W", pingPatience, "-s", fmt.Sprint(9000-headers), ip(d.b))
 		// Remote: told what fits, then it works.
-		out, err := d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-M", "do", "-c", "1", "-W", "1", "-s", fmt.Sprint(9000-headers), ip(d.c))
+		out, err := d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-M", "do", "-c", "1", "-W", pingPatience, "-s", fmt.Sprint(9000-headers), ip(d.c))
 		if err == nil || !strings.Contains(out, "1446") {
 			t.Errorf("ping of 9000 bytes to the other node: %v\n%s", err, out)
 		}
-		d.run(d.a, "ping", "-M", "do", "-c", "2", "-W", "2", "-s", fmt.Sprint(1446-headers), ip(d.c))
+		d.run(d.a, "ping", "-M", "do", "-c", "2", "-W", pingPatience, "-s", fmt.Sprint(1446-headers), ip(d.c))
 		out = d.run(d.b, "tracepath", "-n", ip(d.c))
 		if !strings.Contains(out, "pmtu 1446") {
 			t.Errorf("tracepath:\n%s", out)
@@ -121,16 +121,16 @@ func TestUnderlayLowersThePathMTU(t *testing.T) {
 		return fmt.Errorf("nodes: %+v", s.Nodes)
 	})
 	testnet.Must(t, err)
-	out, err = d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-M", "do", "-c", "2", "-W", "1", "-s", full, d.c.IP4().String())
+	out, err = d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-M", "do", "-c", "2", "-W", pingPatience, "-s", full, d.c.IP4().String())
 	if err == nil || !strings.Contains(out, "1346") {
 		t.Errorf("ping after the path MTU was lowered: %v\n%s", err, out)
 	}
-	d.run(d.a, "ping", "-M", "do", "-c", "2", "-W", "2", "-s", fmt.Sprint(1346-28), d.c.IP4().String())
+	d.run(d.a, "ping", "-M", "do", "-c", "2", "-W", pingPatience, "-s", fmt.Sprint(1346-28), d.c.IP4().String())
 	if rate := d.iperf(d.a, d.c, "-c", d.c.IP6().String(), "-t", "2"); rate < 1e6 {
 		t.Errorf("TCP over the narrow way: %.0f bit/s", rate)
 	}
 	// The other direction was never narrow on its first link.
-	d.run(d.c, "ping", "-M", "do", "-c", "2", "-W", "2", "-s", fmt.Sprint(1346-28), d.a.IP4().String())
+	d.run(d.c, "ping", "-M", "do", "-c", "2", "-W", pingPatience, "-s", fmt.Sprint(1346-28), d.a.IP4().String())
 }
 
 // TestTooNarrowForIPv6IsACondition: a Packet Too Big below 1280 is never sent;
@@ -161,7 +161,7 @@ func TestTooNarrowForIPv6IsACondition(t *testing.T) {
 		t.Errorf("%d Packet Too Big below 1280", n)
 	}
 	// IPv4 has no such floor.
-	out, err := d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-M", "do", "-c", "2", "-W", "1", "-s", fmt.Sprint(1300-28), d.c.IP4().String())
+	out, err := d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-M", "do", "-c", "2", "-W", pingPatience, "-s", fmt.Sprint(1300-28), d.c.IP4().String())
 	if err == nil || !strings.Contains(out, "1266") {
 		t.Errorf("IPv4: %v\n%s", err, out)
 	}
@@ -178,14 +178,14 @@ func TestSenderLearnsASmallerRemoteReceiver(t *testing.T) {
 	})
 	for _, from := range []*lab.Pod{d.a, d.d} {
 		for to, headers := range map[string]int{d.c.IP4().String(): 28, d.c.IP6().String(): 48} {
-			out, err := from.Run(testnet.Within(t, 20*time.Second), "ping", "-M", "do", "-c", "3", "-i", "0.3", "-W", "1", "-s", fmt.Sprint(1400-headers), to)
+			out, err := from.Run(testnet.Within(t, 20*time.Second), "ping", "-M", "do", "-c", "3", "-i", "0.3", "-W", pingPatience, "-s", fmt.Sprint(1400-headers), to)
 			if err == nil || !strings.Contains(out, "1300") {
 				t.Errorf("%s sends 1400 bytes to %s: %v\n%s", from.Name, to, err, out)
 			}
 			if out := d.run(from, "ip", "route", "get", to); !strings.Contains(out, "mtu 1300") {
 				t.Errorf("%s knows no path MTU to %s: %s", from.Name, to, out)
 			}
-			d.run(from, "ping", "-M", "do", "-c", "2", "-W", "2", "-s", fmt.Sprint(1300-headers), to)
+			d.run(from, "ping", "-M", "do", "-c", "2", "-W", pingPatience, "-s", fmt.Sprint(1300-headers), to)
 		}
 	}
 }

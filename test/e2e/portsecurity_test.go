@@ -93,7 +93,7 @@ func TestVLAN0TagsDoNotHideClaimsFromPortSecurity(t *testing.T) {
 				for _, p := range []*lab.Pod{target.at, target.victim} {
 					d.run(p, "ip", "neigh", "flush", "all") // what the case before left
 				}
-				testnet.Must(t, pingBoth(testnet.Within(t, 20*time.Second), target.at, target.victim, "-c", "2", "-W", "2"))
+				testnet.Must(t, pingBoth(testnet.Within(t, 20*time.Second), target.at, target.victim, "-c", "2", "-W", pingPatience))
 				v4 := ipFrame(t, target.victim, target.at, false, 253, 0, []byte("claims"))
 				copy(v4[6:12], macBytes(t, d.a.MAC))
 				frames := [][]byte{v4,

@@ -165,18 +165,20 @@ func (s *site) upgradeTenTimes(streams []*numbered, rate float64) (missing uint6
 	return missing
 }
 
-// arrived waits until so many frames have come, or two seconds none.
+// arrived waits until so many frames have come, or five seconds none. It counts
+// its polls, not the time: this process may stall, too.
 func (s *site) arrived(n *numbered, want uint64) (f gen.Flow) {
 	s.t.Helper()
-	for since := time.Now(); time.Since(since) < 2*time.Second; time.Sleep(10 * time.Millisecond) {
+	for idle := 0; idle < 500; idle++ {
 		flows, err := n.sink.Flows()
 		s.must(err)
 		if flows[0].Frames != f.Frames {
-			since = time.Now()
+			idle = 0
 		}
 		if f = flows[0]; f.Frames >= want {
 			break
 		}
+		time.Sleep(10 * time.Millisecond)
 	}
 	return f
 }

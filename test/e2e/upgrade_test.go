@@ -3,11 +3,8 @@
 package e2e
 
 import (
-	"bytes"
 	"fmt"
-	"os/exec"
 	"regexp"
-	"strings"
 	"testing"
 	"time"
 
@@ -25,15 +22,16 @@ var pausePattern = regexp.MustCompile(`msg="took over".* pause=(\S+)`)
 func TestTakeoverLosesNothing(t *testing.T) {
 	t.Parallel()
 	d := newDuo(t, "", nil)
-	var pings []*exec.Cmd
-	var outs []*bytes.Buffer
+	ctx := testnet.Within(t, 2*time.Minute)
+	var pings []chan error
 	for _, to := range []*lab.Pod{d.b, d.c} {
 		for _, f := range families {
-			p := d.a.Command(testnet.Within(t, 2*time.Minute), "ping", "-i", "0.002", "-c", "6000", "-W", "3", "-q", f.of(to).String())
-			var out bytes.Buffer
-			p.Stdout, p.Stderr = &out, &out
-			testnet.Must(t, p.Start())
-			pings, outs = append(pings, p), append(outs, &out)
+			done := make(chan error, 1)
+			go func() {
+				_, err := lab.Echoes(ctx, d.a, 6000, "-i", "0.002", "-w", "240", f.of(to).String())
+				done <- err
+			}()
+			pings = append(pings, done)
 		}
 	}
 	for i := range 5 {
@@ -43,9 +41,9 @@ func TestTakeoverLosesNothing(t *testing.T) {
 			testnet.Must(t, d.n2.TakeOver(testnet.Within(t, 30*time.Second)))
 		}
 	}
-	for i, p := range pings {
-		if err := p.Wait(); err != nil || !strings.Contains(outs[i].String(), " 0% packet loss") || strings.Contains(outs[i].String(), "duplicates") {
-			t.Errorf("ping: %v\n%s", err, outs[i].String())
+	for _, done := range pings {
+		if err := <-done; err != nil {
+			t.Error(err)
 		}
 	}
 	for _, n := range []*lab.Node{d.n1, d.n2} {

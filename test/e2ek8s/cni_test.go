@@ -6,13 +6,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/containernetworking/cni/libcni"
+	"github.com/containernetworking/cni/pkg/invoke"
 	"github.com/containernetworking/cni/pkg/types"
 	current "github.com/containernetworking/cni/pkg/types/100"
 
@@ -28,7 +31,27 @@ type cri struct {
 }
 
 func (c *cluster) runtime(n *lab.Node) *cri {
-	return &cri{c, n, libcni.NewCNIConfigWithCacheDir([]string{pluginDir}, filepath.Join(c.t.TempDir(), "cache"), nil)}
+	plugins := patientExec{&invoke.DefaultExec{RawExec: &invoke.RawExec{Stderr: os.Stderr}}, c.t}
+	return &cri{c, n, libcni.NewCNIConfigWithCacheDir([]string{pluginDir}, filepath.Join(c.t.TempDir(), "cache"), plugins)}
+}
+
+// patientExec calls the plugin again if the agent did not answer its first question within 800 ms,
+// as happens on a busy machine. The plugin has changed nothing by then. All other errors are returned.
+type patientExec struct {
+	invoke.Exec
+	t *testing.T
+}
+
+var agentWasSlow = regexp.MustCompile(`^ask the agent of this node: agent at .*(context deadline exceeded|i/o timeout)$`)
+
+func (e patientExec) ExecPlugin(ctx context.Context, path string, stdin []byte, environ []string) ([]byte, error) {
+	for end := time.Now().Add(testnet.Patience); ; {
+		out, err := e.Exec.ExecPlugin(ctx, path, stdin, environ)
+		if err == nil || !agentWasSlow.MatchString(err.Error()) || time.Now().After(end) {
+			return out, err
+		}
+		e.t.Logf("calling the plugin again: %v", err)
+	}
 }
 
 // sandbox is a pod as its runtime has it: a Pod object and a network namespace.

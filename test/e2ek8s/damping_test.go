@@ -78,6 +78,8 @@ func (l *learnLab) shuttle(s host, next int) (node int, moves int) {
 			}
 			return nil
 		})
+		// Both agents catch up: an announcement that is read late would be one more move.
+		l.wantHolder(s, nodes[next].Name, s.v4)
 		f, n := l.fdbEntry(s.mac), l.neighbor(s.v4)
 		l.t.Logf("move %d to %s: MAC %d until %v, address %d until %v", moves, nodes[next].Name, f.Status.Moves, f.Status.FrozenUntil, n.Status.Moves, n.Status.FrozenUntil)
 		if f.Status.FrozenUntil != nil && n.Status.FrozenUntil != nil {
@@ -153,7 +155,8 @@ func TestDamping(t *testing.T) {
 	})
 	t.Logf("released by time after %v of 20 s", time.Since(frozenAt).Round(10*time.Millisecond))
 	stop()
-	wires[1-at].send(s.garp(t))
+	// More than once: a datagram that the old owner reads late takes the MAC back.
+	defer wires[1-at].repeat(50*time.Millisecond, s.garp(t))()
 	l.wantHolder(s, nodes[1-at].Name, s.v4)
 }
 

@@ -311,7 +311,8 @@ func TestDeadNode(t *testing.T) {
 // silent hosts and its endpoints are reachable as before.
 func TestNodeDeleted(t *testing.T) {
 	t.Parallel()
-	l := newLearnLab(t, mortal...)
+	// With the quick times, node2 has only 400 ms to write its silent host again.
+	l := newLearnLab(t, slices.Concat(patient, mortal)...)
 	silent, d := l.silentHost(), l.addPod(l.n2, "d")
 	l.wantReady(d)
 	l.wantAlive(l.n2, l.n1, true)

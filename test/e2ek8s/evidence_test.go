@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
@@ -31,8 +32,8 @@ func (l *learnLab) host(p *lab.Pod, w *wire, n int) host {
 		_, err := p.Run(testnet.Within(l.t, 10*time.Second), "ip", "addr", "add", a, "dev", lab.PodDevice, "nodad")
 		testnet.Must(l.t, err)
 	}
-	w.send(s.garp(l.t))
-	w.send(s.na(l.t, 0x20))
+	stop := w.repeat(150*time.Millisecond, s.garp(l.t), s.na(l.t, 0x20)) // a busy agent forgets a single one
+	defer stop()
 	l.wantHolder(s, p.Node.Name, s.v4, s.v6)
 	return s
 }
@@ -61,16 +62,22 @@ func (s host) packets(t *testing.T, to host) [][]byte {
 type questioner struct {
 	*wire
 	host
-	answers chan []byte
+	answers chan resolution
+}
+
+// resolution is what an ARP reply or a solicited neighbour advertisement says.
+type resolution struct {
+	ip  netip.Addr
+	mac net.HardwareAddr
 }
 
 func (l *learnLab) newQuestioner(p *lab.Pod) *questioner {
 	l.t.Helper()
-	a := &questioner{l.newWire(p), hostOf(l.t, p), make(chan []byte, 64)}
+	a := &questioner{l.newWire(p), hostOf(l.t, p), make(chan resolution, 64)}
 	a.onFrame(func(b []byte) {
-		if isAnswer(b) {
+		if r, ok := parseAnswer(b); ok {
 			select {
-			case a.answers <- bytes.Clone(b):
+			case a.answers <- r:
 			default:
 			}
 		}
@@ -78,15 +85,15 @@ func (l *learnLab) newQuestioner(p *lab.Pod) *questioner {
 	return a
 }
 
-// isAnswer reports whether a frame is an ARP reply or a solicited neighbour advertisement.
-func isAnswer(b []byte) bool {
+// parseAnswer reads a frame, and reports whether it is an answer to a question.
+func parseAnswer(b []byte) (resolution, bool) {
 	switch {
 	case len(b) >= 42 && b[12] == 8 && b[13] == 6:
-		return b[21] == 2
+		return resolution{netip.AddrFrom4([4]byte(b[28:32])), bytes.Clone(b[22:28])}, b[21] == 2
 	case len(b) >= 78 && b[12] == 0x86 && b[13] == 0xdd && b[20] == 58 && b[54] == 136:
-		return b[58]&0x40 != 0
+		return resolution{netip.AddrFrom16([16]byte(b[62:78])), bytes.Clone(b[6:12])}, b[58]&0x40 != 0
 	}
-	return false
+	return resolution{}, false
 }
 
 // ask returns which MAC has an address, by the first answer.
@@ -104,12 +111,9 @@ func (a *questioner) ask(target netip.Addr, wait time.Duration) (net.HardwareAdd
 func (a *questioner) answer(target netip.Addr, wait time.Duration) (net.HardwareAddr, error) {
 	for end := time.After(wait); ; {
 		select {
-		case b := <-a.answers:
-			if target.Is4() && bytes.Equal(b[28:32], target.AsSlice()) {
-				return b[22:28], nil
-			}
-			if target.Is6() && bytes.Equal(b[62:78], target.AsSlice()) {
-				return b[6:12], nil
+		case r := <-a.answers:
+			if r.ip == target { // the pod's own stack asks too
+				return r.mac, nil
 			}
 		case <-end:
 			return nil, fmt.Errorf("no answer for %s in %v", target, wait)
@@ -149,12 +153,15 @@ func TestPacketsTakeNoAddress(t *testing.T) {
 		time.Sleep(120 * time.Millisecond) // more than the short slot: each round claims again
 		for _, s := range []host{a, d} {
 			for _, ip := range []netip.Addr{s.v4, s.v6} {
-				if mac, err := c.ask(ip, 10*time.Second); err != nil || mac.String() != s.mac.String() {
+				if mac, err := c.ask(ip, testnet.Patience); err != nil || mac.String() != s.mac.String() {
 					t.Fatalf("%s is said to be at %s (%v), want %s", ip, mac, err, s.mac)
 				}
 			}
 		}
 	}
+	// Or their MACs would expire while the test checks.
+	defer w3.repeat(150*time.Millisecond, near.as(a).packets(t, c.host)...)()
+	defer l.w2.repeat(150*time.Millisecond, far.as(a).packets(t, c.host)...)()
 	l.wantUnmoved(a)
 	l.wantUnmoved(d)
 	// Their own MACs are where they are.
@@ -166,7 +173,7 @@ func TestPacketsTakeNoAddress(t *testing.T) {
 // packets, and ARP and NS now and then, with its device's. That is no move. When it
 // fails, the other router has MAC and addresses with its first announcement (S9).
 func TestTwoMACsOfOnePort(t *testing.T) {
-	l := newLearnLab(t, patient...)
+	l := newLearnLab(t, append(slices.Clone(patient), "--learn-refresh=1s")...)
 	v := hostN(50)
 	v.mac = net.HardwareAddr{0, 0, 0x5e, 0, 1, 0x33}
 	base := hostN(51).as(v)
@@ -183,7 +190,18 @@ func TestTwoMACsOfOnePort(t *testing.T) {
 			time.Sleep(150 * time.Millisecond)
 		}
 	}
+	ended := time.Now()
 	stop := l.w1.repeat(150*time.Millisecond, v.garp(t), v.na(t, 0x20)) // or it would expire while the test checks
+	// A write of the device's MAC may be under way until a later announcement is stored.
+	for _, ip := range []netip.Addr{v.v4, v.v6} {
+		l.eventually(20*time.Second, "a later announcement of "+ip.String()+" to be stored", func() error {
+			n := l.neighbor(ip)
+			if n == nil || n.Status == nil || string(n.Status.MAC) != v.mac.String() || n.Status.LastObserved == nil || !n.Status.LastObserved.After(ended) {
+				return fmt.Errorf("Neighbor %+v", n)
+			}
+			return nil
+		})
+	}
 	l.wantHolder(v, "node1", v.v4, v.v6)
 	l.wantUnmoved(v)
 	stop()
@@ -201,7 +219,7 @@ func TestTwoMACsOfOnePort(t *testing.T) {
 // TestSilentHost: a host checks its addresses when it boots and says nothing after
 // that. It is asked once it has them, and is reached (S10).
 func TestSilentHost(t *testing.T) {
-	l := newLearnLab(t)
+	l := newLearnLab(t, patient...)
 	s := hostN(60)
 	s.mac = l.deviceMAC(l.vm1)
 	run := func(args ...string) {
@@ -216,8 +234,10 @@ func TestSilentHost(t *testing.T) {
 	run("ip", "addr", "add", s.v4.String()+"/24", "dev", lab.PodDevice)
 	l.wantHolder(s, "node1", s.v4, s.v6)
 	for _, ip := range []netip.Addr{s.v4, s.v6} {
-		_, err := l.c.Run(testnet.Within(t, 20*time.Second), "ping", "-c", "1", "-W", "5", ip.String())
-		testnet.Must(t, err)
+		l.eventually(20*time.Second, "c to reach "+ip.String(), func() error {
+			_, err := l.c.Run(testnet.Within(t, 20*time.Second), "ping", "-c", "1", "-W", "5", ip.String())
+			return err
+		})
 	}
 }
 

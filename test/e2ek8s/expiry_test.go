@@ -25,6 +25,8 @@ import (
 func TestWatchExpired(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{}, "--log-level", "debug")
+	// Without its Node, an agent that is elected late would delete what is planted for node3.
+	c.server.Apply(t, "apiVersion: v1\nkind: Node\nmetadata: {name: node3}\n")
 	pods := c.fourReadyPods()
 	a := pods[0]
 	for _, to := range pods[1:] {
@@ -81,7 +83,7 @@ func TestWatchExpired(t *testing.T) {
 	for _, f := range floods {
 		f.end(t)
 	}
-	wantWrites(t, "the time after the cut", countWrites(c.writes()[written:], ""), map[string]int{
+	c.wantWritesSince(written, "the time after the cut", map[string]int{
 		"patch networkendpoints": 2, "patch networkendpoints/status": 1, "create fdbentries": 1, "create neighbors": 2,
 		"delete fdbentries": 1, "delete neighbors": 2,
 	})

@@ -285,26 +285,20 @@ func TestLivesAndEnds(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t)
 	// A real stack that no one has speak after its first word: it answers.
-	silent := host{mac: l.deviceMAC(l.vm2), v4: netip.MustParseAddr("10.0.0.90"), v6: netip.MustParseAddr("fd00:10::90")}
-	for _, a := range []string{"10.0.0.90/24", "fd00:10::90/64"} {
-		_, err := l.vm2.Run(testnet.Within(t, 10*time.Second), "ip", "addr", "add", a, "dev", lab.PodDevice, "nodad")
-		testnet.Must(t, err)
-	}
-	l.w2.send(silent.garp(t))
-	l.w2.send(silent.na(t, 0x20))
+	silent := l.silentHost()
 	steady, dead, tagged := hostN(1), hostN(2), hostN(5)
 	tag := []byte{0x81, 0, 0, 100}
 	l.w1.answers(tagged, tag...)
-	l.w1.send(slices.Concat(tagged.garp(t)[:12], tag, tagged.garp(t)[12:]))
-	l.w1.send(dead.garp(t))
-	l.w1.send(dead.na(t, 0x20))
-	diedAt := time.Now()
 	stop := l.w1.repeat(20*time.Millisecond, steady.udp(t, l.c.MAC, l.c.IP4()))
 	defer stop()
+	hush := l.w1.repeat(50*time.Millisecond, slices.Concat(tagged.garp(t)[:12], tag, tagged.garp(t)[12:]))
 	l.wantHolder(steady, "node1", steady.v4)
-	l.wantHolder(dead, "node1", dead.v4, dead.v6)
-	l.wantHolder(silent, "node2", silent.v4, silent.v6)
 	l.wantHolder(tagged, "node1", tagged.v4)
+	hush()
+	hush = l.w1.repeat(50*time.Millisecond, dead.garp(t), dead.na(t, 0x20))
+	l.wantHolder(dead, "node1", dead.v4, dead.v6)
+	hush()
+	diedAt := time.Now()
 	began, written := time.Now(), len(l.writes())
 	l.wantNobody(20*time.Second, dead)
 	t.Logf("the dead host went %v after its last frame; the expiry is %v", time.Since(diedAt).Round(10*time.Millisecond), quickExpiry)
@@ -312,6 +306,7 @@ func TestLivesAndEnds(t *testing.T) {
 	l.wantHolder(steady, "node1", steady.v4)
 	l.wantHolder(silent, "node2", silent.v4, silent.v6)
 	l.wantHolder(tagged, "node1", tagged.v4)
+	since := l.writes()[written:] // first, so that the span covers them all
 	span := time.Since(began)
 	most := int(span/quickRefresh) + 2
 	for object, what := range map[string]string{
@@ -319,7 +314,7 @@ func TestLivesAndEnds(t *testing.T) {
 		name("red", tagged.mac.String()): "fdbentries", name("red", tagged.v4.String()): "neighbors",
 		name("red", silent.mac.String()): "fdbentries", name("red", silent.v4.String()): "neighbors", name("red", silent.v6.String()): "neighbors",
 	} {
-		got := countWrites(l.writes()[written:], object)
+		got := countWrites(since, object)
 		if got["delete "+what] > 0 || got["create "+what] > 0 || got["patch "+what] > most || got["patch "+what] == 0 {
 			t.Errorf("writes of %s in %v: %v, want 1 to %d patches and nothing else", object, span.Round(time.Millisecond), got, most)
 		}

@@ -3,6 +3,7 @@
 package e2ek8s
 
 import (
+	"fmt"
 	"maps"
 	"testing"
 	"time"
@@ -23,7 +24,7 @@ func TestLifeOfEndpoints(t *testing.T) {
 		c.reaches(to, pods[0])
 	}
 	made := map[string]int{"patch networkendpoints": 4, "patch networkendpoints/status": 4, "create fdbentries": 4, "create neighbors": 8}
-	wantWrites(t, "four endpoints", countWrites(c.writes(), ""), made)
+	c.wantWritesSince(0, "four endpoints", made)
 	for _, p := range pods {
 		wantWrites(t, "endpoint "+p.Name, countWrites(c.writes(), p.Name), map[string]int{"patch networkendpoints": 1, "patch networkendpoints/status": 1})
 	}
@@ -34,7 +35,7 @@ func TestLifeOfEndpoints(t *testing.T) {
 	c.wantImplied(20 * time.Second)
 	gone := map[string]int{"patch networkendpoints": 5, "delete fdbentries": 1, "delete neighbors": 2}
 	maps.Copy(made, gone)
-	wantWrites(t, "four endpoints, one of them deleted", countWrites(c.writes(), ""), made)
+	c.wantWritesSince(0, "four endpoints, one of them deleted", made)
 	for _, n := range []*lab.Node{c.n1, c.n2} {
 		c.eventually(10*time.Second, n.Name+" to forget b", func() error {
 			got, err := c.tables(n)
@@ -60,4 +61,21 @@ func TestLifeOfEndpoints(t *testing.T) {
 			t.Errorf("a deleted pod answers at %s:\n%s", a, out)
 		}
 	}
+}
+
+// wantWritesSince is wantWrites for all writes but the first few. It waits for the wanted
+// ones: the last may be under way, and the server logs a write after it is stored.
+func (c *cluster) wantWritesSince(written int, what string, want map[string]int) {
+	c.t.Helper()
+	var got map[string]int
+	c.eventually(20*time.Second, "the writes of "+what, func() error {
+		got = countWrites(c.writes()[written:], "")
+		for kind, n := range want {
+			if got[kind] < n {
+				return fmt.Errorf("%v, want %v", got, want)
+			}
+		}
+		return nil
+	})
+	wantWrites(c.t, what, got, want)
 }

@@ -8,7 +8,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -231,13 +232,16 @@ func (c *cluster) eventually(limit time.Duration, what string, f func() error) {
 // flood is a ping that continues until it is ended.
 type flood struct {
 	cmd *exec.Cmd
-	out *strings.Builder
+	out string // the file that it prints to
 }
 
 func (c *cluster) flood(from *lab.Pod, to string) flood {
 	c.t.Helper()
-	f := flood{from.Command(testnet.Within(c.t, 10*time.Minute), "ping", "-i", "0.01", "-W", "3", "-q", to), &strings.Builder{}}
-	f.cmd.Stdout, f.cmd.Stderr = f.out, f.out
+	out, err := os.Create(filepath.Join(c.t.TempDir(), "ping"))
+	testnet.Must(c.t, err)
+	defer out.Close()
+	f := flood{from.Command(testnet.Within(c.t, 10*time.Minute), "ping", "-n", "-i", "0.01", to), out.Name()}
+	f.cmd.Stdout, f.cmd.Stderr = out, out
 	testnet.Must(c.t, f.cmd.Start())
 	return f
 }
@@ -258,20 +262,34 @@ func (c *cluster) floods(from *lab.Pod, to ...*lab.Pod) (all []flood) {
 // kernel's rings, where they are counted.
 const singles = 3
 
-// end stops the flood: forwarding never stopped, and nothing came twice.
+var echoReply = regexp.MustCompile(`bytes from \S+ icmp_seq=(\d+) `)
+
+// replies returns how many replies came so far, the highest number among them, and ping's output.
+func (f flood) replies(t *testing.T) (count, highest int, out string) {
+	t.Helper()
+	b, err := os.ReadFile(f.out)
+	testnet.Must(t, err)
+	for _, m := range echoReply.FindAllSubmatch(b, -1) {
+		n, _ := strconv.Atoi(string(m[1]))
+		count, highest = count+1, max(highest, n)
+	}
+	return count, highest, string(b)
+}
+
+// end stops the flood: forwarding never stopped, and nothing came twice. Requests after the last
+// reply are not lost: they may be waiting for a busy agent.
 func (f flood) end(t *testing.T) {
 	t.Helper()
+	_, before, _ := f.replies(t)
+	testnet.Until(t, "the flood to be answered still", func() bool {
+		_, now, _ := f.replies(t)
+		return now > before
+	})
 	testnet.Must(t, f.cmd.Process.Signal(os.Interrupt))
 	err := f.cmd.Wait()
-	out := f.out.String()
-	lines := strings.Split(out, "\n")
-	i := slices.IndexFunc(lines, func(s string) bool { return strings.Contains(s, "transmitted") })
-	sent, received := 0, 0
-	if i >= 0 {
-		t.Log(lines[i])
-		_, _ = fmt.Sscanf(lines[i], "%d packets transmitted, %d received", &sent, &received)
-	}
-	if err != nil || sent == 0 || sent-received > singles || strings.Contains(out, "duplicates") {
-		t.Errorf("%s: %v\n%s", strings.Join(f.cmd.Args, " "), err, out)
+	count, highest, out := f.replies(t)
+	t.Logf("%d of %d pings answered", count, highest)
+	if err != nil || highest-count > singles || strings.Contains(out, "duplicates") {
+		t.Errorf("%s: %v\n%s", strings.Join(f.cmd.Args, " "), err, lastLines(out, 10))
 	}
 }

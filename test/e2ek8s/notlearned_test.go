@@ -23,18 +23,25 @@ import (
 func TestWhatIsNotLearned(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t)
+	// Else node2 may try to learn c's keys.
+	l.eventually(20*time.Second, "node2 to know c", func() error { return l.knows(l.n2, l.c.MAC, true) })
 	written := len(l.writes())
 	router, prober, dad, zero, group := hostN(10), hostN(11), hostN(12), hostN(13), hostN(14)
-	l.w1.send(prober.arp(t, netip.IPv4Unspecified(), prober.v4))
-	l.w1.send(dad.dad(t))
+	last := map[string][]byte{} // by MAC, to send again
+	send := func(s host, frame []byte) {
+		last[s.mac.String()] = frame
+		l.w1.send(frame)
+	}
+	send(prober, prober.arp(t, netip.IPv4Unspecified(), prober.v4))
+	send(dad, dad.dad(t))
 	for i := range 50 {
 		r := router
 		r.v4 = netip.AddrFrom4([4]byte{192, 0, 2, byte(i)})
-		l.w1.send(r.udp(t, l.c.MAC, l.c.IP4()))
+		send(r, r.udp(t, l.c.MAC, l.c.IP4()))
 	}
 	at := func(s host, ip netip.Addr) host { s.v4 = ip; return s }
-	l.w1.send(at(zero, netip.IPv4Unspecified()).udp(t, l.c.MAC, l.c.IP4()))
-	l.w1.send(at(group, netip.MustParseAddr("224.0.0.7")).udp(t, l.c.MAC, l.c.IP4()))
+	send(zero, at(zero, netip.IPv4Unspecified()).udp(t, l.c.MAC, l.c.IP4()))
+	send(group, at(group, netip.MustParseAddr("224.0.0.7")).udp(t, l.c.MAC, l.c.IP4()))
 	noHosts := []host{hostN(15), hostN(16)}
 	noHosts[0].mac, noHosts[1].mac = make(net.HardwareAddr, 6), net.HardwareAddr{3, 0, 0, 0, 0, 1}
 	for _, s := range noHosts {
@@ -65,8 +72,9 @@ func TestWhatIsNotLearned(t *testing.T) {
 		}
 	})
 	silent := hostN(18)
-	l.w1.send(silent.garp(t))
-	l.w1.send(silent.na(t, 0x20))
+	hush := l.w1.repeat(50*time.Millisecond, silent.garp(t), silent.na(t, 0x20))
+	l.wantHolder(silent, "node1", silent.v4, silent.v6)
+	hush()
 	// The source of a migration still sends; the target chatters.
 	moving := hostN(19)
 	stop := l.w1.repeat(20*time.Millisecond, moving.udp(t, l.c.MAC, l.c.IP4()))
@@ -88,6 +96,7 @@ func TestWhatIsNotLearned(t *testing.T) {
 	for _, s := range []host{router, prober, dad, zero, group} {
 		l.eventually(10*time.Second, s.mac.String()+" to be learned", func() error {
 			if l.holder(s.mac) != "node1" && countWrites(l.writes()[written:], name("red", s.mac.String()))["create fdbentries"] == 0 {
+				l.w1.send(last[s.mac.String()]) // an agent that stalled has forgotten it
 				return fmt.Errorf("it is not")
 			}
 			return nil

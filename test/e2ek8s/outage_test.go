@@ -53,7 +53,7 @@ func TestServerAway(t *testing.T) {
 	for _, f := range floods {
 		f.end(t)
 	}
-	wantWrites(t, "the time after the outage", countWrites(c.writes()[written:], ""), map[string]int{
+	c.wantWritesSince(written, "the time after the outage", map[string]int{
 		"patch networkendpoints": 2, "patch networkendpoints/status": 1, "create fdbentries": 1, "create neighbors": 2,
 		"delete fdbentries": 1, "delete neighbors": 2,
 	})

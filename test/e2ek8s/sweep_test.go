@@ -118,7 +118,9 @@ func TestRefreshedAgainstSweep(t *testing.T) {
 			if tt.at == l.w2 {
 				from = "node2"
 			}
-			tt.at.send(s.garp(t))
+			// It speaks until the delete is held: one word may be forgotten, or expire too soon.
+			hush := tt.at.repeat(50*time.Millisecond, s.garp(t))
+			defer hush()
 			l.wantHolder(s, from, s.v4)
 			object := name("red", s.mac.String())
 			uid := l.fdbEntry(s.mac).UID
@@ -132,6 +134,7 @@ func TestRefreshedAgainstSweep(t *testing.T) {
 					}
 				}
 			})
+			hush()
 			stop := tt.sweep(s)
 			defer stop()
 			l.eventually(30*time.Second, "a delete of "+object+" to be refused", func() error {

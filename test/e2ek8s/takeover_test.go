@@ -30,7 +30,7 @@ func TestTakeoverWritesNothing(t *testing.T) {
 	for _, f := range floods {
 		f.end(t)
 	}
-	wantWrites(t, "two takeovers and one more endpoint", countWrites(c.writes()[written:], ""), map[string]int{
+	c.wantWritesSince(written, "two takeovers and one more endpoint", map[string]int{
 		"patch networkendpoints": 1, "patch networkendpoints/status": 1, "create fdbentries": 1, "create neighbors": 2,
 	})
 }
