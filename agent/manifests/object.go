@@ -51,6 +51,10 @@ func parseNetwork(raw []byte, ref model.Ref, o *object) []model.Problem {
 		return p
 	}
 	v, p := resolve.ParseNetwork(&in)
+	if in.Spec.External != nil {
+		p = append(p, model.Problem{Object: ref, Field: "spec.external", Reason: "an external port needs the Kubernetes API to choose its active node",
+			Remedy: "remove the field, or run the agents without --manifests", Is: model.ErrInvalid})
+	}
 	o.network = &v
 	return p
 }

@@ -276,7 +276,7 @@ spec:
                   Segment is the segment of the owning endpoint. Sending nodes need it to apply
                   the isolation rules.
                 format: int32
-                maximum: 16777215
+                maximum: 16777214
                 minimum: 0
                 type: integer
             type: object

@@ -323,7 +323,7 @@ spec:
                   Segment is the group that the endpoint belongs to in the network's isolation
                   rules.
                 format: int32
-                maximum: 16777215
+                maximum: 16777214
                 minimum: 0
                 type: integer
               virtualAddresses:

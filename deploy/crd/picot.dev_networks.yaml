@@ -44,6 +44,10 @@ spec:
       name: Security
       priority: 1
       type: string
+    - jsonPath: .status.external.activeNode
+      name: External
+      priority: 1
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -207,6 +211,95 @@ spec:
                     - network
                     type: string
                 type: object
+              external:
+                description: |-
+                  External connects the network to a physical link. It needs the Kubernetes API, so
+                  manifests cannot have it.
+                properties:
+                  device:
+                    description: |-
+                      Device is the name of a network card or a bond on the selected nodes. Without a
+                      VLAN, picot refuses a device that the node itself uses.
+                    maxLength: 15
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - message: 'give the name of a device, without spaces, / and :'
+                      rule: self.matches('^[^/:[:space:]]+$') && self != '.' && self
+                        != '..'
+                  nodeSelector:
+                    description: |-
+                      NodeSelector selects the nodes whose device is connected to the link. If it is
+                      unset, all nodes are selected.
+                    properties:
+                      matchExpressions:
+                        description: matchExpressions is a list of label selector
+                          requirements. The requirements are ANDed.
+                        items:
+                          description: |-
+                            A label selector requirement is a selector that contains values, a key, and an operator that
+                            relates the key and values.
+                          properties:
+                            key:
+                              description: key is the label key that the selector
+                                applies to.
+                              type: string
+                            operator:
+                              description: |-
+                                operator represents a key's relationship to a set of values.
+                                Valid operators are In, NotIn, Exists and DoesNotExist.
+                              type: string
+                            values:
+                              description: |-
+                                values is an array of string values. If the operator is In or NotIn,
+                                the values array must be non-empty. If the operator is Exists or DoesNotExist,
+                                the values array must be empty. This array is replaced during a strategic
+                                merge patch.
+                              items:
+                                type: string
+                              type: array
+                              x-kubernetes-list-type: atomic
+                          required:
+                          - key
+                          - operator
+                          type: object
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      matchLabels:
+                        additionalProperties:
+                          type: string
+                        description: |-
+                          matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels
+                          map is equivalent to an element of matchExpressions, whose key field is "key", the
+                          operator is "In", and the values array contains only "value". The requirements are ANDed.
+                        type: object
+                    type: object
+                    x-kubernetes-map-type: atomic
+                    x-kubernetes-validations:
+                    - message: want the operator In or NotIn with values, or Exists
+                        or DoesNotExist without
+                      rule: '!has(self.matchExpressions) || self.matchExpressions.all(e,
+                        has(e.values) && e.values.size() > 0 ? e.operator == ''In''
+                        || e.operator == ''NotIn'' : e.operator == ''Exists'' || e.operator
+                        == ''DoesNotExist'')'
+                  segment:
+                    description: Segment is the segment of the outside hosts, for
+                      the isolation rules.
+                    format: int32
+                    maximum: 16777214
+                    minimum: 0
+                    type: integer
+                  vlan:
+                    description: |-
+                      VLAN is the VLAN ID of the link. picot creates the VLAN device itself. If it is
+                      unset, picot uses the whole device and adds no tag.
+                    format: int32
+                    maximum: 4094
+                    minimum: 1
+                    type: integer
+                required:
+                - device
+                type: object
               gateway:
                 description: Gateway is the network's gateway, which picot provides
                   on every node.
@@ -277,7 +370,7 @@ spec:
                               Segment is a number that groups the endpoints of a network for the isolation
                               rules. The default is 0.
                             format: int32
-                            maximum: 16777215
+                            maximum: 16777214
                             minimum: 0
                             type: integer
                           maxItems: 1024
@@ -291,7 +384,7 @@ spec:
                               Segment is a number that groups the endpoints of a network for the isolation
                               rules. The default is 0.
                             format: int32
-                            maximum: 16777215
+                            maximum: 16777214
                             minimum: 0
                             type: integer
                           maxItems: 1024
@@ -477,7 +570,7 @@ spec:
                           Segment is a number that groups the endpoints of a network for the isolation
                           rules. The default is 0.
                         format: int32
-                        maximum: 16777215
+                        maximum: 16777214
                         minimum: 0
                         type: integer
                       maxItems: 1024
@@ -556,14 +649,18 @@ spec:
               rule: '!has(self.gateway) || self.gateway.addresses.all(a, !isIP(a)
                 || has(self.prefixes) && self.prefixes.exists(p, !isCIDR(p) || cidr(p).containsIP(a)
                 || p.contains('':'') && self.linkLocal && cidr(''fe80::/10'').containsIP(a)))'
+            - fieldPath: .external
+              message: 'an external port needs learning to find the outside hosts:
+                remove learning.enabled, or external'
+              rule: '!has(self.external) || self.?learning.?enabled.orValue(true)'
           status:
             description: NetworkStatus is the state of a Network. The elected agent
               writes it.
             properties:
               conditions:
                 description: |-
-                  Conditions can have the types Ready, DuplicateID, InUse, Overlap, MTUTooLarge and
-                  PoolFull.
+                  Conditions can have the types Ready, DuplicateID, InUse, Overlap, MTUTooLarge,
+                  PoolFull and ExternalPort.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -630,6 +727,37 @@ spec:
                 maximum: 65535
                 minimum: 68
                 type: integer
+              external:
+                description: External is the state of the external port.
+                properties:
+                  activeNode:
+                    description: |-
+                      ActiveNode is the node that holds the port. If there is none, the condition
+                      ExternalPort gives the reason.
+                    maxLength: 253
+                    type: string
+                  device:
+                    description: |-
+                      Device is the name of a network card or a bond on the selected nodes. Without a
+                      VLAN, picot refuses a device that the node itself uses.
+                    maxLength: 15
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - message: 'give the name of a device, without spaces, / and :'
+                      rule: self.matches('^[^/:[:space:]]+$') && self != '.' && self
+                        != '..'
+                  vlan:
+                    description: |-
+                      VLAN is the VLAN ID of the link. picot creates the VLAN device itself. If it is
+                      unset, picot uses the whole device and adds no tag.
+                    format: int32
+                    maximum: 4094
+                    minimum: 1
+                    type: integer
+                required:
+                - device
+                type: object
               id:
                 description: |-
                   ID is the network's ID: spec.id, or the one that picot allocated. It never

@@ -66,6 +66,7 @@ type Network struct {
 	Learning     Learning
 	PortSecurity PortSecurity
 	Isolation    Isolation
+	External     External
 	// Offloads is true if the network's pods keep their segmentation and checksum offloads. Their ports then
 	// use the driver af_packet.
 	Offloads  bool

@@ -54,6 +54,7 @@ func ParseNetwork(o *v1alpha1.Network) (model.Network, []model.Problem) {
 	n.DHCP = p.dhcp(s.DHCP)
 	n.Learning = p.learning(s.Learning)
 	n.Isolation = p.isolation(s.Isolation)
+	n.External = p.external(s.External, &n)
 	return n, p.list
 }
 

@@ -143,7 +143,7 @@ func (p *problems) rangeOf(field string, v, lo, hi int32) int {
 }
 
 func (p *problems) segment(field string, s v1alpha1.Segment) uint32 {
-	return uint32(p.rangeOf(field, int32(s), 0, v1alpha1.MaxID))
+	return uint32(p.rangeOf(field, int32(s), 0, v1alpha1.MaxSegment))
 }
 
 func (p *problems) security(field string, s v1alpha1.PortSecurity) model.PortSecurity {

@@ -17,6 +17,7 @@ import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 // +kubebuilder:printcolumn:name="Ready",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].status`
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
 // +kubebuilder:printcolumn:name="Security",type=string,JSONPath=`.spec.portSecurity`,priority=1
+// +kubebuilder:printcolumn:name="External",type=string,JSONPath=`.status.external.activeNode`,priority=1
 // +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 63 && self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')",message="a network's name is a DNS label: at most 63 of a-z, 0-9 and -"
 // +kubebuilder:validation:XValidation:rule="has(self.status) && has(self.status.id) ? !has(self.spec.id) || self.spec.id == self.status.id : self.spec.?id == oldSelf.spec.?id",message="id is immutable: make a new network",fieldPath=".spec.id"
 // +kubebuilder:validation:XValidation:rule="!has(oldSelf.status) || !has(oldSelf.status.id) || has(self.status) && self.status.?id == oldSelf.status.?id",message="id is immutable: make a new network",fieldPath=".status.id"
@@ -35,6 +36,7 @@ type Network struct {
 // +kubebuilder:validation:XValidation:rule="!has(self.mtu) || self.mtu >= 1280 || !has(self.prefixes) || !self.prefixes.exists(p, p.contains(':'))",message="a network with IPv6 prefixes needs an mtu of at least 1280 (RFC 8200 section 5)"
 // +kubebuilder:validation:XValidation:rule="!has(self.allocation) || !has(self.allocation.ranges) || self.allocation.ranges.all(r, has(self.prefixes) && self.prefixes.exists(p, cidr(p).containsCIDR(r)))",message="each range of allocation must be inside one of the network's prefixes"
 // +kubebuilder:validation:XValidation:rule="!has(self.gateway) || self.gateway.addresses.all(a, !isIP(a) || has(self.prefixes) && self.prefixes.exists(p, !isCIDR(p) || cidr(p).containsIP(a) || p.contains(':') && self.linkLocal && cidr('fe80::/10').containsIP(a)))",message="each address must be inside one of the network's prefixes, or IPv6 link-local in a network with an IPv6 prefix and linkLocal",fieldPath=".gateway.addresses"
+// +kubebuilder:validation:XValidation:rule="!has(self.external) || self.?learning.?enabled.orValue(true)",message="an external port needs learning to find the outside hosts: remove learning.enabled, or external",fieldPath=".external"
 type NetworkSpec struct {
 	// NamespaceSelector selects the namespaces whose pods and NetworkEndpoints may
 	// join the network; {} selects all. Select by kubernetes.io/metadata.name if
@@ -81,6 +83,11 @@ type NetworkSpec struct {
 	// Gateway is the network's gateway, which picot provides on every node.
 	// +optional
 	Gateway *Gateway `json:"gateway,omitempty"`
+
+	// External connects the network to a physical link. It needs the Kubernetes API, so
+	// manifests cannot have it.
+	// +optional
+	External *External `json:"external,omitempty"`
 
 	// DHCP controls how guests get their addresses, routes and name servers. If it is
 	// unset, picot answers DHCP and sends Router Advertisements, without name servers.
@@ -304,8 +311,12 @@ type NetworkStatus struct {
 	// +optional
 	PrefixesInUse []string `json:"prefixesInUse,omitempty"`
 
-	// Conditions can have the types Ready, DuplicateID, InUse, Overlap, MTUTooLarge and
-	// PoolFull.
+	// External is the state of the external port.
+	// +optional
+	External *ExternalStatus `json:"external,omitempty"`
+
+	// Conditions can have the types Ready, DuplicateID, InUse, Overlap, MTUTooLarge,
+	// PoolFull and ExternalPort.
 	// +listType=map
 	// +listMapKey=type
 	// +optional

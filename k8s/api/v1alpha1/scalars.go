@@ -2,9 +2,12 @@
 
 package v1alpha1
 
-// MaxID is the largest network ID and the largest segment, because a SID has 24
-// bits for each.
-const MaxID = 1<<24 - 1
+// A SID has 24 bits for the network ID and 24 for the segment. picot reserves the highest
+// segment for frames from an external port.
+const (
+	MaxID      = 1<<24 - 1
+	MaxSegment = 1<<24 - 2
+)
 
 // MACAddress is a unicast Ethernet address in its one canonical text form: six
 // pairs of lower-case hex digits joined by colons, such as 02:00:00:00:00:0a.
@@ -48,7 +51,7 @@ type NetworkName string
 // rules. The default is 0.
 //
 // +kubebuilder:validation:Minimum=0
-// +kubebuilder:validation:Maximum=16777215
+// +kubebuilder:validation:Maximum=16777214
 type Segment int32
 
 // PortSecurity restricts the source addresses of a port's frames. In YAML

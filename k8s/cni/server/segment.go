@@ -50,8 +50,8 @@ func segmentOf(pod, namespace *metav1.ObjectMeta, n *model.Network, allowed []v1
 
 func parseSegment(text string) (v1alpha1.Segment, error) {
 	n, err := strconv.ParseUint(strings.TrimSpace(text), 10, 32)
-	if err != nil || n > v1alpha1.MaxID {
-		return 0, refuse("invalid segment %q: want 0 to %d", text, v1alpha1.MaxID)
+	if err != nil || n > v1alpha1.MaxSegment {
+		return 0, refuse("invalid segment %q: want 0 to %d", text, v1alpha1.MaxSegment)
 	}
 	return v1alpha1.Segment(n), nil
 }

@@ -1,0 +1,57 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package v1alpha1
+
+import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+// External connects a network to a physical link, so that its members share a subnet with
+// the hosts on that link. One of the selected nodes is active at a time.
+type External struct {
+	ExternalLink `json:",inline"`
+	// NodeSelector selects the nodes whose device is connected to the link. If it is
+	// unset, all nodes are selected.
+	// +optional
+	NodeSelector *NodeSelector `json:"nodeSelector,omitempty"`
+	// Segment is the segment of the outside hosts, for the isolation rules.
+	// +optional
+	Segment Segment `json:"segment,omitempty"`
+}
+
+// ExternalLink names a device, or a VLAN on a device. Only one Network can use it.
+type ExternalLink struct {
+	// Device is the name of a network card or a bond on the selected nodes. Without a
+	// VLAN, picot refuses a device that the node itself uses.
+	// +kubebuilder:validation:MinLength=1
+	// +kubebuilder:validation:MaxLength=15
+	// +kubebuilder:validation:XValidation:rule="self.matches('^[^/:[:space:]]+$') && self != '.' && self != '..'",message="give the name of a device, without spaces, / and :"
+	// +required
+	Device string `json:"device"`
+	// VLAN is the VLAN ID of the link. picot creates the VLAN device itself. If it is
+	// unset, picot uses the whole device and adds no tag.
+	// +kubebuilder:validation:Minimum=1
+	// +kubebuilder:validation:Maximum=4094
+	// +optional
+	VLAN int32 `json:"vlan,omitempty"`
+}
+
+// NodeSelector is a label selector of Nodes.
+//
+// +kubebuilder:validation:XValidation:rule="!has(self.matchExpressions) || self.matchExpressions.all(e, has(e.values) && e.values.size() > 0 ? e.operator == 'In' || e.operator == 'NotIn' : e.operator == 'Exists' || e.operator == 'DoesNotExist')",message="want the operator In or NotIn with values, or Exists or DoesNotExist without"
+type NodeSelector struct {
+	metav1.LabelSelector `json:",inline"`
+}
+
+// ExternalStatus is the state of a network's external port. It names the device and the
+// VLAN that the Network owns. No other Network can take them.
+type ExternalStatus struct {
+	ExternalLink `json:",inline"`
+	// ActiveNode is the node that holds the port. If there is none, the condition
+	// ExternalPort gives the reason.
+	// +kubebuilder:validation:MaxLength=253
+	// +optional
+	ActiveNode string `json:"activeNode,omitempty"`
+}
+
+// ConditionExternalPort is true while a node holds the Network's external port. A Network
+// without spec.external does not have this condition.
+const ConditionExternalPort = "ExternalPort"
