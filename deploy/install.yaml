@@ -1400,7 +1400,8 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                   mac:
-                    description: MAC is the gateway's Ethernet address.
+                    description: MAC is the gateway's Ethernet address, by default
+                      02:70:69:63:6f:74.
                     maxLength: 17
                     pattern: ^[0-9a-f][02468ace](:[0-9a-f]{2}){5}$
                     type: string
@@ -1409,7 +1410,6 @@ spec:
                       rule: self != '00:00:00:00:00:00'
                 required:
                 - addresses
-                - mac
                 type: object
               id:
                 description: |-
@@ -1627,6 +1627,71 @@ spec:
                 - message: list each prefix once
                   rule: self.all(p, !isCIDR(p) || self.exists_one(q, isCIDR(q) &&
                     cidr(p) == cidr(q)))
+              routerNamespaces:
+                description: |-
+                  RouterNamespaces are the namespaces whose pods and virtual machines may have the
+                  address of a next hop. They can then read and forge the traffic of its routes.
+                items:
+                  maxLength: 63
+                  pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                  type: string
+                maxItems: 64
+                type: array
+                x-kubernetes-list-type: set
+              routes:
+                description: |-
+                  Routes tell the gateway where to send packets for destinations outside the
+                  network's prefixes. The route with the longest matching prefix applies. Each
+                  route needs a gateway address of its family.
+                items:
+                  description: NetworkRoute is a route of a network's gateway.
+                  properties:
+                    to:
+                      description: |-
+                        To is the destination, such as 192.168.0.0/16. 0.0.0.0/0 and ::/0 are the default
+                        routes.
+                      maxLength: 43
+                      type: string
+                      x-kubernetes-validations:
+                      - message: want a prefix such as 10.0.0.0/24 or fd00::/64, host
+                          bits zero
+                        rule: isCIDR(self) && cidr(self) == cidr(self).masked()
+                      - message: want a prefix of unicast addresses, not loopback
+                          or multicast
+                        rule: '!isCIDR(self) || !(cidr(self).ip().isLoopback() ||
+                          cidr(''224.0.0.0/4'').containsIP(cidr(self).ip()) || cidr(''ff00::/8'').containsIP(cidr(self).ip()))'
+                    via:
+                      description: |-
+                        Via are the next hops: addresses of hosts in the network. The gateway spreads the
+                        flows over those that are alive.
+                      items:
+                        description: |-
+                          IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
+                          written as IPv4, not IPv4-mapped.
+                        maxLength: 39
+                        type: string
+                        x-kubernetes-validations:
+                        - message: want an IPv4 or IPv6 address, without zone, not
+                            IPv4-mapped
+                          rule: isIP(self)
+                        - message: 'want the address of one host: not unspecified,
+                            loopback, multicast or broadcast'
+                          rule: '!isIP(self) || ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast()'
+                      maxItems: 16
+                      minItems: 1
+                      type: array
+                      x-kubernetes-list-type: set
+                  required:
+                  - to
+                  - via
+                  type: object
+                  x-kubernetes-validations:
+                  - fieldPath: .via
+                    message: give next hops of the same address family as the destination
+                    rule: self.via.all(a, a.contains(':') == self.to.contains(':'))
+                maxItems: 10000
+                type: array
+                x-kubernetes-list-type: atomic
               segments:
                 description: |-
                   Segments assigns segments to namespaces. A pod uses the first entry that selects

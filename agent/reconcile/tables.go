@@ -130,6 +130,7 @@ func (t *tables) apply(d model.Delta) {
 			t.setNeighbor(k, v)
 		}
 	}
+	t.applyNextHops(&d)
 	t.dirty = t.dirty || d.Len() > 0
 }
 

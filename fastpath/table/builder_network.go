@@ -20,6 +20,8 @@ type network struct {
 	spec      model.Network
 	prefixes  []prefix
 	isolation *isolation
+	routes    *routeTable
+	routers   []Router // the next hops that SetRouters passed
 
 	fdb       map[uint64]claim
 	neighbors map[packet.IP]Neighbor
@@ -81,6 +83,9 @@ func (b *Builder) SetNetwork(c model.Network) error {
 	if !n.known {
 		b.portsDirty = true
 	}
+	if !model.SameRoutes(n.spec.Routes, c.Routes) {
+		n.routes = compileRoutes(&c)
+	}
 	n.known, n.spec = true, c
 	n.prefixes = compilePrefixes(c.Prefixes)
 	n.isolation, err = compileIsolation(&c.Isolation)
@@ -104,6 +109,7 @@ func (b *Builder) DeleteNetwork(id NetworkID) {
 	}
 	old := n.spec
 	n.known, n.spec, n.prefixes, n.isolation = false, model.Network{}, nil, nil
+	n.routes, n.routers = nil, nil
 	delete(b.names, old.Name)
 	b.ids.remove(uint64(id))
 	b.dirtyNetworks, b.portsDirty = append(b.dirtyNetworks, n), true
@@ -142,21 +148,24 @@ func checkNetwork(c *model.Network) error {
 	if c.Gateway.MAC.IsGroup() || c.Gateway.MAC.IsZero() && len(c.Gateway.Addresses) > 0 {
 		return invalid("network %q: gateway MAC %s: must be a unicast MAC", c.Name, c.Gateway.MAC)
 	}
-	return nil
+	return checkRoutes(c)
 }
 
 func compilePrefixes(list []netip.Prefix) []prefix {
 	var out []prefix
 	for _, p := range list {
-		bits := p.Bits()
-		if p.Addr().Is4() {
-			bits += 96
-		}
-		m := packet.IP{Hi: highBits(bits), Lo: highBits(bits - 64)}
-		ip := packet.IPFromAddr(p.Addr())
-		out = append(out, prefix{ip: ip, mask: m, is4: ip.Is4()})
+		out = append(out, compilePrefix(p))
 	}
 	return out
+}
+
+func compilePrefix(p netip.Prefix) prefix {
+	bits := p.Bits()
+	if p.Addr().Is4() {
+		bits += 96
+	}
+	ip := packet.IPFromAddr(p.Addr())
+	return prefix{ip: ip, mask: packet.IP{Hi: highBits(bits), Lo: highBits(bits - 64)}, is4: ip.Is4()}
 }
 
 // highBits returns a word with its n highest bits set. n is clamped to 0..64.

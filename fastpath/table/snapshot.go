@@ -21,6 +21,8 @@ type NetworkView struct {
 	isolation  *isolation
 	// server4 and server6 are the link-local addresses of picot's DHCP server.
 	server4, server6 packet.IP
+	routes           *routeTable // nil if the network has no routes
+	routers          []Router    // the state of each address in NextHops, in the same order
 }
 
 // IsServerIP is like [model.Network.IsServer], but fast enough for each ARP request.

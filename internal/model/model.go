@@ -71,6 +71,13 @@ type Network struct {
 	// use the driver af_packet.
 	Offloads  bool
 	Bandwidth Bandwidth // the default rate limits of each endpoint
+	// Routes are the gateway's routes, in the order of spec.routes. NextHops holds each of their next hops
+	// once, in ascending order. [Network.SetRoutes] sets both. Copies of a Network share them, so they must
+	// not be modified.
+	Routes   []NetworkRoute
+	NextHops []netip.Addr
+	// RouterNamespaces are the namespaces whose endpoints may be next hops.
+	RouterNamespaces []string
 }
 
 // Contains reports whether ip belongs to the network: it lies in a prefix, or

@@ -24,6 +24,14 @@ func Mix(a, b uint64) uint64 {
 	return hi ^ lo
 }
 
+// Scramble is a hash without a key: a permutation in which each bit of x affects all bits of the result. It is
+// the finalizer of SplitMix64.
+func Scramble(x uint64) uint64 {
+	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
+	x = (x ^ x>>27) * 0x94d049bb133111eb
+	return x ^ x>>31
+}
+
 // FlowHash returns a keyed hash that is equal for all frames of a flow and that a sender cannot predict. All
 // 64 bits are usable. VLAN tags are ignored. The hash covers:
 //

@@ -51,6 +51,8 @@ func ParseNetwork(o *v1alpha1.Network) (model.Network, []model.Problem) {
 		n.MTU = min(max(int(o.Status.DefaultMTU), n.MinMTU()), maxMTU)
 	}
 	n.Gateway = p.gateway(s.Gateway, &n)
+	n.SetRoutes(p.routes(s.Routes, &n))
+	n.RouterNamespaces = p.routerNamespaces(s.RouterNamespaces)
 	n.DHCP = p.dhcp(s.DHCP)
 	n.Learning = p.learning(s.Learning)
 	n.Isolation = p.isolation(s.Isolation)
@@ -62,7 +64,10 @@ func (p *problems) gateway(g *v1alpha1.Gateway, n *model.Network) model.Gateway 
 	if g == nil {
 		return model.Gateway{}
 	}
-	out := model.Gateway{MAC: p.mac("spec.gateway.mac", string(g.MAC))}
+	out := model.Gateway{MAC: model.ReservedMAC()}
+	if g.MAC != "" && string(g.MAC) != out.MAC.String() {
+		out.MAC = p.mac("spec.gateway.mac", string(g.MAC))
+	}
 	if len(g.Addresses) == 0 {
 		p.invalid("spec.gateway.addresses", "add an address, or remove the gateway", "the gateway has no address")
 	}

@@ -89,6 +89,23 @@ type NetworkSpec struct {
 	// +optional
 	External *External `json:"external,omitempty"`
 
+	// Routes tell the gateway where to send packets for destinations outside the
+	// network's prefixes. The route with the longest matching prefix applies. Each
+	// route needs a gateway address of its family.
+	// +kubebuilder:validation:MaxItems=10000
+	// +listType=atomic
+	// +optional
+	Routes []NetworkRoute `json:"routes,omitempty"`
+
+	// RouterNamespaces are the namespaces whose pods and virtual machines may have the
+	// address of a next hop. They can then read and forge the traffic of its routes.
+	// +kubebuilder:validation:MaxItems=64
+	// +kubebuilder:validation:items:MaxLength=63
+	// +kubebuilder:validation:items:Pattern=`^[a-z0-9]([-a-z0-9]*[a-z0-9])?$`
+	// +listType=set
+	// +optional
+	RouterNamespaces []string `json:"routerNamespaces,omitempty"`
+
 	// DHCP controls how guests get their addresses, routes and name servers. If it is
 	// unset, picot answers DHCP and sends Router Advertisements, without name servers.
 	// +optional
@@ -179,9 +196,9 @@ type Gateway struct {
 	// +listType=set
 	// +required
 	Addresses []IPAddress `json:"addresses"`
-	// MAC is the gateway's Ethernet address.
-	// +required
-	MAC MACAddress `json:"mac"`
+	// MAC is the gateway's Ethernet address, by default 02:70:69:63:6f:74.
+	// +optional
+	MAC MACAddress `json:"mac,omitempty"`
 }
 
 // Learning controls how picot learns MACs and addresses from traffic.

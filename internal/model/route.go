@@ -1,0 +1,35 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package model
+
+import (
+	"net/netip"
+	"slices"
+)
+
+// NetworkRoute is a route of a network's gateway.
+type NetworkRoute struct {
+	To  netip.Prefix
+	Via []netip.Addr // the next hops, which are in the network and have the address family of To
+}
+
+// SetRoutes sets Routes, and derives NextHops from them.
+func (n *Network) SetRoutes(routes []NetworkRoute) {
+	var hops []netip.Addr
+	for _, r := range routes {
+		hops = append(hops, r.Via...)
+	}
+	slices.SortFunc(hops, netip.Addr.Compare)
+	n.Routes, n.NextHops = routes, slices.Clone(slices.Compact(hops))
+}
+
+// IsNextHop reports whether a route of the network has ip as a next hop.
+func (n *Network) IsNextHop(ip netip.Addr) bool {
+	_, found := slices.BinarySearchFunc(n.NextHops, ip, netip.Addr.Compare)
+	return found
+}
+
+// SameRoutes reports whether a and b hold the same routes in the same order.
+func SameRoutes(a, b []NetworkRoute) bool {
+	return slices.EqualFunc(a, b, func(x, y NetworkRoute) bool { return x.To == y.To && slices.Equal(x.Via, y.Via) })
+}

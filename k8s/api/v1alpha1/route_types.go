@@ -1,0 +1,27 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package v1alpha1
+
+// MaxRoutes is the number of routes that a Network can have, and MaxNextHops the number of
+// next hops of one route.
+const (
+	MaxRoutes   = 10000
+	MaxNextHops = 16
+)
+
+// NetworkRoute is a route of a network's gateway.
+//
+// +kubebuilder:validation:XValidation:rule="self.via.all(a, a.contains(':') == self.to.contains(':'))",message="give next hops of the same address family as the destination",fieldPath=".via"
+type NetworkRoute struct {
+	// To is the destination, such as 192.168.0.0/16. 0.0.0.0/0 and ::/0 are the default
+	// routes.
+	// +required
+	To Prefix `json:"to"`
+	// Via are the next hops: addresses of hosts in the network. The gateway spreads the
+	// flows over those that are alive.
+	// +kubebuilder:validation:MinItems=1
+	// +kubebuilder:validation:MaxItems=16
+	// +listType=set
+	// +required
+	Via []IPAddress `json:"via"`
+}

@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resolve
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+)
+
+// routes validates spec.routes against the prefixes and the gateway of n. It reports only the first mistake,
+// because one wrong prefix or next hop can make thousands of routes wrong. For the same reason it checks
+// nothing while the fields that the routes depend on have a problem.
+func (p *problems) routes(in []v1alpha1.NetworkRoute, n *model.Network) (out []model.NetworkRoute) {
+	if slices.ContainsFunc(p.list, func(x model.Problem) bool { return x.Field != "spec.id" }) {
+		return nil
+	}
+	before := len(p.list)
+	p.atMost("spec.routes", len(in), v1alpha1.MaxRoutes)
+	listed := make(map[netip.Prefix]int, len(in))
+	for i := 0; i < len(in) && len(p.list) == before; i++ {
+		field := fmt.Sprintf("spec.routes[%d]", i)
+		to := p.destination(field+".to", string(in[i].To), n)
+		if first, twice := listed[to]; twice {
+			p.invalid(field+".to", "list all its next hops in one route", "%s is also the destination of spec.routes[%d]", to, first)
+		}
+		listed[to] = i
+		out = append(out, model.NetworkRoute{To: to, Via: p.nextHops(field+".via", in[i].Via, to, n)})
+	}
+	if len(p.list) > before {
+		p.list = p.list[:before+1]
+		return nil
+	}
+	return out
+}
+
+// destination parses the destination of a route in the network n.
+func (p *problems) destination(field, s string, n *model.Network) netip.Prefix {
+	to := p.prefix(field, s)
+	if !to.IsValid() {
+		return to
+	}
+	for _, own := range n.Prefixes {
+		if own.Bits() <= to.Bits() && own.Contains(to.Addr()) {
+			p.invalid(field, "remove the route; the gateway reaches the network's own hosts directly", "%s is inside the network's prefix %s", to, own)
+		}
+	}
+	switch a := to.Addr(); {
+	case a.IsLinkLocalUnicast():
+		p.invalid(field, "remove the route", "%s is link-local, and routers do not forward such addresses", to)
+	case a.IsUnspecified() && to.IsSingleIP(), a.Is4() && a.As4()[0] == 0 && to.Bits() >= 8:
+		p.invalid(field, "write 0.0.0.0/0 or ::/0 for a default route", "%s contains no host addresses", to)
+	case !slices.ContainsFunc(n.Gateway.Addresses, func(g netip.Addr) bool { return g.Is4() == a.Is4() }):
+		p.invalid(field, "add one to spec.gateway.addresses", "the route to %s needs a gateway address of its family", to)
+	}
+	return to
+}
+
+// nextHops parses the next hops of the route to the destination "to" in the network n.
+func (p *problems) nextHops(field string, in []v1alpha1.IPAddress, to netip.Prefix, n *model.Network) []netip.Addr {
+	if len(in) == 0 {
+		p.invalid(field, "list the address of a router in the network, or remove the route", "the route to %s has no next hop", to)
+	}
+	p.atMost(field, len(in), v1alpha1.MaxNextHops)
+	via := p.distinct(field, in[:min(len(in), v1alpha1.MaxNextHops)], nil)
+	for i, a := range via {
+		if a.Is4() != to.Addr().Is4() {
+			p.invalid(fmt.Sprintf("%s[%d]", field, i), "give a next hop of the same address family", "%s cannot be the next hop to %s", a, to)
+		} else if wrong := AddressProblem(p.object, field, a, n); wrong != nil {
+			p.invalid(fmt.Sprintf("%s[%d]", field, i), "give the address that the router has in this network", "%s", wrong.Reason)
+		}
+	}
+	return via
+}
+
+func (p *problems) routerNamespaces(in []string) []string {
+	for i, s := range in {
+		if !dnsLabel.MatchString(s) {
+			p.invalid(fmt.Sprintf("spec.routerNamespaces[%d]", i), "write the name of a namespace: at most 63 of a-z, 0-9 and -", "%q is not a namespace", s)
+		}
+	}
+	return slices.Clone(in)
+}
