@@ -24,9 +24,9 @@ import (
 	"picot.dev/picot/xsk/xdp"
 )
 
-// Cleanup removes the BPF programs, pins, routes, rules, managed neighbour flags, nftables tables and files
-// that this node's agent left in the current network namespace. It sets workload devices down first, so that
-// no frame reaches the host, and then restores their original settings.
+// Cleanup removes the BPF programs, pins, routes, rules, managed neighbour flags, nftables tables, VLAN devices
+// and files that this node's agent left in the current network namespace. It sets workload devices down first,
+// so that no frame reaches the host, and then restores their original settings.
 //
 // Cleanup calls report for each item that it removes; with dryRun it removes nothing. It continues after
 // errors. It refuses to run while any agent is running in the network namespace.
@@ -66,7 +66,7 @@ func Cleanup(c Config, dryRun bool, report func(string)) error {
 	if errors.Join(errs...) == nil && portguard.HasWorkloads() {
 		do("nftables table "+portguard.WorkloadTable, portguard.RemoveWorkloads)
 	}
-	errs = append(errs, cleanRoutes(&c, do), cleanPortGuards(do))
+	errs = append(errs, cleanRoutes(&c, do), cleanPortGuards(do), cleanVLANs(do))
 	for what, path := range map[string]string{
 		"control socket ": c.ControlPath(), "takeover socket ": c.ownership().SocketPath(), "checkpoint ": checkpoint.Path(c.RunDir),
 	} {
@@ -197,6 +197,14 @@ func cleanPortGuards(do func(string, func() error)) error {
 	ports, err := portguard.Ports()
 	for _, port := range ports {
 		do("nftables table "+portguard.TableName(port), func() error { return portguard.Remove(port) })
+	}
+	return err
+}
+
+func cleanVLANs(do func(string, func() error)) error {
+	links, err := device.OwnVLANs()
+	for _, l := range links {
+		do("VLAN device "+l.Attrs().Name+" of an external port", func() error { return netlink.LinkDel(l) })
 	}
 	return err
 }

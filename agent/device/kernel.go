@@ -3,6 +3,8 @@
 package device
 
 import (
+	"net/netip"
+
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/fastpath/udp"
 	"picot.dev/picot/xsk/xdp"
@@ -36,6 +38,15 @@ type Kernel interface {
 	// not a plain Ethernet device, has an XDP program or no native XDP, or receives on more than the given
 	// number of queues. CheckNative does not change the device.
 	CheckNative(ifindex, queues int, allowGeneric bool) error
+
+	// NodeUse reports the node's addresses and routes on a device. The addresses in "own" count as configured
+	// even if they come from SLAAC.
+	NodeUse(ifindex int, own []netip.Addr) (Use, error)
+	// AddVLAN creates picot's VLAN device on a device, or repairs an existing one, and returns its index. The
+	// new device is up. No frame passes from it to the node's network stack, also after the agent has ended.
+	AddVLAN(parent, vlan int) (ifindex int, err error)
+	// RemoveVLANsExcept deletes picot's VLAN devices, except those with the given indices.
+	RemoveVLANsExcept(keep []int) error
 
 	// Attach attaches an XDP or tc program to a device, or takes over a pinned one. See [xdp.Attach].
 	Attach(xdp.AttachOptions) (Program, error)
@@ -96,6 +107,8 @@ type Sockets interface {
 	// OpenPacketPort opens a packet socket, which serves all queues of a device, and adds it to a port as
 	// queue 0.
 	OpenPacketPort(port, ifindex int, at fastpath.Place) error
+	// OpenExternalPort is OpenPacketPort for a device that leads to a switch; see [xsk.OpenPromiscuous].
+	OpenExternalPort(port, ifindex int, at fastpath.Place) error
 	// PortSockets returns the descriptors of a port's sockets, by queue.
 	PortSockets(port int) map[int]int
 	// ClosePort closes all sockets of a port. A port without sockets is no error.

@@ -26,6 +26,7 @@ import (
 //     and enabled promiscuous mode. With the tc program on a veth, it has also turned ARP off and
 //     set the device group. The previous settings are saved in the run directory
 //     (agent/reconcile/originals.go).
+//   - A VLAN device is picot's if it has the name that [VLANName] gives its parent and its VLAN ID.
 
 // errElsewhere reports that a pin's device is not in this network namespace.
 var errElsewhere = errors.New("the device is in another network namespace: run this there, or delete the device")

@@ -38,7 +38,16 @@ func (s EngineSockets) OpenPort(port, queue, ifindex int, at fastpath.Place) (in
 
 // OpenPacketPort implements Sockets.
 func (s EngineSockets) OpenPacketPort(port, ifindex int, at fastpath.Place) error {
-	socket, err := xsk.OpenPacket(ifindex)
+	return s.addPacketPort(xsk.OpenPacket, port, ifindex, at)
+}
+
+// OpenExternalPort implements Sockets.
+func (s EngineSockets) OpenExternalPort(port, ifindex int, at fastpath.Place) error {
+	return s.addPacketPort(xsk.OpenPromiscuous, port, ifindex, at)
+}
+
+func (s EngineSockets) addPacketPort(open func(ifindex int) (*xsk.PacketSocket, error), port, ifindex int, at fastpath.Place) error {
+	socket, err := open(ifindex)
 	if err != nil {
 		return err
 	}

@@ -69,12 +69,13 @@ func (Netlink) CheckWorkload(ifindex int) error {
 			return RefuseWorkload("the node uses its address %s", a.IPNet)
 		}
 	}
-	for _, family := range []int{unix.AF_INET, unix.AF_INET6} {
-		if err := checkRoutes(ifindex, family); err != nil {
-			return err
-		}
+	to, err := findRoute(ifindex, func(protocol uint8, dst netip.Addr) bool {
+		return protocol != unix.RTPROT_KERNEL || !dst.IsLinkLocalUnicast() && !dst.IsMulticast()
+	})
+	if to.IsValid() {
+		return RefuseWorkload("the node's route to %s uses it", to)
 	}
-	return nil
+	return err
 }
 
 // checkKind accepts only the kinds of devices that lead to a workload: veth, netkit, tap and representor.
@@ -135,41 +136,44 @@ func isLinkLocal(a netlink.Addr) bool {
 	return ok && ip.Unmap().IsLinkLocalUnicast() && a.Scope == unix.RT_SCOPE_LINK
 }
 
-// checkRoutes returns an [ErrWorkload] if a route in any table uses the device, except the kernel's own
-// link-local and multicast routes. The kernel filters the dump by device (strict checking, Linux 5.0).
-func checkRoutes(ifindex, family int) error {
+// findRoute returns the destination of the first route through a device, in any table, for which "counts"
+// returns true. It returns the zero Prefix if there is none.
+func findRoute(ifindex int, counts func(protocol uint8, dst netip.Addr) bool) (netip.Prefix, error) {
+	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} {
+		routes, err := dumpRoutes(ifindex, family)
+		if err != nil {
+			return netip.Prefix{}, fmt.Errorf("list its routes: %w", err)
+		}
+		for _, m := range routes {
+			r := nl.DeserializeRtMsg(m)
+			dst, err := destination(r, m[unix.SizeofRtMsg:])
+			if err != nil {
+				return netip.Prefix{}, fmt.Errorf("read a route: %w", err)
+			}
+			if r.Flags&unix.RTM_F_CLONED == 0 && counts(r.Protocol, dst.Addr()) {
+				return dst, nil
+			}
+		}
+	}
+	return netip.Prefix{}, nil
+}
+
+// dumpRoutes returns the routes through a device as netlink messages. The kernel filters the dump by device
+// (strict checking, Linux 5.0).
+func dumpRoutes(ifindex int, family uint8) ([][]byte, error) {
 	s, err := nl.GetNetlinkSocketAt(netns.None(), netns.None(), unix.NETLINK_ROUTE)
 	if err != nil {
-		return fmt.Errorf("list its routes: %w", err)
+		return nil, err
 	}
 	defer s.Close()
 	if err := unix.SetsockoptInt(s.GetFd(), unix.SOL_NETLINK, unix.NETLINK_GET_STRICT_CHK, 1); err != nil {
-		return fmt.Errorf("list its routes: %w", err)
+		return nil, err
 	}
 	req := nl.NewNetlinkRequest(unix.RTM_GETROUTE, unix.NLM_F_DUMP)
 	req.Sockets = map[int]*nl.SocketHandle{unix.NETLINK_ROUTE: {Socket: s}}
-	req.AddData(&nl.RtMsg{RtMsg: unix.RtMsg{Family: uint8(family)}})
+	req.AddData(&nl.RtMsg{RtMsg: unix.RtMsg{Family: family}})
 	req.AddData(nl.NewRtAttr(unix.RTA_OIF, nl.Uint32Attr(uint32(ifindex))))
-	routes, err := req.Execute(unix.NETLINK_ROUTE, unix.RTM_NEWROUTE)
-	if err != nil {
-		return fmt.Errorf("list its routes: %w", err)
-	}
-	for _, m := range routes {
-		r := nl.DeserializeRtMsg(m)
-		if r.Flags&unix.RTM_F_CLONED != 0 {
-			continue
-		}
-		dst, err := destination(r, m[unix.SizeofRtMsg:])
-		if err != nil {
-			return fmt.Errorf("read a route: %w", err)
-		}
-		a := dst.Addr()
-		if r.Protocol == unix.RTPROT_KERNEL && (a.IsLinkLocalUnicast() || a.IsMulticast()) {
-			continue
-		}
-		return RefuseWorkload("the node's route to %s uses it", dst)
-	}
-	return nil
+	return req.Execute(unix.NETLINK_ROUTE, unix.RTM_NEWROUTE)
 }
 
 func destination(r *nl.RtMsg, attributes []byte) (netip.Prefix, error) {

@@ -21,9 +21,13 @@ type Link struct {
 	Master int // the index of the bridge or bond that the device belongs to; 0 if there is none
 	// Parent is the index of the device that this one is stacked on, or of its veth peer. It is 0 if there is
 	// no such device in this network namespace.
-	Parent  int
-	Admin   bool // true if the device is administratively up (IFF_UP)
-	Carrier bool // true if the device has a carrier (IFF_LOWER_UP)
+	Parent int
+	VLAN   int // the VLAN ID of an 802.1Q device; 0 for other devices
+	// ActiveMember is the index of the member through which a bond in the mode active-backup sends.
+	ActiveMember int
+	NotEthernet  bool // true for a device without Ethernet frames, such as the loopback device
+	Admin        bool // true if the device is administratively up (IFF_UP)
+	Carrier      bool // true if the device has a carrier (IFF_LOWER_UP)
 
 	// Up is true if the device is administratively up and has a carrier. For a flapping device, Up stays
 	// false until the device has been up for the duration Damping.Hold.
@@ -42,7 +46,15 @@ func FromNetlink(l netlink.Link) Link {
 	if v, is := l.(*netlink.Vxlan); is {
 		parent = v.VtepDevIndex // the kernel does not report a VXLAN device's lower device in ParentIndex
 	}
+	vlan, active := 0, 0
+	if v, ok := l.(*netlink.Vlan); ok && v.VlanProtocol != netlink.VLAN_PROTOCOL_8021AD {
+		vlan = v.VlanId
+	}
+	if b, ok := l.(*netlink.Bond); ok {
+		active = max(0, b.ActiveSlave)
+	}
 	return Link{
+		VLAN: vlan, ActiveMember: active, NotEthernet: a.EncapType != "ether",
 		Index: a.Index, Name: a.Name, Type: l.Type(), MAC: a.HardwareAddr.String(), MTU: a.MTU, Master: a.MasterIndex, Parent: parent,
 		Admin:   a.RawFlags&unix.IFF_UP != 0,
 		Carrier: a.RawFlags&unix.IFF_LOWER_UP != 0,

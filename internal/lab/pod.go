@@ -59,7 +59,7 @@ func (l *Lab) AddPod(o PodOptions) (*Pod, error) {
 	if len(o.Interface) > 15 {
 		return nil, fmt.Errorf("pod %s: device name %s is longer than 15 characters: set Interface", o.Name, o.Interface)
 	}
-	if err := p.build(l); err != nil {
+	if err := p.build(l, o.Node.Host); err != nil {
 		return nil, fmt.Errorf("pod %s: %w", o.Name, err)
 	}
 	l.pods = append(l.pods, p)
@@ -69,7 +69,8 @@ func (l *Lab) AddPod(o PodOptions) (*Pod, error) {
 	return p, p.WriteEndpoint()
 }
 
-func (p *Pod) build(l *Lab) error {
+// build creates the pod's namespace with the given sysctls, and connects it to the namespace of peer.
+func (p *Pod) build(l *Lab, peer *Host, sysctls ...string) error {
 	o := p.options
 	prefixes, err := p.parseAddresses()
 	if err != nil {
@@ -79,12 +80,13 @@ func (p *Pod) build(l *Lab) error {
 		return err
 	}
 	if o.DAD {
-		if err := p.Sysctl("net.ipv6.conf.all.accept_dad=1", "net.ipv6.conf.default.accept_dad=1"); err != nil {
-			return err
-		}
+		sysctls = append(sysctls, "net.ipv6.conf.all.accept_dad=1", "net.ipv6.conf.default.accept_dad=1")
+	}
+	if err := p.Sysctl(sysctls...); err != nil {
+		return err
 	}
 	if err := netns.Veth(
-		netns.End{In: o.Node.namespace, Name: o.Interface, MTU: o.MTU, Queues: o.Queues, Down: true},
+		netns.End{In: peer.namespace, Name: o.Interface, MTU: o.MTU, Queues: o.Queues, Down: true},
 		netns.End{In: p.namespace, Name: PodDevice, MAC: o.MAC, MTU: o.MTU, Queues: o.Queues, Down: true}); err != nil {
 		return err
 	}

@@ -143,6 +143,20 @@ func attachFilter(ifindex int) (*objects, hook, error) {
 	return &objects{program: program}, &filter{own, ifindex}, nil
 }
 
+// DropAll closes a device to the node by a tc filter, unless the device has it already. The filter has no pin
+// and lasts as long as the device, so use it only on a device that picot has created.
+func DropAll(ifindex int) error {
+	if HasTC(ifindex) {
+		return nil
+	}
+	name := filterProgram + strconv.FormatInt(int64(ifindex), 36)
+	program, err := loadDrop(name)
+	if err != nil {
+		return err
+	}
+	return errors.Join(addFilter(ifindex, name, program), program.Close())
+}
+
 // addFilter adds a filter with the highest priority. It replaces a filter of picot that has lost its pin.
 func addFilter(ifindex int, name string, program *ebpf.Program) error {
 	const remedy = "load the kernel modules sch_ingress and cls_bpf"

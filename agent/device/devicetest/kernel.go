@@ -52,6 +52,7 @@ type dev struct {
 
 	noNative bool // true if the device refuses native XDP
 	blocked  bool // true after BlockIP
+	ownVLAN  bool // true if AddVLAN has created the device
 }
 
 // link is a simulated BPF link with its program. It stays attached while it is pinned or open.
