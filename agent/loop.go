@@ -101,6 +101,7 @@ func (a *Agent) loop(ctx context.Context) error {
 		if a.node.Choose(now) {
 			a.reportHealth()
 		}
+		a.node.Query(now)
 		if a.node.Dirty() || !due.IsZero() && !now.Before(due) {
 			var err error
 			if due, err = a.apply(ctx, now); err != nil {
@@ -109,7 +110,8 @@ func (a *Agent) loop(ctx context.Context) error {
 			last = time.Now()
 			a.reportHealth()
 		}
-		timer.Reset(a.sleep(time.Now(), reconcile.Earliest(due, a.node.NextChoice(now)), refresh, probe))
+		probes := reconcile.Earliest(a.node.NextChoice(now), a.node.NextQuery(now))
+		timer.Reset(a.sleep(time.Now(), reconcile.Earliest(due, probes), refresh, probe))
 	}
 }
 

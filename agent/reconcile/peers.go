@@ -25,9 +25,11 @@ type peers struct {
 	log    *slog.Logger
 	engine Prober
 	onDown func(node string, down bool)
-	all    map[string]*peer
-	sent   map[uint32]probe // the probes that await an answer, by the random token that each probe carries
-	cursor int              // the position of the last visited node in the list of nodes, which are probed in turn
+	// onOther receives each answer whose token is not that of a probe.
+	onOther func(walk.EchoAnswer)
+	all     map[string]*peer
+	sent    map[uint32]probe // the probes that await an answer, by the random token that each probe carries
+	cursor  int              // the position of the last visited node in the list of nodes, which are probed in turn
 	// changed is true if a problem on the path to a node has appeared, changed or ended since the last call
 	// of Probe or Choose.
 	changed bool
@@ -222,6 +224,8 @@ func (p *peers) receive(now time.Time) {
 			p.recordPeerProbe(now, a.From)
 		} else if s, ok := p.sent[a.Token]; ok {
 			p.result(now, a.Token, s, a.Type != packet.ICMPv6EchoReply, a)
+		} else {
+			p.onOther(a)
 		}
 	})
 	for token, s := range p.sent {

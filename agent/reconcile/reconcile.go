@@ -70,6 +70,7 @@ type Reconciler struct {
 	nodes     *nodes
 	announcer *announcer
 	peers     *peers
+	queries   *queries
 	drops     recentDrops
 	remote    remoteNodes
 
@@ -105,6 +106,8 @@ func New(c Config) *Reconciler {
 	r.udp = &udpTransport{config: &r.config, tables: r.tables, log: c.Log}
 	r.announcer = newAnnouncer(&r.config, r.tables, r.ports)
 	r.peers = &peers{tables: r.tables, ports: r.ports, log: c.Log, onDown: c.NodeDown, all: map[string]*peer{}, sent: map[uint32]probe{}}
+	r.queries = &queries{peers: r.peers, all: map[Asked]*question{}, sent: map[uint32]query{}}
+	r.peers.onOther = r.queries.receive
 	r.nodes = newNodes(&r.config, r.tables, r.ups, r.udp)
 	r.ups.create(r)
 	return r

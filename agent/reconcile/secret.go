@@ -44,5 +44,6 @@ func (r *Reconciler) NeedsSecret() bool {
 func (p *peers) mayLackAgent(now time.Time, name string) bool {
 	// With manifests, no agent writes a status.
 	unpublished := p.tables.learningEnabled && p.tables.state.Nodes[name].Receives == nil
-	return (unpublished || p.tables.stale[name] == nodeDown) && now.Sub(p.all[name].heard) >= heardFor
+	x := p.all[name]
+	return (unpublished || p.tables.stale[name] == nodeDown) && (x == nil || now.Sub(x.heard) >= heardFor)
 }

@@ -24,6 +24,7 @@ type Builder struct {
 	uplinks  []packet.MAC
 	secrets  [2]uint64
 	seed     seed
+	answers  sharedMap[srv6.Question, uint32]
 
 	networks  map[NetworkID]*network
 	names     map[string]*network // the networks that were added with SetNetwork, by name
@@ -112,6 +113,7 @@ func (b *Builder) Snapshot() *Snapshot {
 		Secrets: b.secrets, Uplinks: b.uplinks, Ports: b.portView, Networks: b.networkView, Nodes: b.nodeView,
 		seed: b.seed, fdb: b.fdb.publish(), neighbor4: b.neighbor4.publish(), neighbor6: b.neighbor6.publish(),
 		ids: b.ids.publish(), sources: b.sources,
+		Answers: b.answers.publish(),
 	}
 }
 

@@ -73,6 +73,9 @@ type Snapshot struct {
 	Networks []NetworkView // the networks, indexed by NetIndex
 	Nodes    []NodeView    // the nodes, indexed by NodeIndex
 
+	// Answers holds the answers that this node gives to the queries of other nodes.
+	Answers map[srv6.Question]uint32
+
 	seed      seed
 	fdb       index[uint64]
 	neighbor4 index[uint64]

@@ -13,12 +13,19 @@ import (
 type EchoAnswer struct {
 	srv6.EchoAnswer
 	At int64 // the monotonic time (Walk.Now) at which the probe or answer arrived, in nanoseconds
+	// Answers holds the answers in the reply to a query.
+	Answers srv6.Answers
 }
 
 // peerRate and peerBurst limit how many probes and echo requests from known nodes each worker answers.
 // peerRate is the limit per second, and peerBurst the limit for one burst. The agent of each node that sends
 // traffic to this node sends about four probes per second.
 const peerRate, peerBurst = 10000, 5000
+
+// queryRate and queryBurst limit how many queries each worker answers, per second and in one burst. A node sends
+// this one four queries per second for each 32 questions. The limit is separate from that of probes, so that
+// queries cannot make this node look unreachable.
+const queryRate, queryBurst = 50000, 10000
 
 // heardRate and heardBurst limit how many probes of other nodes each Walk reports to the agent, so that the
 // queue has room for the answers to this node's own probes.
@@ -30,23 +37,28 @@ const echoErrorRate, echoErrorBurst = 100, 100
 
 // answerProbe handles a reachability probe from a known node, or the reply to a probe from this node. It
 // answers a probe. It reports probes and replies to the agent, because both prove that packets from the other
-// node arrive.
-func (w *Walk) answerProbe(f *Frame, o *srv6.Outer) {
+// node arrive. It answers a query from the snapshot, and does not report it.
+func (w *Walk) answerProbe(s *table.Snapshot, f *Frame, o *srv6.Outer) {
 	b := f.Bytes()
 	a, _ := srv6.ParseProbe(b, o)
-	if a.Type == packet.ICMPv6Echo {
-		if !w.peers.Take(w.Now) {
-			return
+	n, ok := 0, false
+	switch {
+	case a.Type != packet.ICMPv6Echo:
+		w.Echoes.Put(EchoAnswer{a, w.Now, srv6.ParseAnswers(b, o)})
+	case srv6.IsQuery(b, o):
+		if w.queries.Take(w.Now) {
+			n, ok = srv6.QueryReply(b, o, a.Token, s.Answers)
 		}
-		if n, ok := srv6.ProbeReply(b, o, a.Token); ok {
-			f.Len = n
-			f.Verdict, f.Reason = Answered, ReasonNone
-		}
-		if !w.heard.Take(w.Now) {
-			return
+	case w.peers.Take(w.Now):
+		n, ok = srv6.ProbeReply(b, o, a.Token)
+		if w.heard.Take(w.Now) {
+			w.Echoes.Put(EchoAnswer{EchoAnswer: a, At: w.Now})
 		}
 	}
-	w.Echoes.Put(EchoAnswer{a, w.Now})
+	if ok {
+		f.Len = n
+		f.Verdict, f.Reason = Answered, ReasonNone
+	}
 }
 
 // noteEcho reports whether b is an ICMPv6 echo reply, or an ICMPv6 error about a probe or an echo request. It
@@ -63,7 +75,7 @@ func (w *Walk) noteEcho(s *table.Snapshot, b []byte) bool {
 		ok = w.echoErrors.Take(w.Now)
 	}
 	if ok {
-		w.Echoes.Put(EchoAnswer{a, w.Now})
+		w.Echoes.Put(EchoAnswer{EchoAnswer: a, At: w.Now})
 	}
 	return true
 }

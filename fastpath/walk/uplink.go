@@ -139,7 +139,7 @@ func (w *Walk) answerOuter(s *table.Snapshot, f *Frame, o *srv6.Outer) {
 	b := f.Bytes()
 	switch f.Reason {
 	case ReasonOuterProbe:
-		w.answerProbe(f, o)
+		w.answerProbe(s, f, o)
 	case ReasonOuterICMP:
 		if w.noteEcho(s, b) || w.noteTooBig(s, f, b) {
 			return

@@ -97,6 +97,7 @@ type Walk struct {
 	ports   []portLimits // the rate limits of each port, indexed by PortID.Index
 	uplinks arpnd.Bucket
 	peers   arpnd.Bucket // limits the rate at which probes and echo requests from known nodes are answered
+	queries arpnd.Bucket // limits the rate at which queries from known nodes are answered
 	heard   arpnd.Bucket // limits the rate at which probes from other nodes are reported to the agent
 
 	echoErrors arpnd.Bucket // limits the rate at which ICMPv6 errors about this node's probes are reported to the agent
@@ -163,6 +164,7 @@ func New(ports int, l Limits) *Walk {
 	w.seed = maphash.MakeSeed()
 	w.SetLimits(l)
 	w.peers = arpnd.NewBucket(peerRate, peerBurst, 0)
+	w.queries = arpnd.NewBucket(queryRate, queryBurst, 0)
 	w.heard = arpnd.NewBucket(heardRate, heardBurst, 0)
 	w.echoErrors = arpnd.NewBucket(echoErrorRate, echoErrorBurst, 0)
 	w.tooBigs = arpnd.NewBucket(tooBigRate, tooBigBurst, 0)
