@@ -135,7 +135,7 @@ func (b *Builder) compileNetworks() []NetworkView {
 		switch {
 		case n.known:
 			view[n.index] = NetworkView{
-				Network: n.spec, Known: true, prefixes: n.prefixes, isolation: n.isolation, Recipients: n.compileRecipients(),
+				Network: n.spec, Known: true, Outside: n.external, prefixes: n.prefixes, isolation: n.isolation, Recipients: n.compileRecipients(),
 				server4: packet.IPFromAddr(n.spec.ServerLinkLocal4()), server6: packet.IPFromAddr(n.spec.ServerLinkLocal6()),
 				routes: n.routes, routers: n.compileRouters(),
 			}

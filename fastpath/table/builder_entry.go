@@ -13,11 +13,12 @@ import (
 // claim is an FDB entry as the Builder stores it. If the field node is set, the entry's MAC is on that remote
 // node. Otherwise the MAC is on the local port that the field port names.
 type claim struct {
-	node    *node
-	port    PortID
-	segment Segment
-	static  bool
-	frozen  bool
+	node     *node
+	port     PortID
+	segment  Segment
+	static   bool
+	frozen   bool
+	external bool // true for an outside host, whose entry has neither a node nor a port
 }
 
 // claimKey identifies an FDB entry by its network and MAC.
@@ -33,7 +34,9 @@ func (b *Builder) SetFDB(id NetworkID, e FDBEntry) error {
 	if e.MAC.IsZero() || e.MAC.IsGroup() || e.Segment > MaxSegment {
 		return invalid("network %d: FDB entry %s, segment %d: want a unicast MAC and a segment up to %d", id, e.MAC, e.Segment, MaxSegment)
 	}
-	if (e.Port.Index() == 0) == (e.Node == "") {
+	if e.External {
+		e = FDBEntry{MAC: e.MAC, External: true}
+	} else if (e.Port.Index() == 0) == (e.Node == "") {
 		return invalid("network %d: FDB entry %s: want either a port or a node", id, e.MAC)
 	}
 	mac := e.MAC.Uint64()
@@ -42,7 +45,7 @@ func (b *Builder) SetFDB(id NetworkID, e FDBEntry) error {
 			return err
 		}
 	}
-	c := claim{port: e.Port, segment: e.Segment, static: e.Static, frozen: e.Frozen}
+	c := claim{port: e.Port, segment: e.Segment, static: e.Static, frozen: e.Frozen, external: e.External}
 	if e.Node != "" {
 		var err error
 		if c.node, err = b.node(e.Node); err != nil {
@@ -58,7 +61,7 @@ func (b *Builder) SetFDB(id NetworkID, e FDBEntry) error {
 	old, had := n.fdb[mac]
 	n.fdb[mac] = c
 	b.setRecipient(n, mac, recipient{e.Roles, e.AutoconfigureIPv6})
-	if c.node == nil && (!had || old.port != c.port) {
+	if c.port != 0 && (!had || old.port != c.port) {
 		m := b.claims[c.port]
 		if m == nil {
 			m = map[claimKey]struct{}{}
@@ -154,6 +157,9 @@ func (b *Builder) target(n *network, mac uint64) Target {
 	c, ok := n.fdb[mac]
 	if !ok {
 		return 0
+	}
+	if c.external {
+		return n.external
 	}
 	if c.node != nil {
 		return newTarget(KindRemote, int(c.node.index), c.segment, c.static).freeze(c.frozen)

@@ -26,6 +26,9 @@ type network struct {
 	fdb       map[uint64]claim
 	neighbors map[packet.IP]Neighbor
 
+	holder   claim  // the node or port that SetHolder has set
+	external Target // the compiled form of holder; 0 if the network has no external port
+
 	recipients    map[uint64]recipient // the MACs that get relayed frames
 	recipientView *Recipients          // the compiled form of recipients; nil after a change
 }
@@ -50,7 +53,7 @@ func (b *Builder) network(id NetworkID) (*network, error) {
 
 // dropNetwork frees a network and its index if it is deleted and nothing refers to it.
 func (b *Builder) dropNetwork(n *network) {
-	if n.known || n.ports > 0 || len(n.fdb) > 0 || len(n.neighbors) > 0 {
+	if n.known || n.ports > 0 || len(n.fdb) > 0 || len(n.neighbors) > 0 || n.holder != (claim{}) {
 		return
 	}
 	delete(b.networks, n.id)
@@ -94,6 +97,7 @@ func (b *Builder) SetNetwork(c model.Network) error {
 	b.ids.set(uint64(n.id), uint64(n.index))
 	b.compileGateway(n, old)
 	b.compileGateway(n, c.Gateway)
+	b.compileExternal(n)
 	if e, ok := n.fdb[c.Gateway.MAC.Uint64()]; ok && e.static && err == nil {
 		err = &MACConflictError{Network: id, MAC: c.Gateway.MAC, Claim: b.owner(e.nodeName(), e.port), Holder: "the gateway"}
 	}
@@ -114,6 +118,7 @@ func (b *Builder) DeleteNetwork(id NetworkID) {
 	b.ids.remove(uint64(id))
 	b.dirtyNetworks, b.portsDirty = append(b.dirtyNetworks, n), true
 	b.compileGateway(n, old.Gateway)
+	b.compileExternal(n)
 	b.dropNetwork(n)
 }
 

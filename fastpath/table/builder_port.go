@@ -67,8 +67,15 @@ func (b *Builder) SetPort(c Port) error {
 	}
 	c.IPs = append(c.IPs, c.MAC.LinkLocal())
 	c.Ingress, c.Egress = p.spec.Ingress.withRate(c.Bandwidth.Ingress), p.spec.Egress.withRate(c.Bandwidth.Egress)
+	if c.External {
+		c.Segment, c.IPs, c.Questions = ExternalSegment, nil, p.spec.Questions
+		if c.Questions == nil {
+			c.Questions = &Questions{}
+		}
+	}
 	p.present, p.spec, p.network = true, c, n
 	b.portsDirty = true
+	b.compileExternal(n)
 	if old == n {
 		return nil
 	}
@@ -94,6 +101,7 @@ func (b *Builder) DeletePort(id PortID) {
 func (b *Builder) leaveNetwork(n *network) {
 	if n != nil {
 		n.ports--
+		b.compileExternal(n)
 		b.dropNetwork(n)
 	}
 }

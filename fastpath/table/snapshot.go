@@ -15,7 +15,10 @@ type NetworkView struct {
 	model.Network
 	// Known is true if the network exists. It is false for an unused element of Snapshot.Networks, and for a
 	// missing network that ports or bindings still refer to.
-	Known      bool
+	Known bool
+	// Outside is the target of the network's external port, or 0 if the network has none. While no node holds
+	// the port, it is a node without a next hop.
+	Outside    Target
 	Recipients Recipients
 	prefixes   []prefix
 	isolation  *isolation
@@ -194,7 +197,14 @@ func (s *Snapshot) NodeBySource(hi uint64) (NodeIndex, bool) {
 // Allows reports whether segment from may send to segment to. In a network with isolation rules, the unknown
 // segment 0 may neither send nor receive.
 func (v *NetworkView) Allows(from, to Segment) bool {
-	return v.isolation == nil || v.isolation.allows(from, to)
+	return v.isolation == nil || v.isolationAllows(from, to)
+}
+
+func (v *NetworkView) isolationAllows(from, to Segment) bool {
+	if from == ExternalSegment {
+		from = v.Outside.Segment()
+	}
+	return v.isolation.allows(from, to)
 }
 
 // Allowed reports whether segment from may send to segment to in the network with index net. It returns false

@@ -43,6 +43,10 @@ type Port struct {
 	NoGRO bool
 	// Packet is true if the port uses the driver af_packet.
 	Packet bool
+	// External is true for the external port of a network, which has no MAC and no addresses. The Builder then
+	// sets Questions, and sets Segment to [ExternalSegment].
+	External  bool
+	Questions *Questions
 	// Guest holds the settings that the port gets by DHCP and Router Advertisements.
 	Guest model.Guest
 }
@@ -64,6 +68,9 @@ type Node struct {
 	// NextHops are native, so that the node's UDP probes get an answer.
 	UDP   netip.AddrPort
 	Alive bool
+	// Unreachable is true if the node does not answer this node's probes. An external port then answers no ARP
+	// or ND request for the node's hosts.
+	Unreachable bool
 	// Used, if it is not nil, is set to true by each worker that forwards a frame to the node. The agent
 	// clears it, and so learns which nodes carry traffic and need frequent probes.
 	Used *atomic.Bool
@@ -71,12 +78,14 @@ type Node struct {
 
 // FDBEntry locates a MAC on a local Port or, if Port is 0, on a remote Node.
 type FDBEntry struct {
-	MAC     packet.MAC
-	Port    PortID
-	Node    string
-	Segment Segment
-	Static  bool
-	Frozen  bool // true while the MAC may not move to another port, because it has moved too often
+	MAC packet.MAC
+	// External is true for an outside host, which is at the network's [Holder]. The other fields are then ignored.
+	External bool
+	Port     PortID
+	Node     string
+	Segment  Segment
+	Static   bool
+	Frozen   bool // true while the MAC may not move to another port, because it has moved too often
 	// Roles and AutoconfigureIPv6 are those of the endpoint whose static MAC this is. They select the [Recipients].
 	Roles             model.Roles
 	AutoconfigureIPv6 bool

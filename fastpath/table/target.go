@@ -52,7 +52,7 @@ func (k Kind) String() string {
 
 // Target is the result of an FDB lookup, packed into one word. The zero value means that there is no entry.
 //
-//	bits 0..15 index, 16..39 segment, 40..41 kind, 42 static, 43 frozen
+//	bits 0..15 index, 16..39 segment, 40..41 kind, 42 static, 43 frozen, 44 external
 type Target uint64
 
 const (
@@ -60,6 +60,7 @@ const (
 	targetSegmentShift = 16
 	targetStatic       = 1 << 42
 	targetFrozen       = 1 << 43
+	targetExternal     = 1 << 44
 )
 
 func newTarget(kind Kind, index int, segment Segment, static bool) Target {
@@ -87,6 +88,10 @@ func (t Target) Static() bool     { return t&targetStatic != 0 }
 
 // Frozen reports whether the MAC is temporarily not allowed to move, because it has moved too often.
 func (t Target) Frozen() bool { return t&targetFrozen != 0 }
+
+// External reports whether the target is the network's external port. Its kind and index then locate the port's
+// current [Holder].
+func (t Target) External() bool { return t&targetExternal != 0 }
 
 // Neighbor is the result of a neighbour lookup: a MAC in bits 0..47, and flags in the higher bits.
 type Neighbor uint64

@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package table
+
+import (
+	"sync/atomic"
+	"time"
+
+	"picot.dev/picot/internal/packet"
+)
+
+const (
+	// questionSlots is the number of addresses that Questions can remember. All IPv4 addresses of a /20 get
+	// different slots.
+	questionSlots = 4096
+	// questionEvery and questionBurst limit the requests that all nodes together broadcast on one link.
+	questionEvery = time.Second / 2000
+	questionBurst = 2048
+	// tickShift converts nanoseconds to the unit of a slot's time, which is about one millisecond.
+	tickShift = 20
+)
+
+// Questions remembers which addresses an external port has recently asked for on its link, so that the walk can
+// tell an answer from an unsolicited frame. One worker receives the answers, but any worker may send a request, so
+// Questions is safe for concurrent use. All times are nanoseconds of the workers' monotonic clock.
+type Questions struct {
+	fullAt atomic.Int64 // the time at which the token bucket of Take will be full again
+	slots  [questionSlots]question
+}
+
+// question is the latest request for one address. A request for another address may replace it.
+type question struct {
+	stamp  atomic.Uint64 // a hash of the address in the high 32 bits, and the time of the request in the low 32 bits
+	prober atomic.Uint64 // the MAC of the host that checks whether the address is free, or 0
+}
+
+// slot returns the slot of ip, and the stamp of a request for ip at the time now.
+func (q *Questions) slot(ip packet.IP, now int64) (*question, uint64) {
+	const k0, k1 = 0x243f6a8885a308d3, 0x13198a2e03707345 // odd constants from the digits of pi
+	h := packet.Mix(packet.Mix(ip.Hi^k0, k1)^ip.Lo/questionSlots, k0)
+	return &q.slots[(h+ip.Lo)%questionSlots], (h|1<<32)>>32<<32 | uint64(uint32(now>>tickShift))
+}
+
+// Take reports whether the link's rate limit allows one more broadcast, and counts it.
+func (q *Questions) Take(now int64) bool {
+	for {
+		old := q.fullAt.Load()
+		next := max(old, now) + int64(questionEvery)
+		if next-now > int64(questionBurst*questionEvery) {
+			return false
+		}
+		if q.fullAt.CompareAndSwap(old, next) {
+			return true
+		}
+	}
+}
+
+// Note records a request for ip. prober is the sender's MAC if the request is an ARP probe or duplicate address
+// detection, and otherwise 0.
+func (q *Questions) Note(ip packet.IP, prober uint64, now int64) {
+	s, stamp := q.slot(ip, now)
+	s.prober.Store(prober)
+	s.stamp.Store(stamp)
+}
+
+// Asked reports whether a request for ip was noted within the given time before now.
+func (q *Questions) Asked(ip packet.IP, within time.Duration, now int64) bool {
+	s, stamp := q.slot(ip, now)
+	noted := s.stamp.Load()
+	// The age is negative if the worker that sent the request read the clock later than the caller.
+	age := time.Duration(int32(uint32(stamp)-uint32(noted))) << tickShift
+	return noted>>32 == stamp>>32 && age.Abs() <= within
+}
+
+// TakeProber returns the prober that was noted for ip, or 0, and forgets it. Call it only if Asked is true.
+func (q *Questions) TakeProber(ip packet.IP) uint64 {
+	s, _ := q.slot(ip, 0)
+	return s.prober.Swap(0)
+}
