@@ -49,12 +49,6 @@ else
 	done
 fi
 
-cat >/etc/cni/net.d/10-primary.conflist <<JSON
-{"cniVersion": "1.0.0", "name": "primary", "plugins": [{
-  "type": "bridge", "bridge": "cni0", "isGateway": true,
-  "ipam": {"type": "host-local", "subnet": "10.244.$number.0/24", "routes": [{"dst": "0.0.0.0/0"}]}
-}]}
-JSON
 cat >/etc/containerd/config.toml <<TOML
 version = 2
 [plugins."io.containerd.grpc.v1.cri"]
@@ -89,6 +83,18 @@ YAML
 
 echo "$pid" >"$dir/pid"
 until [ -s "$dir/addresses" ]; do sleep 0.1; done # "cluster" writes this file when it has connected the node
+
+# Pods get IPv6 addresses if the node has addresses of both families.
+ranges="[{\"subnet\": \"10.244.$number.0/24\"}]" routes='{"dst": "0.0.0.0/0"}'
+if grep -q , "$dir/addresses"; then
+	ranges+=", [{\"subnet\": \"fd00:244:$number::/64\"}]" routes+=', {"dst": "::/0"}'
+fi
+cat >/etc/cni/net.d/10-primary.conflist <<JSON
+{"cniVersion": "1.0.0", "name": "primary", "plugins": [{
+  "type": "bridge", "bridge": "cni0", "isGateway": true,
+  "ipam": {"type": "host-local", "ranges": [$ranges], "routes": [$routes]}
+}]}
+JSON
 
 # keep NAME: runs the function NAME, and again whenever it ends, as systemd does on a real node.
 keep() {

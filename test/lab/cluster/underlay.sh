@@ -9,6 +9,7 @@
 underlay_dual-stack() {
 	cable "$1" eth0
 	join_switch "$1" "$2" eth0
+	route_pods "$1" "$2"
 }
 
 underlay_ipv4() {
@@ -73,6 +74,31 @@ join_switch_ipv4() {
 	on "$1" ip addr add "172.30.0.$2/24" dev "$3"
 	on "$1" ip route add default via 172.30.0.1
 	echo "172.30.0.$2"
+}
+
+# route_pods NODE NUMBER: lets the node's pods reach those of the other node, and the machine "outside" with the node's
+# address as their source. The node gets no IPv6 default route, so picot must find its own routes to the locators.
+route_pods() {
+	local other=$((11 + 12 - $2))
+	on "$1" sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1
+	on "$1" ip route add "10.244.$other.0/24" via "172.30.0.$other"
+	on "$1" ip route add "fd00:244:$other::/64" via "fd00:30::$other"
+	on "$1" ip route add 2001:db8::/64 via fd00:30::1
+	on "$1" iptables -t nat -A POSTROUTING -s 10.244.0.0/16 ! -d 10.244.0.0/16 -j MASQUERADE
+	on "$1" ip6tables -t nat -A POSTROUTING -s fd00:244::/32 ! -d fd00:244::/32 -j MASQUERADE
+}
+
+# join_outside: connects the machine "outside" to the control machine, which routes between it and the nodes' link. The
+# machine has no route to pods, to Services or to picot's networks.
+join_outside() {
+	cable outside eth0
+	on control sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1
+	on control ip addr add 198.51.100.1/24 dev outside
+	on control ip addr add 2001:db8::1/64 dev outside nodad
+	on outside ip addr add 198.51.100.2/24 dev eth0
+	on outside ip addr add 2001:db8::2/64 dev eth0 nodad
+	on outside ip route add 172.30.0.0/24 via 198.51.100.1
+	on outside ip route add fd00:30::/64 via 2001:db8::1
 }
 
 # join_router_ipv4 NODE NUMBER DESTINATION: gives the node an IPv4 subnet of its own, and a route to DESTINATION.
