@@ -20,7 +20,8 @@ import (
 
 // serve starts the HTTP server on the control socket. It serves these paths:
 //
-//	/status /fdb /neighbors /moves   picot show
+//	/status /fdb /neighbors          picot show
+//	/routes /moves                   picot show
 //	/settings                        picot doctor
 //	/trace                           picot trace
 //	POST /fdb/clear                  picot fdb clear
@@ -55,7 +56,7 @@ func (a *Agent) handler(ctx context.Context) http.Handler {
 	return mux
 }
 
-// handleState registers the handlers for the agent's status, FDB and neighbour table.
+// handleState registers the handlers for the agent's status, FDB, neighbour table and routes.
 func (a *Agent) handleState(mux *http.ServeMux) {
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, r *http.Request) {
 		var s status.Status
@@ -75,6 +76,12 @@ func (a *Agent) handleState(mux *http.ServeMux) {
 		var s *table.Snapshot
 		if a.runForRequest(w, r, func() { s = a.node.Snapshot() }) {
 			replyRows(w, neighborStatus(s))
+		}
+	})
+	mux.HandleFunc("GET /routes", func(w http.ResponseWriter, r *http.Request) {
+		var s *table.Snapshot
+		if a.runForRequest(w, r, func() { s = a.node.Snapshot() }) {
+			replyRows(w, routeStatus(s))
 		}
 	})
 }

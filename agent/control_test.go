@@ -28,7 +28,7 @@ func TestRowsAreTheTable(t *testing.T) {
 
 // No request at the control socket crashes the agent, or changes anything in the kernel.
 func FuzzControlSocket(f *testing.F) {
-	for _, line := range []string{"GET /status", "GET /fdb", "GET /neighbors", "GET /healthz", "POST /capture/stop?id=1",
+	for _, line := range []string{"GET /status", "GET /fdb", "GET /neighbors", "GET /routes", "GET /healthz", "POST /capture/stop?id=1",
 		"POST /fdb/clear?network=red&key=10.0.0.11", "GET /trace?in=v1&dst=default/p4", "GET /trace?in=v1&dst=10.0.0.12&proto=tcp"} {
 		f.Add(line + " HTTP/1.0\r\n\r\n")
 	}

@@ -63,17 +63,10 @@ func (a *Agent) allProblems() []string {
 func fdbStatus(s *table.Snapshot) []status.FDBEntry {
 	out := []status.FDBEntry{}
 	for place, t := range s.AllFDB() {
-		st := status.FDBEntry{
-			Network: s.Networks[place.Net].Name, MAC: place.MAC.String(), Kind: t.Kind().String(),
+		out = append(out, status.FDBEntry{
+			Network: s.Networks[place.Net].Name, MAC: place.MAC.String(), Kind: t.Kind().String(), Where: where(s, t),
 			Segment: uint32(t.Segment()), Static: t.Static(),
-		}
-		switch t.Kind() {
-		case table.KindLocal:
-			st.Where = s.Ports[t.Index()].Name
-		case table.KindRemote:
-			st.Where = s.Nodes[t.Index()].Name
-		}
-		out = append(out, st)
+		})
 	}
 	slices.SortFunc(out, func(a, b status.FDBEntry) int {
 		return cmp.Or(cmp.Compare(a.Network, b.Network), cmp.Compare(a.MAC, b.MAC))
@@ -93,4 +86,35 @@ func neighborStatus(s *table.Snapshot) []status.Neighbor {
 		return cmp.Or(cmp.Compare(a.Network, b.Network), cmp.Compare(a.IP, b.IP))
 	})
 	return out
+}
+
+// routeStatus returns a row for each next hop of each route, by network and then in the order of spec.routes.
+func routeStatus(s *table.Snapshot) []status.Route {
+	out := []status.Route{}
+	for i := range s.Networks {
+		v := &s.Networks[i]
+		for _, r := range v.Routes {
+			for _, a := range r.Via {
+				router := v.Router(a)
+				row := status.Route{Network: v.Name, To: r.To.String(), Via: a.String(), State: router.State()}
+				if !router.MAC.IsZero() {
+					row.MAC, row.Where = router.MAC.String(), where(s, s.FDB(table.NetIndex(i), router.MAC.Uint64()))
+				}
+				out = append(out, row)
+			}
+		}
+	}
+	slices.SortStableFunc(out, func(a, b status.Route) int { return cmp.Compare(a.Network, b.Network) })
+	return out
+}
+
+// where returns the name of the local port or the other node that an FDB entry points to, or "".
+func where(s *table.Snapshot, t table.Target) string {
+	switch t.Kind() {
+	case table.KindLocal:
+		return s.Ports[t.Index()].Name
+	case table.KindRemote:
+		return s.Nodes[t.Index()].Name
+	}
+	return ""
 }

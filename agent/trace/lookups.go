@@ -94,6 +94,10 @@ func (x *run) explainRouting(net table.NetIndex) {
 		return
 	}
 	_, _, ip := addressesOf(b, &l)
+	if v := &x.snap.Networks[net]; !v.Contains(ip) && !v.IsServerIP(ip) {
+		x.explainRoute(net, ip)
+		return
+	}
 	if f, ok := x.explainAddress("gateway", net, ip); ok {
 		x.explainIsolation(net, f)
 		x.explainPath(f)

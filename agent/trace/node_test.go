@@ -29,9 +29,21 @@ func testNode(t testing.TB, changes ...func(*table.Builder)) Node {
 	self := locator(t, "2001:db8:0:1::/64")
 	b.SetSelf(self, srv6.DefaultFunction, packet.HashKey{1, 2})
 	prefixes := []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24"), netip.MustParsePrefix("fd00:10::/64")}
-	testnet.Must(t, b.SetNetwork(model.Network{ID: 100, Name: "red", Prefixes: prefixes, LinkLocal: true, Learning: model.Learning{Enabled: true},
+	red := model.Network{ID: 100, Name: "red", Prefixes: prefixes, LinkLocal: true, Learning: model.Learning{Enabled: true},
 		Gateway:   model.Gateway{MAC: packet.MAC{2, 0, 0, 0, 0, 0xfe}, Addresses: []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("fd00:10::1")}},
-		Isolation: model.Isolation{Rules: []model.IsolationRule{{From: []uint32{7}, To: []uint32{66}}}}}))
+		Isolation: model.Isolation{Rules: []model.IsolationRule{{From: []uint32{7}, To: []uint32{66}}}}}
+	addr := netip.MustParseAddr
+	red.SetRoutes([]model.NetworkRoute{
+		{To: netip.MustParsePrefix("192.168.0.0/16"), Via: []netip.Addr{addr("10.0.0.13"), addr("10.0.0.15"), addr("10.0.0.200")}},
+		{To: netip.MustParsePrefix("192.168.7.0/24"), Via: []netip.Addr{addr("10.0.0.15")}},
+		{To: netip.MustParsePrefix("2001:db8:9::/48"), Via: []netip.Addr{addr("fd00:10::b")}},
+	})
+	testnet.Must(t, b.SetNetwork(red))
+	b.SetRouters(100, []table.Router{
+		{Address: addr("10.0.0.13"), MAC: packet.MAC{2, 0, 0, 0, 0, 0xd}, Alive: true},
+		{Address: addr("10.0.0.15"), MAC: packet.MAC{2, 0, 0, 0, 0, 0xf}},
+		{Address: addr("fd00:10::b"), MAC: packet.MAC{2, 0, 0, 0, 0, 0xb}, Alive: true},
+	})
 	testnet.Must(t, b.SetNetwork(model.Network{ID: 200, Name: "blue", Prefixes: prefixes, LinkLocal: true}))
 	e, err := srv6.NewEncap(srv6.EncapConfig{
 		SrcMAC: packet.MAC{2, 0, 0, 0, 1, 1}, DstMAC: packet.MAC{2, 0, 0, 0, 1, 2}, Source: self,

@@ -167,6 +167,7 @@ func (x *run) port(w *frameSpec) error {
 		return fmt.Errorf("%w: %w", ErrRequest, err)
 	}
 	x.step("port", "%s of %s, network %s, segment %d, port security %s", p.Name, found.Endpoint, in.Network, p.Segment, in.Security)
+	x.explainSource(p)
 	x.explainLookups(p.Net)
 	for _, c := range x.trace.Claims {
 		claim := Claim{MAC: c.MAC.String(), Evidence: c.Class.String()}

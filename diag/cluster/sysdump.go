@@ -39,6 +39,7 @@ var nodeFiles = map[string][]string{
 	"version.json": {"version", "-o", "json"},
 	"status.json":  {"show", "status", "-o", "json"},
 	"fdb.json":     {"show", "fdb", "-o", "json"},
+	"routes.json":  {"show", "routes", "-o", "json"},
 	"neigh.json":   {"show", "neigh", "-o", "json"},
 	"moves.json":   {"show", "moves", "-o", "json"},
 	"doctor.txt":   {"doctor"},

@@ -24,6 +24,7 @@ func Views() []View {
 		{"ports", "workload ports and uplinks with their counters", "/status", decoded(printPorts), portRows, "RX"},
 		{"fdb", "FDB of the data path: port or node of each MAC", "/fdb", decoded(printFDB), nil, ""},
 		{"neigh", "neighbour table of the data path: MAC of each address", "/neighbors", decoded(printNeighbors), nil, ""},
+		{"routes", "routes of the networks' gateways, and which next hops are alive", "/routes", decoded(printRoutes), nil, ""},
 		{"drops", "dropped frames by port and reason", "/status", decoded(printDrops), dropRows, "FRAMES"},
 		{"workers", "worker threads and frame memory", "/status", decoded(printWorkers), workerRows, ""},
 		{"nodes", "other nodes, their transports and next hops", "/status", decoded(printNodes), nodeRows, ""},
@@ -110,6 +111,13 @@ func printNeighbors(w io.Writer, s []status.Neighbor) {
 	fmt.Fprintln(w, "NETWORK\tADDRESS\tMAC\tROUTER\tSTATIC\tGATEWAY")
 	for _, e := range s {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%t\t%t\t%t\n", e.Network, e.IP, e.MAC, e.Router, e.Static, e.Gateway)
+	}
+}
+
+func printRoutes(w io.Writer, s []status.Route) {
+	fmt.Fprintln(w, "NETWORK\tTO\tVIA\tSTATE\tMAC\tWHERE")
+	for _, r := range s {
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", r.Network, r.To, r.Via, r.State, cmp.Or(r.MAC, "-"), cmp.Or(r.Where, "-"))
 	}
 }
 

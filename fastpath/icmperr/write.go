@@ -78,6 +78,24 @@ func HostUnreachable(chunk []byte, n int, l *packet.Layout, src Source) int {
 	return write(chunk, n, l, src, 1, 3, 0)
 }
 
+// NetUnreachable writes the ICMP error for a packet whose destination has no route (RFC 1812 section 5.2.7.1,
+// RFC 4443 section 3.1).
+func NetUnreachable(chunk []byte, n int, l *packet.Layout, src Source) int {
+	if l.IsIPv4() {
+		return write(chunk, n, l, src, 3, 0, 0)
+	}
+	return write(chunk, n, l, src, 1, 0, 0)
+}
+
+// BeyondScope writes the ICMPv6 error for a packet from a link-local source to another link (RFC 4443 section
+// 3.1). It returns 0 for IPv4, which has no such error.
+func BeyondScope(chunk []byte, n int, l *packet.Layout, src Source) int {
+	if l.IsIPv4() {
+		return 0
+	}
+	return write(chunk, n, l, src, 1, 2, 0)
+}
+
 // write replaces the frame with an ICMP error of the given type and code. rest is the second 32-bit word of
 // the ICMP header.
 func write(chunk []byte, n int, l *packet.Layout, src Source, icmpType, code byte, rest uint32) int {

@@ -20,6 +20,17 @@ type Router struct {
 	seed uint64 // the hash of Address, which is the same on all nodes
 }
 
+// State returns "alive", "down", or "absent" if no host is accepted as this next hop.
+func (r *Router) State() string {
+	switch {
+	case r.MAC.IsZero():
+		return "absent"
+	case r.Alive:
+		return "alive"
+	}
+	return "down"
+}
+
 // routeTable is the compiled form of a network's routes. It does not hold the state of the next hops, so it is
 // rebuilt only when the routes change.
 type routeTable struct {
@@ -33,9 +44,10 @@ type routeTable struct {
 type Route int32
 
 // Route returns the index in Routes of the route with the longest prefix that contains ip. It returns false if
-// there is none, or if ip belongs to the network: no route overrides the network's own prefixes.
+// there is none. No route, not even a default route, applies to an address of the network itself or to one that
+// routers must not forward.
 func (v *NetworkView) Route(ip packet.IP) (Route, bool) {
-	if v.routes == nil || v.Contains(ip) {
+	if v.routes == nil || v.Contains(ip) || !ip.IsRoutable() {
 		return noMatch, false
 	}
 	family := &v.routes.v6

@@ -9,6 +9,7 @@
 //	                                       ├─ DHCP, RS ──── dhcp.go ──── Answered by the agent
 //	                                       │                relay.go ─── as unicast, if the Network has servers
 //	                                       ├─ gateway MAC ─ gateway.go ─ routed, then as unicast
+//	                                       │                route.go ─── to a next hop, if outside the network
 //	                                       └─ unicast ───── deliver.go ─ Local, Remote, Dropped
 //	uplink ──────── uplink.go ─ decapsulation ────────────────────────── Local, Dropped
 //

@@ -24,8 +24,7 @@ func (w *Walk) replyTooBigToNode(s *table.Snapshot, uplink int, f *Frame, l *pac
 	// If the frame's source MAC is the gateway's, the sender's node routed the frame. Find the real sender by
 	// the source IP address.
 	if target.Kind() == table.KindGateway {
-		n, _ := s.Neighbor(net, l.Source)
-		sender = n.MAC48()
+		sender = macOfSource(s, net, b, l)
 		target = s.FDB(net, sender)
 	}
 	if target.Kind() != table.KindRemote {

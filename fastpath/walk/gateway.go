@@ -11,7 +11,8 @@ import (
 )
 
 // route implements the network's gateway, which runs on every node. It forwards an IP packet that is
-// addressed to the gateway's MAC to the host in the same network that has the destination IP address.
+// addressed to the gateway's MAC to the host in the same network that has the destination IP address, or else to
+// a next hop (route.go).
 func (w *Walk) route(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) {
 	l, b := &in.layout, f.Bytes()
 	ip, ok := destination(b, l)
@@ -29,34 +30,39 @@ func (w *Walk) route(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) {
 		gatewayEcho(f, l)
 		return
 	}
-	if !hasHops(b, l) {
-		f.Drop(ReasonGatewayTTL)
-		w.replyWithError(s, p, f, l, func(chunk []byte, n int, src icmperr.Source) int {
-			return icmperr.TimeExceeded(chunk, n, l, src)
-		})
-		return
+	switch {
+	case !hasHops(b, l):
+		w.reject(s, p, f, l, ReasonGatewayTTL, icmperr.TimeExceeded)
+	case !known && !in.network.Contains(ip):
+		w.routeOut(s, p, f, in, ip)
+	case !known || !w.forward(s, p, f, in, n.MAC()):
+		w.reject(s, p, f, l, ReasonGatewayNoNeighbor, icmperr.HostUnreachable)
 	}
-	target := table.Target(0)
-	if known {
-		target = s.FDB(p.Net, n.MAC48())
-	}
+}
+
+// reject drops a packet that the gateway cannot forward, and replies with the ICMP error that "write" writes.
+func (w *Walk) reject(s *table.Snapshot, p *table.Port, f *Frame, l *packet.Layout, r DropReason, write func([]byte, int, *packet.Layout, icmperr.Source) int) {
+	f.Drop(r)
+	w.replyWithError(s, p, f, l, func(chunk []byte, n int, src icmperr.Source) int { return write(chunk, n, l, src) })
+}
+
+// forward sets the verdict of a packet that the gateway sends to the host with the MAC "to". If that MAC is on no
+// port or node, it returns false and leaves the frame as it is.
+func (w *Walk) forward(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, to packet.MAC) bool {
+	b, target := f.Bytes(), s.FDB(p.Net, to.Uint64())
 	if k := target.Kind(); k != table.KindLocal && k != table.KindRemote {
-		f.Drop(ReasonGatewayNoNeighbor)
-		w.replyWithError(s, p, f, l, func(chunk []byte, n int, src icmperr.Source) int {
-			return icmperr.HostUnreachable(chunk, n, l, src)
-		})
-		return
+		return false
 	}
 	// Call Walk.deliver before rewriting the frame's MACs and hop limit, because an ICMP error must quote the
 	// unchanged frame. The later rewrite cannot invalidate that call's work. The target is passed as an
 	// argument, and neither the flow hash nor the transport checksum covers the rewritten fields.
 	w.deliver(s, p, f, b, in, target)
-	if f.Verdict == Dropped {
-		return
+	if f.Verdict != Dropped {
+		*(*packet.MAC)(b[0:6]) = to
+		*(*packet.MAC)(b[6:12]) = in.network.Gateway.MAC
+		decrement(b, &in.layout)
 	}
-	*(*packet.MAC)(b[0:6]) = n.MAC()
-	*(*packet.MAC)(b[6:12]) = in.network.Gateway.MAC
-	decrement(b, l)
+	return true
 }
 
 func isGatewayAddress(s *table.Snapshot, p *table.Port, ip packet.IP) bool {
@@ -65,13 +71,10 @@ func isGatewayAddress(s *table.Snapshot, p *table.Port, ip packet.IP) bool {
 }
 
 func destination(b []byte, l *packet.Layout) (packet.IP, bool) {
-	switch {
-	case l.IsIPv4():
-		return packet.IPv4(b[l.L3:]).Destination(), true
-	case l.IsIPv6():
-		return packet.IPv6(b[l.L3:]).Destination(), true
+	if l.L3Len == 0 {
+		return packet.IP{}, false
 	}
-	return packet.IP{}, false
+	return packet.Destination(b, l), true
 }
 
 // hasHops reports whether the packet's TTL or hop limit allows forwarding it (RFC 1812 section 5.3.1, RFC

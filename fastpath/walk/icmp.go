@@ -27,19 +27,13 @@ func (w *Walk) replyWithError(s *table.Snapshot, p *table.Port, f *Frame, l *pac
 
 // errorSource returns the source MAC and IP address for an ICMP error about frame b. If the network's gateway
 // has an address in the frame's IP family, the error comes from the gateway. Otherwise it appears to come
-// from the frame's destination.
+// from the frame's destination. A link-local address does not count if the error must pass a router.
 func errorSource(v *table.NetworkView, b []byte, l *packet.Layout) (icmperr.Source, bool) {
 	for _, a := range v.Gateway.Addresses {
-		if a.Is4() == l.IsIPv4() {
+		if a.Is4() == l.IsIPv4() && (!a.IsLinkLocalUnicast() || v.Contains(l.Source) || l.Source.IsLinkLocal6()) {
 			return icmperr.Source{IP: packet.IPFromAddr(a), MAC: v.Gateway.MAC}, true
 		}
 	}
-	ip := b[l.L3:]
-	src := icmperr.Source{MAC: packet.MAC(b[0:6])}
-	if l.IsIPv4() {
-		src.IP = packet.IPv4(ip).Destination()
-	} else {
-		src.IP = packet.IPv6(ip).Destination()
-	}
+	src := icmperr.Source{MAC: packet.MAC(b[0:6]), IP: packet.Destination(b, l)}
 	return src, !src.MAC.IsGroup()
 }

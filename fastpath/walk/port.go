@@ -103,7 +103,7 @@ func (w *Walk) fromPort(s *table.Snapshot, p *table.Port, f *Frame, in *ingress,
 		}
 	}
 	if p.Security == model.SecurityMACIP && l.L3Len != 0 {
-		if r := checkAddress(p, l.Source); r != ReasonNone && !w.fromOwnLinkLocal(s, p, b, l) {
+		if r := checkAddress(p, l.Source); r != ReasonNone && !w.fromUnlistedAddress(s, p, b, l) {
 			// A DHCP client that renews a wrong address sends from that address. The agent must see the
 			// request to refuse it, and no other host does.
 			if !l.IsIPv4() || !w.passToAgent(p, f, in) {

@@ -59,6 +59,10 @@ const (
 	ReasonGatewayTTL
 	ReasonGatewayNoNeighbor
 	ReasonGatewayNotIP
+	ReasonGatewayNoRoute
+	ReasonGatewayNextHopDown
+	ReasonGatewayLoop
+	ReasonGatewaySource
 
 	ReasonUDPSecret
 	ReasonOuterMAC
@@ -198,7 +202,7 @@ var reasonTable = [NumReasons]ReasonInfo{
 	ReasonMalformed:         {"malformed", StageValidate, Fault, "a VLAN tag, IP header or extension header is truncated, or its length fields contradict each other", checkSender},
 	ReasonSourceMAC:         {"invalid_source_mac", StageValidate, Fault, "the source MAC is a multicast address or zero", checkSender},
 	ReasonSpoofedMAC:        {"spoofed_mac", StageValidate, Fault, "port security: the source MAC, or a MAC in the ARP, ND or DHCP message, is not the endpoint's", "spec.mac of the NetworkEndpoint against " + checkSecurity},
-	ReasonSpoofedIP:         {"spoofed_ip", StageValidate, Fault, "port security mac+ip: the source address, or an address in the ARP or ND message, is not the endpoint's", "spec.addresses of the NetworkEndpoint against " + checkSecurity},
+	ReasonSpoofedIP:         {"spoofed_ip", StageValidate, Fault, "port security mac+ip: the source address, or an address in the ARP or ND message, is not the endpoint's", "spec.addresses of the NetworkEndpoint against " + checkSecurity + "; for a router, picot show routes"},
 	ReasonRogueRouter:       {"rogue_router", StageValidate, Fault, "port security: the endpoint sends Router Advertisements or Redirects without the role router", "spec.roles of the NetworkEndpoint: add router if it is one"},
 	ReasonRogueDHCP:         {"rogue_dhcp", StageValidate, Fault, "port security: the endpoint sends to DHCP clients without the role dhcpServer", "spec.roles of the NetworkEndpoint: add dhcpServer if it is a DHCP server or relay"},
 	ReasonUnsupportedEncap:  {"unsupported_encapsulation", StageValidate, Fault, "port security cannot inspect this encapsulation: mac+ip allows IPv4, IPv6 and ARP behind at most two VLAN tags; mac allows no third tag and no 802.2 SNAP header", "what the pod sends; set portSecurity to off on the NetworkEndpoint and the Network if it must send this"},
@@ -236,9 +240,13 @@ var reasonTable = [NumReasons]ReasonInfo{
 	ReasonEgressLimit:    {"egress_rate_limit", StageLookup, Notable, "the sender exceeds its endpoint's egress rate limit", checkLimit},
 	ReasonIngressLimit:   {"ingress_rate_limit", StageLookup, Notable, "the traffic to the target exceeds its endpoint's ingress rate limit; the drop is counted on the port or uplink that the frame came from", checkLimit},
 
-	ReasonGatewayTTL:        {"gateway_ttl_expired", StageLookup, Fault, "the TTL or hop limit expires at the network's gateway", "for a routing loop; traceroute causes this, too"},
-	ReasonGatewayNoNeighbor: {"gateway_no_neighbor", StageLookup, Fault, "the network's gateway has no binding for the destination address", checkBindings},
-	ReasonGatewayNotIP:      {"gateway_not_ip", StageLookup, Fault, "the frame is addressed to the network's gateway, but is neither a routable IP packet nor an echo request", "the sender's routes: the gateway routes within its network only"},
+	ReasonGatewayTTL:         {"gateway_ttl_expired", StageLookup, Fault, "the TTL or hop limit expires at the network's gateway", "for a routing loop; traceroute causes this, too"},
+	ReasonGatewayNoNeighbor:  {"gateway_no_neighbor", StageLookup, Fault, "the network's gateway has no binding for the destination address", checkBindings},
+	ReasonGatewayNotIP:       {"gateway_not_ip", StageLookup, Fault, "the frame is addressed to the network's gateway, but is neither a routable IP packet nor an echo request", "the sender's routes: the gateway forwards only unicast IP packets"},
+	ReasonGatewayNoRoute:     {"gateway_no_route", StageLookup, Fault, "the destination is outside the network, and no route matches it or routers must not forward to it", "picot show routes, and spec.routes of the Network"},
+	ReasonGatewayNextHopDown: {"gateway_next_hop_down", StageLookup, Fault, "the route to the destination has no next hop that is alive", "picot show routes: a next hop that is down does not answer, and the address of an absent one belongs to no host that may be a next hop"},
+	ReasonGatewayLoop:        {"gateway_routing_loop", StageLookup, Fault, "the sender is itself a next hop of the route to the destination", "the routing table of the sender: it must reach the destination through another interface"},
+	ReasonGatewaySource:      {"gateway_invalid_source", StageLookup, Fault, "the source address is link-local, loopback, multicast or unspecified, so the packet must not leave the network", "that the sender has an address within the network's prefixes"},
 
 	ReasonUDPSecret:     {"udp_wrong_secret", StageSocket, Fault, "a packet to the port of the UDP transport lacks the GRE header with the cluster's secret; picot neither answers nor captures it", "that all nodes have the same Secret picot-udp; tcpdump on the node shows the sender, which may be a port scanner or a pod"},
 	ReasonOuterMAC:      {"outer_wrong_mac", StageUplink, Fault, "the destination MAC is not the uplink's: the sender has a wrong or stale MAC for this node, and a switch floods its frames", "the neighbour entry (ip -6 neigh) on the sending node or the last router, and spec.nextHop of this node's SRv6Node"},

@@ -16,6 +16,7 @@ import (
 // Mode mac+ip also checks the IP source address, and the sender and advertised target in ARP and ND. It
 // allows the link-local address derived from the endpoint's MAC, and a few others that no other host has
 // (linklocal.go). It also allows 0.0.0.0 and ::, which DHCP, ARP probes and duplicate address detection need.
+// A next hop may also send IP packets from the prefixes that are routed to it (route.go).
 
 // foreignMACReason returns the drop reason for a frame whose source MAC is not the endpoint's.
 //
@@ -127,6 +128,12 @@ func (w *Walk) checkMessage(s *table.Snapshot, p *table.Port, m *arpnd.Message) 
 		return ReasonSpoofedIP
 	}
 	return ReasonNone
+}
+
+// fromUnlistedAddress reports whether port p may send the IP packet b although its endpoint does not list the
+// source address.
+func (w *Walk) fromUnlistedAddress(s *table.Snapshot, p *table.Port, b []byte, l *packet.Layout) bool {
+	return fromRoutedPrefix(s, p, l) || w.fromOwnLinkLocal(s, p, b, l)
 }
 
 func checkAddress(p *table.Port, ip packet.IP) DropReason {

@@ -28,6 +28,8 @@ type Trace struct {
 	ToAgent bool
 	// RelayedTo lists the MACs to which a broadcast or multicast is relayed. The verdict is that for the first.
 	RelayedTo []packet.MAC
+	// Router is the next hop that the gateway chose for a destination outside the network, or nil.
+	Router *table.Router
 
 	// Message is the frame's ARP, RARP or ND message. Message.Op is OpNone if no such message was parsed.
 	// View holds what the forwarding tables know about the message's target address.
@@ -100,7 +102,7 @@ func newTraceWalk(ports int, l Limits, frame []byte) (*Walk, []Frame, error) {
 // Walk must have just processed f, and no other frame with it.
 func (w *Walk) trace(f *Frame) Trace {
 	t := Trace{
-		Verdict: f.Verdict, Reason: f.Reason, Hash: f.Hash, ToAgent: f.ToAgent,
+		Verdict: f.Verdict, Reason: f.Reason, Hash: f.Hash, ToAgent: f.ToAgent, Router: w.router,
 		Outer: w.outers[0], PathMTUs: w.PathMTUs.Take(), Claims: w.Observations.Take(),
 		Message: w.ingress.message, View: w.ingress.view,
 		MAC: packet.MACFromUint64(w.keys[0]), FDB: w.targets[0], Net: table.NetIndex(w.keys[0] >> 48),

@@ -123,6 +123,8 @@ type Walk struct {
 	tracing bool // true if the frame is only traced, so that it must not count towards a port's rate limits
 	relayed bool // true if the traced frame was relayed as unicast
 
+	router *table.Router // the next hop that the gateway chose for the traced frame
+
 	seed maphash.Seed // the hash seed with which loop detection recognises repeated copies of a frame
 }
 
@@ -150,6 +152,7 @@ type portLimits struct {
 	requests       arpnd.Bucket // limits the rate of requests for the agent, and of frames that are relayed to a list of endpoints
 	// lastRequest holds the position in Walk.DHCPRequests of the port's latest request of each kind, counted from 1.
 	lastRequest [numRequestKinds]uint64
+	fragments   fragments
 }
 
 // New returns a Walk. The argument "ports" is the maximum number of ports, and must be at least 1.
@@ -203,6 +206,6 @@ func (l *portLimits) begin(id table.PortID, w *Walk) {
 	l.answer = arpnd.NewBucket(w.limits.AnswerRate, w.limits.AnswerBurst, w.Now)
 	l.errors = arpnd.NewBucket(w.limits.ErrorRate, w.limits.ErrorBurst, w.Now)
 	l.moving = arpnd.NewBucket(movingRate, movingBurst, w.Now)
-	l.repeats, l.linkLocals = repeats{}, newLinkLocals{}
+	l.repeats, l.linkLocals, l.fragments = repeats{}, newLinkLocals{}, fragments{}
 	l.requests, l.lastRequest = arpnd.NewBucket(requestRate, requestBurst, w.Now), [numRequestKinds]uint64{}
 }

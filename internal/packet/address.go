@@ -151,3 +151,13 @@ func (ip IP) IsMulticast() bool {
 
 // IsLinkLocal6 reports whether ip is in fe80::/10.
 func (ip IP) IsLinkLocal6() bool { return ip.Hi>>54 == 0xfe80>>6 }
+
+// IsRoutable reports whether a router may forward a unicast packet from or to ip. That excludes the unspecified,
+// loopback, link-local, multicast and broadcast addresses, and 0.0.0.0/8 (RFC 1812 section 5.3.7, RFC 3927
+// section 2.7, RFC 4291 section 2.5).
+func (ip IP) IsRoutable() bool {
+	if a := ip.V4(); ip.Is4() {
+		return a>>24 != 0 && a>>24 != 127 && a>>16 != 169<<8|254 && a>>28 != 0xe && a != 1<<32-1
+	}
+	return (ip.Hi != 0 || ip.Lo > 1) && ip.Hi>>56 != 0xff && !ip.IsLinkLocal6()
+}

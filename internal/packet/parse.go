@@ -249,10 +249,8 @@ func walkExtensions(p []byte, l *Layout) {
 			l.ChainBroken, l.Proto = true, next
 			return
 		}
-		size := 8 + int(h[1])*8
-		switch next {
-		case ProtoFragment:
-			size = 8
+		size := extensionLen(next, h)
+		if next == ProtoFragment {
 			// Every packet with an IPv6 Fragment header counts as a fragment, so picot never changes its
 			// checksum. That includes an atomic fragment (RFC 6946), which has neither an offset nor the More
 			// Fragments flag.
@@ -262,8 +260,6 @@ func walkExtensions(p []byte, l *Layout) {
 				l.Proto = h[0]
 				return
 			}
-		case ProtoAH:
-			size = 8 + int(h[1])*4
 		}
 		if size > len(h) {
 			l.ChainBroken, l.Proto = true, next
@@ -272,4 +268,15 @@ func walkExtensions(p []byte, l *Layout) {
 		next, at = h[0], at+size
 	}
 	l.ChainBroken, l.Proto = true, next
+}
+
+// extensionLen returns the length in bytes of the extension header h, which has the given type.
+func extensionLen(kind uint8, h []byte) int {
+	switch kind {
+	case ProtoFragment:
+		return 8
+	case ProtoAH:
+		return 8 + int(h[1])*4
+	}
+	return 8 + int(h[1])*8
 }

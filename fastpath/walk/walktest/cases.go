@@ -119,6 +119,12 @@ func PortCases(t testing.TB) []Case {
 		{Name: "gateway non-IP", Frame: append(append(GatewayMAC[:6:6], MACA[:]...), append([]byte{0x12, 0x34}, make([]byte, 46)...)...), Reason: walk.ReasonGatewayNotIP},
 		{Name: "gateway routes to remote", Frame: gw("10.0.0.13", 64), Verdict: walk.Remote},
 		{Name: "gateway routes to local", Frame: gw("10.0.0.11", 64), Verdict: walk.Local},
+		{Name: "route to remote", Frame: gw("192.168.9.1", 64), Verdict: walk.Remote},
+		{Name: "route to local", Frame: gw("192.168.1.1", 64), Verdict: walk.Local},
+		{Name: "route to the sender", Frame: gw("192.168.2.1", 64), Reason: walk.ReasonGatewayLoop, Reply: true},
+		{Name: "route without a next hop", Frame: gw("192.168.3.1", 64), Reason: walk.ReasonGatewayNextHopDown, Reply: true},
+		{Name: "no route", Frame: gw("192.0.2.1", 64), Reason: walk.ReasonGatewayNoRoute, Reply: true},
+		{Name: "route from link-local", Frame: ICMP6Frame(t, GatewayMAC, MACA, MACA.LinkLocal().Addr(), Addr("2001:db8:9::1"), 128, make([]byte, 4)), Reason: walk.ReasonGatewaySource, Reply: true},
 	}
 	return append(cases, malformedCases(t)...)
 }

@@ -107,19 +107,38 @@ func (n *Node) AddEndpoint(name string, network table.NetworkID, mac packet.MAC,
 	return id
 }
 
+// Route returns a route to the prefix "to".
+func Route(to string, via ...netip.Addr) model.NetworkRoute {
+	return model.NetworkRoute{To: netip.MustParsePrefix(to), Via: via}
+}
+
+// SetRoutes sets a network with the given routes. Hosts A, B and D are accepted as next hops, and are alive.
+func (n *Node) SetRoutes(network model.Network, routes ...model.NetworkRoute) {
+	n.T.Helper()
+	network.SetRoutes(routes)
+	n.Must(n.SetNetwork(network))
+	var routers []table.Router
+	for _, f := range Families {
+		routers = append(routers, table.Router{Address: f.A, MAC: MACA, Alive: true},
+			table.Router{Address: f.B, MAC: MACB, Alive: true}, table.Router{Address: f.D, MAC: MACD, Alive: true})
+	}
+	n.SetRouters(table.NetworkID(network.ID), routers)
+}
+
 var GatewayIP, GatewayIP6 = Addr("10.0.0.1"), Addr("fd00:10::1")
 
-// FullNode returns a test node that covers every situation of the walk: a gateway, an isolated network, dead
-// and unresolved nodes, and ports that are down.
+// FullNode returns a test node that covers every situation of the walk: a gateway with routes, an isolated
+// network, dead and unresolved nodes, and ports that are down.
 func FullNode(t testing.TB) *Node {
 	t.Helper()
 	n := NewNode(t)
 	prefixes := []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24"), netip.MustParsePrefix("fd00:10::/64")}
-	n.Must(n.SetNetwork(model.Network{
+	n.SetRoutes(model.Network{
 		ID: uint32(Red), Name: "red", Prefixes: prefixes, LinkLocal: true,
 		Gateway:   model.Gateway{Addresses: []netip.Addr{GatewayIP, GatewayIP6}, MAC: GatewayMAC},
 		Isolation: model.Isolation{Rules: []model.IsolationRule{{From: []uint32{7}, To: []uint32{66}}}},
-	}))
+	}, Route("192.168.0.0/16", IPD), Route("192.168.1.0/24", IPB), Route("192.168.2.0/24", IPA), Route("192.168.3.0/24", Addr("10.0.0.99")),
+		Route("2001:db8:9::/48", IP6B, IP6D))
 	n.Must(n.SetNode(table.Node{Name: "node3", Locator: MustLocator("2001:db8:0:3::/64")}))
 	down := n.AddEndpoint("down", Red, MACDown, Addr("10.0.0.40"), Addr("fd00:10::40"))
 	p := table.Port{ID: down, Name: "down", Network: Red, MAC: MACDown, Segment: 7, Down: true}

@@ -20,14 +20,14 @@ var update = flag.Bool("update", false, "write docs/json.md")
 const intro = "# JSON output\n\n" +
 	"Generated from `internal/control/status`, whose comments explain the fields. Fields are only added.\n" +
 	"`picot show status -o json` prints a Status; `ports`, `nodes` and `workers` print parts of it.\n" +
-	"`fdb`, `neigh` and `moves` print a list of FDBEntry, Neighbor and Move.\n"
+	"`fdb`, `neigh`, `moves` and `routes` print a list of FDBEntry, Neighbor, Move and Route.\n"
 
 // The document has every field. A documented field stays, also with -update: scripts and other
 // versions of kubectl picot read it.
 func TestJSONDocument(t *testing.T) {
 	const path = "../../../docs/json.md"
 	want := intro + "\n| object | field | type | present |\n| --- | --- | --- | --- |\n"
-	objects := []reflect.Type{reflect.TypeFor[Status](), reflect.TypeFor[FDBEntry](), reflect.TypeFor[Neighbor](), reflect.TypeFor[Move]()}
+	objects := []reflect.Type{reflect.TypeFor[Status](), reflect.TypeFor[FDBEntry](), reflect.TypeFor[Neighbor](), reflect.TypeFor[Move](), reflect.TypeFor[Route]()}
 	for i := 0; i < len(objects); i++ {
 		for f := range objects[i].Fields() {
 			name, option, _ := strings.Cut(f.Tag.Get("json"), ",")

@@ -229,6 +229,18 @@ type Neighbor struct {
 	Gateway bool   `json:"gateway"`
 }
 
+// Route is one next hop of a route of a network's gateway.
+type Route struct {
+	Network string `json:"network"`
+	To      string `json:"to"`
+	Via     string `json:"via"`
+	// State is "alive" or "down", or "absent" if no host that may be a next hop has the address.
+	State string `json:"state"`
+	MAC   string `json:"mac,omitempty"`
+	// Where is the location of the next hop: the device name of a local port, or the name of another node.
+	Where string `json:"where,omitempty"`
+}
+
 // Socket is the status of one AF_XDP socket.
 type Socket struct {
 	Queue       int    `json:"queue"`

@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package trace
+
+import (
+	"fmt"
+	"strings"
+
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/fastpath/walk"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+)
+
+// explainRoute adds steps to the trace's result that show the route to ip, an address outside the network, and
+// the next hop that the gateway chose.
+func (x *run) explainRoute(net table.NetIndex, ip packet.IP) {
+	v := &x.snap.Networks[net]
+	r, ok := v.Route(ip)
+	switch {
+	case !ip.IsRoutable():
+		x.step("route", "routers do not forward packets to %s", ip)
+		return
+	case !ok:
+		x.step("route", "%s is outside the network, and no route matches it", ip)
+		return
+	}
+	x.step("route", "%s", describeRoute(v, &v.Routes[r]))
+	router := x.trace.Router
+	if router == nil {
+		return
+	}
+	x.step("next hop", "this flow takes %s, MAC %s", router.Address, router.MAC)
+	if len(v.Routes[r].Via) > 1 {
+		x.note("a flow with other addresses or ports may take another next hop")
+	}
+	target := x.snap.FDB(net, router.MAC.Uint64())
+	x.explainFDB(net, router.MAC, target)
+	x.explainIsolation(net, target)
+	x.explainPath(target)
+}
+
+// explainSource adds a step to the trace's result if port security compared the source address of the frame from
+// port p with a route.
+func (x *run) explainSource(p *table.Port) {
+	var l packet.Layout
+	if p.Security != model.SecurityMACIP || p.Net == 0 || !packet.Parse(x.frame, &l) || l.L3Len == 0 {
+		return
+	}
+	v := &x.snap.Networks[p.Net]
+	switch r, ok := v.Route(l.Source); {
+	case !ok:
+	case x.trace.Reason == walk.ReasonSpoofedIP:
+		x.step("source", "only the next hops of its route may send from %s: %s", l.Source, describeRoute(v, &v.Routes[r]))
+	case v.LeadsTo(r, p.MAC):
+		x.step("source", "the port may send from %s, because it is a next hop to %s", l.Source, v.Routes[r].To)
+	}
+}
+
+// describeRoute returns a text such as "0.0.0.0/0 via 10.0.0.2 (alive), 10.0.0.3 (down)".
+func describeRoute(v *table.NetworkView, r *model.NetworkRoute) string {
+	hops := make([]string, len(r.Via))
+	for i, a := range r.Via {
+		router := v.Router(a)
+		hops[i] = fmt.Sprintf("%s (%s)", a, router.State())
+	}
+	return fmt.Sprintf("%s via %s", r.To, strings.Join(hops, ", "))
+}

@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package packet
+
+import "encoding/binary"
+
+// RouteHash returns the hash by which a gateway assigns an IP packet to a next hop. A next hop may keep state for
+// each connection, as NAT does, so the hash differs from [FlowHash]:
+//
+//   - It has no key, so it is the same on every node, and after a restart or a live migration.
+//   - It is the same for both directions of a connection.
+//   - An ICMP error has the hash of the packet that it quotes.
+//
+// It covers the addresses, and the ports if the packet shows them. A fragment other than the first does not, so
+// the caller must keep the fragments of a packet together (see [FragmentKey]). l must describe an IP packet.
+func RouteHash(frame []byte, l *Layout) uint64 {
+	frame = frame[:l.End()]
+	if !isICMPError(frame, l) {
+		return hashEnds(frame, l)
+	}
+	quote, quoted := frame[l.L4+icmpLen:], Layout{EtherType: l.EtherType}
+	if l.IsIPv4() && parseIPv4(quote, &quoted, true) || l.IsIPv6() && parseIPv6(quote, &quoted, true) {
+		return hashEnds(quote, &quoted)
+	}
+	return hashEnds(frame, l)
+}
+
+// icmpLen is the length of the header of an ICMP or ICMPv6 error.
+const icmpLen = 8
+
+// isICMPError reports whether the frame holds an error of RFC 792 or RFC 4443 section 3.
+func isICMPError(frame []byte, l *Layout) bool {
+	if l.Proto != ProtoICMP && l.Proto != ProtoICMPv6 || l.L4 == 0 || l.L4+icmpLen > len(frame) {
+		return false
+	}
+	const unreachable, timeExceeded, parameterProblem, firstInformational6 = 3, 11, 12, 128
+	t := frame[l.L4]
+	if l.Proto == ProtoICMPv6 {
+		return t < firstInformational6
+	}
+	return t == unreachable || t == timeExceeded || t == parameterProblem
+}
+
+// hashEnds adds the hashes of a packet's source and destination, so their order does not matter.
+func hashEnds(frame []byte, l *Layout) uint64 {
+	var ports uint64
+	if hasPorts(l.Proto) && l.L4 != 0 && l.L4+4 <= len(frame) {
+		ports = uint64(binary.BigEndian.Uint32(frame[l.L4:]))
+	}
+	return hashEnd(l.Source, ports>>16) + hashEnd(Destination(frame, l), ports&0xffff)
+}
+
+func hashEnd(ip IP, port uint64) uint64 { return Mix(ip.Hi^port^pi0, ip.Lo^pi2) }
+
+// Destination returns the destination address of a frame that holds an IP packet.
+func Destination(frame []byte, l *Layout) IP {
+	if l.EtherType == EtherTypeIPv4 {
+		return IPv4(frame[l.L3:]).Destination()
+	}
+	return IPv6(frame[l.L3:]).Destination()
+}
+
+// FragmentKey returns a hash of the addresses and the Identification field, which all fragments of one packet
+// share. l.Fragment must be true, and l.ChainBroken false.
+func FragmentKey(frame []byte, l *Layout) uint64 {
+	addresses := hashEnd(l.Source, 0) + hashEnd(Destination(frame, l), 1)
+	if l.IsIPv4() {
+		return addresses ^ uint64(IPv4(frame[l.L3:]).ID())
+	}
+	next, h := IPv6(frame[l.L3:]).NextHeader(), frame[l.L3+IPv6Len:]
+	for next != ProtoFragment {
+		next, h = h[0], h[extensionLen(next, h):]
+	}
+	return addresses ^ uint64(binary.BigEndian.Uint32(h[4:]))
+}
