@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"log/slog"
+
+	"github.com/spf13/cobra"
+
+	"picot.dev/picot/router"
+)
+
+func routerCommand() *cobra.Command {
+	var ports []string
+	var prepare bool
+	cmd := &cobra.Command{
+		Use:   "router",
+		Short: "Make this pod a router from a network to the cluster, or between networks",
+		Long: `Make this pod a router. With one network, it masquerades the network's members
+behind the pod's address on eth0. With several networks, it forwards between them,
+and nothing to or from eth0.
+
+The pod needs the annotation picot.dev/router: "true" and the capability NET_ADMIN.
+TCP port 9417 accepts connections while the router is ready. After SIGTERM the router
+attracts no more flows, and exits 4 s later. See docs/routing.md.`,
+		Example: "  picot router --forward 2222=10.30.0.9:22 --forward 53/udp=[fd00:30::9]:53",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			forwards := make([]router.Forward, len(ports))
+			for i, text := range ports {
+				if forwards[i], err = router.ParseForward(text); err != nil {
+					return err
+				}
+			}
+			if prepare {
+				if err := router.Prepare(); err != nil {
+					return err
+				}
+			}
+			r, err := router.New(forwards)
+			if err != nil {
+				return err
+			}
+			return r.Run(cmd.Context(), slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)))
+		},
+	}
+	cmd.Flags().StringArrayVar(&ports, "forward", nil, "forward a port of the pod's cluster address to a member, as `PORT[/udp|/sctp]=ADDRESS:PORT`; can be repeated")
+	cmd.Flags().BoolVar(&prepare, "prepare", false, "switch forwarding on, as the CNI plugin does in a pod; for a network namespace that you made for the router")
+	return cmd
+}

@@ -1,0 +1,62 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package router
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+
+	"github.com/google/nftables"
+)
+
+// Annotation is the annotation of a Pod that, with the value "true", makes the CNI plugin call [Prepare].
+const Annotation = "picot.dev/router"
+
+var (
+	// ErrHostNamespace is returned in the network namespace of the machine, whose firewall picot must not change.
+	ErrHostNamespace = errors.New("this is the host's network namespace: run the router in a pod without hostNetwork")
+	// ErrNotPrepared is returned in a network namespace in which [Prepare] was not called.
+	ErrNotPrepared = errors.New(`the CNI plugin has not prepared this network namespace: give the pod a picot network, the annotation ` +
+		Annotation + `: "true", and no hostNetwork`)
+)
+
+// Prepare switches forwarding on for both address families, which a container cannot do because its /proc/sys is
+// read-only. It first closes the router, so that a pod whose container does not start attracts no flows and lets
+// no packet through. It leaves the rules of a prepared namespace as they are.
+func Prepare() error {
+	if err := checkPrepared(); errors.Is(err, ErrNotPrepared) {
+		if err := write(slices.Concat(silence(), []chain{forwardChain()})); err != nil {
+			return err
+		}
+	} else if err != nil {
+		return err
+	}
+	for _, file := range []string{"/proc/sys/net/ipv4/ip_forward", "/proc/sys/net/ipv6/conf/all/forwarding"} {
+		// The second file is missing if the kernel has no IPv6.
+		if err := os.WriteFile(file, []byte("1"), 0); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return fmt.Errorf("switch forwarding on: %w", err)
+		}
+	}
+	return nil
+}
+
+// checkPrepared returns nil if the namespace has the router's table. No CNI plugin runs for a pod with
+// hostNetwork, so this also protects a node that is itself a container.
+func checkPrepared() error {
+	// Only the kernel's initial network namespace has this file (net/core/sysctl_net_core.c).
+	if _, err := os.Stat("/proc/sys/net/core/netdev_max_backlog"); err == nil {
+		return ErrHostNamespace
+	}
+	tables, err := connect().ListTablesOfFamily(nftables.TableFamilyINet)
+	switch {
+	case errors.Is(err, os.ErrPermission):
+		return fmt.Errorf("list the nftables tables: %w: run the container as user 0 with the capability NET_ADMIN", err)
+	case err != nil:
+		return fmt.Errorf("list the nftables tables: %w: the kernel needs the module nf_tables", err)
+	case !slices.ContainsFunc(tables, func(t *nftables.Table) bool { return t.Name == tableName }):
+		return ErrNotPrepared
+	}
+	return nil
+}
