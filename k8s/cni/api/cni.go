@@ -109,6 +109,10 @@ type Attachment struct {
 	DefaultRoute bool    `json:"defaultRoute,omitempty"`
 	// IPAMRoutes are the routes that an IPAM plugin returned. The agent gives them to a guest by DHCP.
 	IPAMRoutes []Route `json:"ipamRoutes,omitempty"`
+	// NetworkRoutes are the Network's routes for this pod. Only the response to PathAttach has them.
+	NetworkRoutes []Route `json:"networkRoutes,omitempty"`
+	// Router is true if the pod runs picot router, so the plugin prepares its network namespace for that.
+	Router bool `json:"router,omitempty"`
 	// Guest is true if the interface is for a virtual machine, so the plugin sets no addresses or routes on it.
 	Guest bool `json:"guest,omitempty"`
 	// Bandwidth holds the rate limits that the pod requested.

@@ -18,6 +18,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/router"
 )
 
 func add(args *skel.CmdArgs) error {
@@ -119,6 +120,11 @@ func (c *call) attach(netns ns.NetNS, result *current.Result) (err error) {
 	if err := c.checkPlan(netns, all); err != nil {
 		return err
 	}
+	if all[0].Router {
+		if err := netns.Do(func(ns.NetNS) error { return router.Prepare() }); err != nil {
+			return fmt.Errorf("prepare the pod for the annotation %s: %w", router.Annotation, err)
+		}
+	}
 	defer func() {
 		if err != nil {
 			// Ignore a failure to delete the pod's routing tables. After a failed ADD the container runtime
@@ -152,7 +158,11 @@ func (c *call) attach(netns ns.NetNS, result *current.Result) (err error) {
 	}()
 	for i := range all {
 		routes := append(routes, c.routes(&all[i])...)
-		if !forGuest {
+		more, err := networkRoutes(netns, &all[i], routes)
+		if err != nil {
+			return err
+		}
+		if routes = append(routes, more...); !forGuest {
 			if err := configure(netns, &all[i], routes); err != nil {
 				return err
 			}

@@ -20,7 +20,7 @@ import (
 )
 
 // check implements the CNI command CHECK. It fails unless each of the pod's endpoints is ready and has either
-// an interface with the right MAC and IP addresses, or a tap device or bridge that is connected to its port.
+// an interface with the right MAC, IP addresses and routes, or a tap device or bridge that is connected to its port.
 func check(args *skel.CmdArgs) error {
 	c, err := parse(args)
 	if err != nil {
@@ -67,7 +67,9 @@ func check(args *skel.CmdArgs) error {
 				// The pod has no interface to check. That is normal if a virtual machine uses an SR-IOV
 				// virtual function directly.
 			default:
-				err = checkInterface(links, &a)
+				if err = checkInterface(links, &a); err == nil {
+					err = c.checkNetworkRoutes()
+				}
 			}
 			if err != nil {
 				return err

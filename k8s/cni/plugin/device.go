@@ -135,7 +135,11 @@ func configure(netns ns.NetNS, a *cniapi.Attachment, routes []*types.Route) erro
 		if err := addRoutes(l, a, routes); err != nil {
 			return err
 		}
-		if a.Standby {
+		switch {
+		case a.Router && a.Interface != primaryInterface:
+			// A router does not announce itself, because it must attract no flows before its container runs.
+			return routeReplies(l.Attrs().Index, a)
+		case a.Standby:
 			return nil
 		}
 		return announce(l, a)

@@ -15,7 +15,9 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/internal/hostroutes"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/router"
 )
 
 // A pod may already have routes to the same destinations as picot's, through other interfaces. The plugin
@@ -61,7 +63,7 @@ func (c *call) routes(a *cniapi.Attachment) (routes []*types.Route) {
 	return routes
 }
 
-// nextHops returns at most one gateway per address family, chosen among those that the pod reaches directly.
+// nextHops returns at most one gateway per address family. It prefers one that the pod reaches directly.
 func nextHops(a *cniapi.Attachment) (list []netip.Addr) {
 	for _, is := range []func(netip.Addr) bool{netip.Addr.Is4, netip.Addr.Is6} {
 		if !slices.ContainsFunc(a.Addresses, func(p netip.Prefix) bool { return is(p.Addr()) }) {
@@ -70,6 +72,9 @@ func nextHops(a *cniapi.Attachment) (list []netip.Addr) {
 		i := slices.IndexFunc(a.Gateways, func(g netip.Addr) bool {
 			return is(g) && (a.Assigned || g.IsLinkLocalUnicast() || hasAddressIn(a, g))
 		})
+		if i < 0 {
+			i = slices.IndexFunc(a.Gateways, is)
+		}
 		if i >= 0 {
 			list = append(list, a.Gateways[i])
 		}
@@ -83,7 +88,7 @@ func hasAddressIn(a *cniapi.Attachment, ip netip.Addr) bool {
 }
 
 // primaryInterface is the name that runtimes give the interface in the cluster's own network.
-const primaryInterface = "eth0"
+const primaryInterface = router.ClusterInterface
 
 // checkPrimary refuses a network whose prefixes contain an address of the pod's eth0, because the network's
 // routes would capture the pod's traffic to the cluster's other pods. The elected agent also looks for such
@@ -121,16 +126,13 @@ func addRoutes(l netlink.Link, a *cniapi.Attachment, routes []*types.Route) erro
 		dst := prefixOf(&r.Dst)
 		all := []netip.Prefix{dst}
 		if dst.Bits() == 0 && slices.ContainsFunc(before, func(old netlink.Route) bool { return prefixOf(old.Dst) == dst }) {
-			all = append(all, halves(dst)...)
+			lower, upper := hostroutes.Halves(dst)
+			all = append(all, lower, upper)
 		}
 		for _, p := range all {
 			route := netlink.Route{LinkIndex: l.Attrs().Index, Dst: new(ipNet(p)), Gw: r.GW, MTU: r.MTU, AdvMSS: r.AdvMSS, Priority: r.Priority}
-			if gw, ok := netip.AddrFromSlice(r.GW); ok && !gw.IsLinkLocalUnicast() && !hasAddressIn(a, gw.Unmap()) {
-				// The gateway is outside the pod's own prefixes, so mark the route as on-link. The pod can
-				// still reach the gateway directly, because all prefixes of a network share one broadcast
-				// domain.
-				route.Flags = unix.RTNH_F_ONLINK
-			}
+			gw, _ := netip.AddrFromSlice(r.GW)
+			route.Flags = onLink(a, gw.Unmap())
 			if err := addWithFreeMetric(route); err != nil {
 				return fmt.Errorf("add the route to %s by %s in the pod: %w", p, a.Interface, err)
 			}
@@ -139,12 +141,13 @@ func addRoutes(l netlink.Link, a *cniapi.Attachment, routes []*types.Route) erro
 	return routeBySource(l.Attrs().Index)
 }
 
-func halves(all netip.Prefix) []netip.Prefix {
-	upper := netip.MustParsePrefix("8000::/1")
-	if all.Addr().Is4() {
-		upper = netip.MustParsePrefix("128.0.0.0/1")
+// onLink returns the flags of a route via the next hop gw. A next hop outside the pod's own prefixes must be marked
+// as on-link. The pod still reaches it directly, because all prefixes of a network share one broadcast domain.
+func onLink(a *cniapi.Attachment, gw netip.Addr) int {
+	if gw.IsValid() && !gw.IsLinkLocalUnicast() && !hasAddressIn(a, gw) {
+		return unix.RTNH_F_ONLINK
 	}
-	return []netip.Prefix{netip.PrefixFrom(all.Addr(), 1), upper}
+	return 0
 }
 
 func addWithFreeMetric(r netlink.Route) (err error) {
@@ -179,17 +182,9 @@ func routeBySource(index int) error {
 	if err != nil {
 		return err
 	}
-	links := map[int]bool{}
-	for _, own := range routes {
-		for _, other := range routes {
-			a, b := prefixOf(own.Dst), prefixOf(other.Dst)
-			// Find the other interfaces whose routes overlap those of the new interface. Another interface's
-			// default route would overlap everything, so compare it only with a default route of the new
-			// interface.
-			if own.LinkIndex == index && other.LinkIndex != index && other.LinkIndex != 0 && a.Overlaps(b) && (b.Bits() > 0 || a.Bits() == 0) {
-				links[index], links[other.LinkIndex] = true, true
-			}
-		}
+	links := overlapping(routes, index)
+	if len(links) > 0 {
+		links[index] = true
 	}
 	for i := range links {
 		if err := addTable(i, routes); err != nil {
@@ -197,6 +192,41 @@ func routeBySource(index int) error {
 		}
 	}
 	return nil
+}
+
+// overlapping returns the other interfaces whose routes overlap those of the interface with the given index.
+//
+// A default route would overlap everything. So it counts only against another default route, or against a route of
+// the Network: that may contain the node's address, from which the kubelet sends its probes.
+func overlapping(routes []netlink.Route, index int) map[int]bool {
+	own, others := map[netip.Prefix]bool{}, map[netip.Prefix][]int{}
+	for _, r := range routes {
+		if to := prefixOf(r.Dst); r.LinkIndex == index {
+			own[to] = own[to] || r.Priority >= networkMetric
+		} else if r.LinkIndex != 0 {
+			others[to] = append(others[to], r.LinkIndex)
+		}
+	}
+	links := map[int]bool{}
+	add := func(to netip.Prefix) {
+		for _, i := range others[to] {
+			links[i] = true
+		}
+	}
+	// A pod can have thousands of routes, so look up the prefixes around each route instead of comparing all pairs.
+	for to, ofNetwork := range own {
+		for bits := to.Bits(); bits > 0 || bits == 0 && ofNetwork; bits-- {
+			add(netip.PrefixFrom(to.Addr(), bits).Masked())
+		}
+	}
+	for to := range others {
+		for bits := to.Bits(); bits >= 0; bits-- {
+			if _, ok := own[netip.PrefixFrom(to.Addr(), bits).Masked()]; ok {
+				add(to)
+			}
+		}
+	}
+	return links
 }
 
 // addTable copies the routes of a pod's interface to a routing table of its own, and adds rules that select

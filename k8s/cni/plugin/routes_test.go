@@ -26,6 +26,8 @@ func TestRoutesLeadByAGatewayThatThePodReaches(t *testing.T) {
 	}
 	assigned := network("10.9.0.5/32")
 	assigned.Assigned, assigned.Prefixes = true, nil
+	oneGateway := network("10.0.1.5/24")
+	oneGateway.Gateways = oneGateway.Gateways[:1]
 	withoutGateway := network("10.0.0.5/24")
 	withoutGateway.Gateways = nil
 	for name, c := range map[string]struct {
@@ -33,11 +35,12 @@ func TestRoutesLeadByAGatewayThatThePodReaches(t *testing.T) {
 		isDefault bool
 		want      []string
 	}{
-		"first prefix":      {network("10.0.0.5/24", "fd00::5/64"), false, []string{"10.0.1.0/24 by 10.0.0.1"}},
-		"second prefix":     {network("10.0.1.5/24", "fd00::5/64"), true, []string{"10.0.0.0/24 by 10.0.1.1", "0.0.0.0/0 by 10.0.1.1", "::/0 by fe80::1"}},
-		"addresses of both": {network("10.0.0.5/24", "10.0.1.5/24"), false, nil},
-		"by an IPAM plugin": {assigned, true, []string{"0.0.0.0/0 by 10.0.0.1"}},
-		"no gateway":        {withoutGateway, true, nil},
+		"first prefix":                {network("10.0.0.5/24", "fd00::5/64"), false, []string{"10.0.1.0/24 by 10.0.0.1"}},
+		"second prefix":               {network("10.0.1.5/24", "fd00::5/64"), true, []string{"10.0.0.0/24 by 10.0.1.1", "0.0.0.0/0 by 10.0.1.1", "::/0 by fe80::1"}},
+		"addresses of both":           {network("10.0.0.5/24", "10.0.1.5/24"), false, nil},
+		"by an IPAM plugin":           {assigned, true, []string{"0.0.0.0/0 by 10.0.0.1"}},
+		"a gateway in another prefix": {oneGateway, false, []string{"10.0.0.0/24 by 10.0.0.1"}},
+		"no gateway":                  {withoutGateway, true, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			call := &call{}

@@ -121,6 +121,8 @@ func (s *Server) attach(ctx context.Context, r *cniapi.Request) (_ []cniapi.Atta
 		x := s.newRecord(e, r.Attachments[i].Interface)
 		_, x.Static = pod.Annotations[mirrorAnnotation]
 		s.records.add(x)
+		network, _ := s.o.Source.Network(r.Attachments[i].Network)
+		r.Attachments[i].NetworkRoutes = networkRoutes(&network, &e.Spec)
 	}
 	return r.Attachments, nil
 }

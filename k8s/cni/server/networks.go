@@ -13,6 +13,7 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/router"
 )
 
 // selections returns the interfaces that a pod asks for. That is one interface if the CNI request names a
@@ -37,7 +38,7 @@ const groKey = v1alpha1.Group + "/gro"
 
 // checkSwitches checks the annotations of a pod that must be "true" or "false".
 func checkSwitches(pod *metav1.ObjectMeta) error {
-	for _, key := range []string{groKey, autoconfigureKey} {
+	for _, key := range []string{groKey, autoconfigureKey, router.Annotation} {
 		if text, ok := pod.Annotations[key]; ok && text != "true" && text != "false" {
 			return refuse(`annotation %s of Pod %s/%s: invalid value %q: write "true" or "false"`, key, pod.Namespace, pod.Name, text)
 		}

@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package hostroutes selects the routes of a Network that one of its hosts must get. The CNI plugin, DHCP and
+// Router Advertisements all use it, so pods and guests agree. Any goroutine may call its functions.
+package hostroutes
+
+import (
+	"iter"
+	"net/netip"
+	"slices"
+
+	"picot.dev/picot/internal/model"
+)
+
+// Destinations yields the prefixes that a host with the given addresses reaches through the network's gateway, in
+// the order of the network's routes.
+//
+// A next hop gets no route that leads to itself. It must also keep these destinations from a wider route, so that
+// route is split into the parts around them. A default route is never split, because the host's other routes
+// already take precedence over it.
+func Destinations(n *model.Network, addresses []netip.Addr) iter.Seq[netip.Prefix] {
+	return func(yield func(netip.Prefix) bool) {
+		own := served(n, addresses)
+		seen := map[netip.Prefix]bool{}
+		var visit func(netip.Prefix) bool
+		visit = func(p netip.Prefix) bool {
+			i, isOwn := slices.BinarySearchFunc(own, p, compare)
+			if isOwn || seen[p] {
+				return true
+			}
+			if len(own) > 0 { // only a split can repeat a prefix
+				seen[p] = true
+			}
+			if p.Bits() == 0 || i == len(own) || !p.Contains(own[i].Addr()) {
+				return yield(p)
+			}
+			lower, upper := Halves(p)
+			return visit(lower) && visit(upper)
+		}
+		for _, r := range n.Routes {
+			if !visit(r.To) {
+				return
+			}
+		}
+	}
+}
+
+// ServesDefault reports whether a host with the given addresses is a next hop of the network's default route in
+// the address family of a.
+func ServesDefault(n *model.Network, addresses []netip.Addr, a netip.Addr) bool {
+	return slices.Contains(served(n, addresses), netip.PrefixFrom(a, 0).Masked())
+}
+
+// served returns the sorted destinations of the routes that have one of the addresses as a next hop.
+func served(n *model.Network, addresses []netip.Addr) (own []netip.Prefix) {
+	if !slices.ContainsFunc(addresses, n.IsNextHop) {
+		return nil
+	}
+	for _, r := range n.Routes {
+		if slices.ContainsFunc(r.Via, func(a netip.Addr) bool { return slices.Contains(addresses, a) }) {
+			own = append(own, r.To)
+		}
+	}
+	slices.SortFunc(own, compare)
+	return own
+}
+
+// compare orders prefixes so that those inside a prefix follow it directly.
+func compare(a, b netip.Prefix) int {
+	if c := a.Addr().Compare(b.Addr()); c != 0 {
+		return c
+	}
+	return a.Bits() - b.Bits()
+}
+
+// Halves splits a prefix of more than one address into two. The host bits of p must be zero.
+func Halves(p netip.Prefix) (lower, upper netip.Prefix) {
+	b := p.Addr().AsSlice()
+	b[p.Bits()/8] |= 0x80 >> (p.Bits() % 8)
+	a, _ := netip.AddrFromSlice(b)
+	return netip.PrefixFrom(p.Addr(), p.Bits()+1), netip.PrefixFrom(a, p.Bits()+1)
+}

@@ -1,0 +1,104 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package plugin
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/containernetworking/cni/pkg/types"
+	current "github.com/containernetworking/cni/pkg/types/100"
+	"github.com/containernetworking/cni/pkg/version"
+	"github.com/containernetworking/plugins/pkg/netlinksafe"
+	"github.com/containernetworking/plugins/pkg/ns"
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/router"
+)
+
+// networkMetric is the metric of the routes from a Network's spec.routes. It exceeds the kernel's defaults. So for
+// the same destination the pod prefers a route that it asked for, or a network in which it has an interface.
+const networkMetric = 2048
+
+// networkRoutes returns the routes of the Network that the interface gets besides the routes in "asked". It leaves
+// out a default route if the pod has one, or asked for one. For a guest's interface the pod's routes do not count.
+func networkRoutes(netns ns.NetNS, a *cniapi.Attachment, asked []*types.Route) (routes []*types.Route, err error) {
+	var has []netip.Prefix
+	for _, r := range asked {
+		has = append(has, prefixOf(&r.Dst))
+	}
+	if len(a.NetworkRoutes) > 0 && !a.Guest {
+		err = netns.Do(func(ns.NetNS) error {
+			existing, err := podRoutes()
+			for _, r := range existing {
+				has = append(has, prefixOf(r.Dst))
+			}
+			return err
+		})
+	}
+	for _, r := range a.NetworkRoutes {
+		if r.Dst.Bits() > 0 || !slices.Contains(has, r.Dst) {
+			routes = append(routes, &types.Route{Dst: ipNet(r.Dst), GW: r.GW.AsSlice(), Priority: networkMetric})
+		}
+	}
+	return routes, err
+}
+
+// checkNetworkRoutes fails if the pod has lost a route of the Network that the result of ADD lists. It ignores later
+// changes of the Network. It also allows for other plugins, which replace default routes or move routes to another
+// table. Call it in the pod's network namespace.
+func (c *call) checkNetworkRoutes() error {
+	if c.Network == "" || c.RawPrevResult == nil {
+		return nil
+	}
+	if err := version.ParsePrevResult(&c.PluginConf); err != nil {
+		return err
+	}
+	result, err := current.NewResultFromResult(c.PrevResult)
+	if err != nil {
+		return err
+	}
+	existing, err := netlinksafe.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
+	if err != nil {
+		return fmt.Errorf("list the pod's routes: %w", err)
+	}
+	has := map[netip.Prefix]bool{}
+	for _, r := range existing {
+		if r.Dst != nil && r.Table < firstTable {
+			has[prefixOf(r.Dst)] = true
+		}
+	}
+	for _, r := range result.Routes {
+		if to := prefixOf(&r.Dst); r.Priority == networkMetric && to.Bits() > 0 && !has[to] {
+			return fmt.Errorf("the pod has lost the route to %s of Network %s", to, c.Network)
+		}
+	}
+	return nil
+}
+
+// routeReplies makes a router's pod send every packet that it forwards from the cluster into the network. So the
+// router also serves the prefixes and routes that the Network gets later. Call it in the pod's network namespace.
+func routeReplies(index int, a *cniapi.Attachment) error {
+	routes, err := podRoutes()
+	if err == nil {
+		err = addTable(index, routes)
+	}
+	errs := []error{err}
+	for _, g := range nextHops(a) {
+		route := netlink.Route{LinkIndex: index, Table: firstTable + index, Dst: new(ipNet(netip.PrefixFrom(g, 0).Masked())), Gw: g.AsSlice(), Flags: onLink(a, g)}
+		rule := netlink.NewRule()
+		rule.Priority, rule.Table, rule.IifName, rule.Family = rulePriority, route.Table, router.ClusterInterface, netlink.FAMILY_V6
+		if g.Is4() {
+			rule.Family = netlink.FAMILY_V4
+		}
+		errs = append(errs, addWithFreeMetric(route), netlink.RuleAdd(rule))
+	}
+	if err := errors.Join(errs...); err != nil {
+		return fmt.Errorf("add the router's routing table for %s: %w", a.Interface, err)
+	}
+	return nil
+}
