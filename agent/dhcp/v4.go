@@ -85,6 +85,9 @@ func (r *request) reply4(m *dhcpv4.DHCPv4, kind dhcpv4.MessageType, address neti
 	if o.incomplete {
 		r.report(slog.LevelWarn, "DHCPv4 reply is incomplete because the client accepts no longer message: list fewer routes or search domains")
 	}
+	if o.lacksRoutes {
+		r.report(slog.LevelInfo, "DHCPv4 reply has room only for the first routes of the Network: the guest needs its default route for the others")
+	}
 	// RFC 2131 section 4.1 selects the destination. Even a broadcast goes only to the client's port.
 	e := envelope{fromMAC: r.network.ServerMAC(), toMAC: r.port.MAC, tags: r.tags, from: id, to: address}
 	if kind == dhcpv4.MessageTypeNak || m.IsBroadcast() && addrOf(m.ClientIPAddr) != address {

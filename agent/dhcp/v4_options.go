@@ -26,7 +26,9 @@ const (
 type options4 struct {
 	all        dhcpv4.Options
 	room       int  // the number of bytes that are left
-	incomplete bool // true if something was left out
+	incomplete bool // true if something was left out, other than routes of the Network
+	// lacksRoutes is true if routes of the Network were left out.
+	lacksRoutes bool
 }
 
 // newOptions4 prepares the options of a reply to m. Every client accepts an IP packet of 576 bytes (RFC 2131
@@ -54,7 +56,7 @@ func (o *options4) add(option dhcpv4.Option) {
 // addSettings4 adds the network settings of the client with the given address, the most important first.
 func (c client) addSettings4(o *options4, m *dhcpv4.DHCPv4, address netip.Addr) {
 	o.add(dhcpv4.OptSubnetMask(net.CIDRMask(c.network.PrefixOf(address).Bits(), 32)))
-	router, routes := c.routes4(address)
+	router, routes, essential := c.routes4(address)
 	if router.IsValid() {
 		o.add(dhcpv4.OptRouter(router.AsSlice()))
 	}
@@ -63,18 +65,29 @@ func (c client) addSettings4(o *options4, m *dhcpv4.DHCPv4, address netip.Addr) 
 	}
 	o.add(dhcpv4.OptDNS(netIPs(family(netip.Addr.Is4).of(c.network.DHCP.DNSServers))...))
 	o.add(dhcpv4.OptHostName(c.port.Guest.Hostname))
-	for len(routes) > 0 && encodedLen(routes.ToBytes()) > o.room {
-		routes, o.incomplete = routes[:len(routes)-1], true
+	for essential > 0 && encodedLen(routes[:essential].ToBytes()) > o.room {
+		essential--
+		routes, o.incomplete = routes[:essential], true
+	}
+	// The search domains get the room that the essential routes leave, and the Network's routes get the rest.
+	reserved := encodedLen(routes[:essential].ToBytes())
+	o.room -= reserved
+	if domains := c.network.DHCP.SearchDomains; len(domains) > 0 {
+		o.add(dhcpv4.OptDomainName(domains[0]))
+		o.add(dhcpv4.OptDomainSearch(&rfc1035label.Labels{Labels: domains}))
+	}
+	o.room += reserved
+	for len(routes) > essential && encodedLen(routes.ToBytes()) > min(o.room, 2+maxRoutesLen4) {
+		routes, o.lacksRoutes = routes[:len(routes)-1], true
+	}
+	if router.IsValid() && len(routes) == 1 {
+		return // the router option is enough
 	}
 	asks := func(code dhcpv4.OptionCode) bool {
 		return slices.Contains(m.Options.Get(dhcpv4.OptionParameterRequestList), code.Code())
 	}
 	if asks(dhcpv4.OptionClasslessStaticRoute) || !asks(optionWindowsRoutes) {
 		o.add(dhcpv4.Option{Code: dhcpv4.OptionClasslessStaticRoute, Value: routes})
-	}
-	if domains := c.network.DHCP.SearchDomains; len(domains) > 0 {
-		o.add(dhcpv4.OptDomainName(domains[0]))
-		o.add(dhcpv4.OptDomainSearch(&rfc1035label.Labels{Labels: domains}))
 	}
 	// A client that asks for both options needs only one, so the second is left out if it does not fit.
 	if asks(optionWindowsRoutes) && (!o.all.Has(dhcpv4.OptionClasslessStaticRoute) || encodedLen(routes.ToBytes()) <= o.room) {
@@ -84,15 +97,17 @@ func (c client) addSettings4(o *options4, m *dhcpv4.DHCPv4, address netip.Addr) 
 
 // routes4 returns the default router and the classless static routes of the client with the given address.
 // Either may be empty. A client that gets static routes ignores the router option (RFC 3442), so the routes
-// include the default route.
-func (c client) routes4(address netip.Addr) (router netip.Addr, routes dhcpv4.Routes) {
+// include the default route. The routes after the first "essential" ones are those of the Network.
+func (c client) routes4(address netip.Addr) (router netip.Addr, routes dhcpv4.Routes, essential int) {
 	own := c.network.PrefixOf(address)
 	id, needsRoute := c.network.ServerID(address)
 	gateway := id
 	if needsRoute {
 		gateway = cmp.Or(family(netip.Addr.Is4).of(c.network.Gateway.Addresses)...)
 	}
-	router = gateway
+	if !c.servesDefault(address) {
+		router = gateway
+	}
 	var wanted []model.Route
 	for _, r := range c.port.Guest.Routes {
 		switch r.Via = cmp.Or(r.Via, gateway); {
@@ -124,15 +139,19 @@ func (c client) routes4(address netip.Addr) (router netip.Addr, routes dhcpv4.Ro
 			routes = append(routes, &dhcpv4.Route{Dest: dest, Router: cmp.Or(via, netip.IPv4Unspecified()).AsSlice()})
 		}
 	}
-	for _, r := range wanted {
+	addWithNextHop := func(to netip.Prefix, via netip.Addr) {
 		// The guest's kernel accepts a next hop outside its prefix only after a route to that next hop.
-		if r.Via.IsValid() && !own.Contains(r.Via) {
-			add(netip.PrefixFrom(r.Via, 32), netip.Addr{})
+		if via.IsValid() && !own.Contains(via) {
+			add(netip.PrefixFrom(via, 32), netip.Addr{})
 		}
-		add(r.To, r.Via)
+		add(to, via)
 	}
-	if router.IsValid() && len(routes) == 1 {
-		return router, nil
+	for _, r := range wanted {
+		addWithNextHop(r.To, r.Via)
 	}
-	return router, routes
+	essential = len(routes)
+	for _, to := range c.networkRoutes(netip.Addr.Is4, maxRoutes4+1) {
+		addWithNextHop(to, gateway)
+	}
+	return router, routes, essential
 }

@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dhcp
+
+import (
+	"fmt"
+	"net/netip"
+	"strings"
+	"testing"
+
+	"github.com/insomniacslk/dhcp/dhcpv4"
+	"github.com/mdlayher/ndp"
+
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
+)
+
+// withNetworkRoutes takes pairs of a destination and a next hop.
+func withNetworkRoutes(pairs ...string) func(*fixture) {
+	return func(f *fixture) {
+		routes := f.network.Routes
+		for i := 0; i < len(pairs); i += 2 {
+			routes = append(routes, model.NetworkRoute{To: prefix(pairs[i]), Via: []netip.Addr{addr(pairs[i+1])}})
+		}
+		f.network.SetRoutes(routes)
+	}
+}
+
+func TestGuestsReachTheNetworksRoutesThroughTheGateway(t *testing.T) {
+	type changes = []func(*fixture)
+	defaults := withNetworkRoutes("0.0.0.0/0", "10.0.0.2", "::/0", "fd00::2")
+	specific := withNetworkRoutes("192.168.0.0/16", "10.0.0.2", "fd09::/48", "fd00::2")
+	isNextHop := func(f *fixture) { f.port.Virtual = []netip.Addr{addr("10.0.0.3"), addr("fd00::3")} }
+	const route6 = " route:fd09::/48:30"
+	notDefault := strings.Replace(viaGateway, "router:30", "router:0", 1)
+	for name, c := range map[string]struct {
+		changes      changes
+		want4, want6 string
+		preference   ndp.Preference
+	}{
+		"default routes":  {changes{defaults}, "[10.0.0.1]", viaGateway + onLink, ndp.Medium},
+		"specific routes": {changes{specific}, "[10.0.0.1] 0.0.0.0/0>10.0.0.1 192.168.0.0/16>10.0.0.1", viaGateway + onLink + route6, ndp.Low},
+		"the endpoint has the same destinations": {changes{specific, withRoutes("192.168.0.0/16", "10.0.0.9", "fd09::/48", "")},
+			"[10.0.0.1] 0.0.0.0/0>10.0.0.1 192.168.0.0/16>10.0.0.9", viaGateway + onLink + route6, ndp.Low},
+		"the next hop of the default routes": {changes{specific, isNextHop, withNetworkRoutes("0.0.0.0/0", "10.0.0.3", "::/0", "fd00::3")},
+			"[] 192.168.0.0/16>10.0.0.1", notDefault + onLink + route6, ndp.Medium},
+		"the next hop of specific routes": {changes{defaults, isNextHop, withNetworkRoutes("192.168.0.0/16", "10.0.0.3", "fd09::/48", "fd00::3")},
+			"[10.0.0.1]", viaGateway + onLink, ndp.Medium},
+	} {
+		f := newFixture(c.changes...)
+		r, _ := f.ask4(t, message4(t, dhcpv4.MessageTypeDiscover))
+		got := fmt.Sprint(r.Router())
+		for _, route := range r.ClasslessStaticRoute() {
+			got += fmt.Sprint(" ", route.Dest, ">", route.Router)
+		}
+		if got != c.want4 {
+			t.Errorf("%s: DHCP gives %q, want %q", name, got, c.want4)
+		}
+		frame := client{&f.port, &f.network}.advertisement().frames()[0]
+		m, err := ndp.ParseMessage(decode(t, frame).NetworkLayer().LayerPayload())
+		testnet.Must(t, err)
+		if got, preference := describeRA(t, frame), m.(*ndp.RouterAdvertisement).RouterSelectionPreference; got != c.want6+names || preference != c.preference {
+			t.Errorf("%s: advertised %q with preference %v, want %q with %v", name, got, preference, c.want6+names, c.preference)
+		}
+	}
+}
+
+func TestTooManyRoutesOfTheNetworkDisplaceNoOtherSetting(t *testing.T) {
+	var pairs []string
+	for i := range 5000 {
+		pairs = append(pairs, fmt.Sprintf("172.%d.%d.0/24", 16+i/256, i%256), "10.0.0.2", fmt.Sprintf("fd09:%x::/48", i+1), "fd00::2")
+	}
+	for _, limit := range []uint16{576, 1400} {
+		f := newFixture(withNetworkRoutes(pairs...), withRoutes("10.9.0.0/16", "10.0.0.9"))
+		r, p := f.ask4(t, message4(t, dhcpv4.MessageTypeDiscover, dhcpv4.WithOption(dhcpv4.OptMaxMessageSize(limit)),
+			dhcpv4.WithGeneric(dhcpv4.OptionParameterRequestList, []byte{121, 249})))
+		routes := r.ClasslessStaticRoute()
+		if len(p.LinkLayer().LayerPayload()) > int(limit) || len(r.Options[121]) > 255 || len(routes) < 25 || r.DomainSearch() == nil ||
+			fmt.Sprint(routes[0].Dest, routes[1].Dest, routes[2].Dest) != "0.0.0.0/0 10.9.0.0/16 172.16.0.0/24" {
+			t.Errorf("a limit of %d: %s", limit, r.Summary())
+		}
+		if log := f.log.String(); !strings.Contains(log, "first routes of the Network") || strings.Contains(log, "incomplete") {
+			t.Errorf("a limit of %d: the log is %s", limit, log)
+		}
+		if all := f.solicit(t); len(all) != 1 || strings.Count(all[0], "route:") != maxRoutes6 || !strings.Contains(all[0], "route:fd09:1::/48") {
+			t.Errorf("advertised %q", all)
+		}
+	}
+}
