@@ -76,7 +76,9 @@ spec:
               allocation:
                 description: |-
                   Allocation limits which addresses picot allocates to endpoints that request no
-                  specific address. If it is unset, picot allocates from all prefixes.
+                  specific address. If it is unset, picot allocates from all prefixes. With an
+                  external port it also limits the addresses that pods can request, and without
+                  ranges picot gives out none.
                 properties:
                   exclude:
                     description: |-
@@ -718,6 +720,13 @@ spec:
               message: 'an external port needs learning to find the outside hosts:
                 remove learning.enabled, or external'
               rule: '!has(self.external) || self.?learning.?enabled.orValue(true)'
+            - fieldPath: .allocation.ranges
+              message: 'a network with an external port shares its prefixes with physical
+                hosts: list the addresses that only picot uses, or set dhcp.server
+                to network'
+              rule: '!has(self.external) || !has(self.prefixes) || self.prefixes.size()
+                == 0 || self.?allocation.?ranges.orValue([]).size() > 0 || self.?dhcp.?server.orValue(''picot'')
+                == ''network'''
           status:
             description: NetworkStatus is the state of a Network. The elected agent
               writes it.

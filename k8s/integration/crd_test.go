@@ -89,6 +89,11 @@ func testCreation(t *testing.T, s *apitest.Server) {
 		{"allocation wider", "", net + "{namespaceSelector: {}, id: 1, prefixes: [10.0.0.0/24], allocation: {ranges: [10.0.0.0/16]}}", "inside one of the network's prefixes"},
 		{"allocation without prefixes", "", net + "{namespaceSelector: {}, id: 1, allocation: {ranges: [10.0.1.0/25]}}", "inside one of the network's prefixes"},
 		{"allocation of an address", "", net + "{namespaceSelector: {}, id: 1, prefixes: [10.0.0.0/24], allocation: {exclude: [10.0.0.5]}}", "want a prefix"},
+		{"external without ranges", "", net + "{namespaceSelector: {}, prefixes: [10.0.0.0/24], external: {device: eth1}}", "spec.allocation.ranges"},
+		{"external with exclusions only", "", net + "{namespaceSelector: {}, prefixes: [10.0.0.0/24], allocation: {exclude: [10.0.0.1/32]}, external: {device: eth1}}", "physical hosts"},
+		{"external with ranges", "", net + "{namespaceSelector: {}, prefixes: [10.0.0.0/24], allocation: {ranges: [10.0.0.128/25]}, external: {device: eth1}}", ""},
+		{"external with DHCP outside", "", net + "{namespaceSelector: {}, prefixes: [10.0.0.0/24], dhcp: {server: network}, external: {device: eth1}}", ""},
+		{"external without prefixes", "", net + "{namespaceSelector: {}, external: {device: eth1}}", ""},
 		{"isolation", "", net + "{namespaceSelector: {}, id: 1, isolation: {default: maybe}}", "default"},
 		{"empty rule", "", net + "{namespaceSelector: {}, id: 1, isolation: {default: deny, rules: [{from: [], to: [1]}]}}", "from"},
 

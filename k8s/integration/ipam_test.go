@@ -38,6 +38,7 @@ func TestAllocation(t *testing.T) {
 	t.Run("created again", r.createdAgain)
 	t.Run("not learned", r.reservedIsNotLearned)
 	t.Run("learned gives way", r.learnedGivesWay)
+	t.Run("outside hosts", r.outsideHostsKeepTheirAddresses)
 	t.Run("never claimed", r.neverClaimed)
 	t.Run("check", r.check)
 }

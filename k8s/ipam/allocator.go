@@ -66,12 +66,8 @@ func (a *Allocator) Reserve(ctx context.Context, network string, endpoint types.
 }
 
 func (a *Allocator) run(ctx context.Context, network string, r *request, wanted []netip.Addr) ([]netip.Prefix, error) {
-	n, err := a.api.Networks().Get(ctx, network, metav1.GetOptions{})
-	if err != nil {
-		return nil, fmt.Errorf("allocate for endpoint %s: read network %s: %w", r.endpoint, network, err)
-	}
-	if r.pool, err = PoolOf(n); err != nil {
-		return nil, fmt.Errorf("allocate in network %s: %w", network, err)
+	if err := r.readPool(ctx, network); err != nil {
+		return nil, err
 	}
 	addresses, err := r.reserveAll(ctx, wanted)
 	if err != nil {
@@ -86,16 +82,26 @@ func (a *Allocator) run(ctx context.Context, network string, r *request, wanted 
 	return out, nil
 }
 
+// readPool sets r.pool from the Network in the API server.
+func (r *request) readPool(ctx context.Context, network string) error {
+	n, err := r.api.Networks().Get(ctx, network, metav1.GetOptions{})
+	if err != nil {
+		return fmt.Errorf("allocate for endpoint %s: read network %s: %w", r.endpoint, network, err)
+	}
+	if r.pool, err = PoolOf(n); err != nil {
+		return fmt.Errorf("allocate in network %s: %w", network, err)
+	}
+	return nil
+}
+
 // reserveAll reserves all addresses that the requesting endpoint should get, and returns them with IPv4
 // first.
 func (r *request) reserveAll(ctx context.Context, wanted []netip.Addr) (list []netip.Addr, err error) {
-	for _, ip := range wanted {
-		if err := r.pool.Usable(ip); err != nil {
-			return nil, err
-		}
-	}
 	has, err := r.current(ctx)
 	if err != nil {
+		return nil, err
+	}
+	if err := r.checkWanted(wanted, has); err != nil {
 		return nil, err
 	}
 	for i := range r.pool.families {
@@ -121,6 +127,21 @@ func (r *request) reserveAll(ctx context.Context, wanted []netip.Addr) (list []n
 		list = append(list, ip)
 	}
 	return list, nil
+}
+
+// checkWanted returns an error if the endpoint may not have a wanted address. It keeps the addresses that it has
+// when the network gets an external port.
+func (r *request) checkWanted(wanted, has []netip.Addr) error {
+	for _, ip := range wanted {
+		err := r.pool.Usable(ip)
+		if err == nil && !slices.Contains(has, ip) {
+			err = r.pool.grants(ip)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // attempts is the number of addresses that the allocator tries to reserve without knowing whether they are
@@ -201,7 +222,7 @@ func (r *request) inUse(ctx context.Context, f *family) (*used, error) {
 		if u.taken[ip] = true; r.owns(n) {
 			u.own = ip
 		}
-		if n.Spec.Source == v1alpha1.SourceLearned {
+		if claimable(n) {
 			var behind v1alpha1.EndpointReference
 			if n.Status != nil && n.Status.Endpoint != nil {
 				behind = *n.Status.Endpoint

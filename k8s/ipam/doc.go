@@ -23,5 +23,8 @@
 // address if that is still free. A learned Neighbor never blocks an allocation: it is turned into a
 // reservation if its address is requested, or if no other address is free.
 //
+// A network with an external port shares its prefixes with physical hosts. There endpoints get only the
+// addresses of spec.allocation, also on request, and never one that was learned at the external port.
+//
 // An Allocator is safe for concurrent use.
 package ipam

@@ -22,6 +22,8 @@ type Pool struct {
 	// unusable holds the addresses that no endpoint may have: the gateway, network and broadcast addresses.
 	unusable []span
 	families [2]family
+	// external is true if the network shares its prefixes with the hosts behind an external port.
+	external bool
 }
 
 // family is the IPv4 or the IPv6 part of a Pool.
@@ -39,6 +41,9 @@ func PoolOf(n *v1alpha1.Network) (*Pool, error) {
 		return nil, err
 	}
 	ranges, exclude := p.prefixes, []netip.Prefix(nil)
+	if p.external = n.Spec.External != nil; p.external {
+		ranges = nil
+	}
 	if a := n.Spec.Allocation; a != nil {
 		if exclude, err = parse("spec.allocation.exclude", a.Exclude); err != nil {
 			return nil, err
@@ -137,6 +142,14 @@ func (p *Pool) Usable(a netip.Addr) error {
 	}
 	if slices.Contains(p.unusable, span{a, a}) {
 		return fmt.Errorf("%s is the gateway's, the network's or the broadcast address in network %s: ask for another one", a, p.network)
+	}
+	return nil
+}
+
+// grants returns an error if an endpoint may not ask for the address because a physical host may have it.
+func (p *Pool) grants(a netip.Addr) error {
+	if p.external && !p.Allocates(a) {
+		return fmt.Errorf("%s is left to the hosts behind the external port of network %s: ask for an address that is in the Network's spec.allocation.ranges and not excluded, or for none", a, p.network)
 	}
 	return nil
 }

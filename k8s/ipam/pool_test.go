@@ -18,6 +18,11 @@ func networkOf(prefixes, ranges, exclude []v1alpha1.Prefix, gateway ...v1alpha1.
 	return n
 }
 
+func external(n *v1alpha1.Network) *v1alpha1.Network {
+	n.Spec.External = &v1alpha1.External{}
+	return n
+}
+
 func TestPoolHoldsExactlyWhatMayBeAllocated(t *testing.T) {
 	type list = []v1alpha1.Prefix
 	for name, c := range map[string]struct {
@@ -26,17 +31,18 @@ func TestPoolHoldsExactlyWhatMayBeAllocated(t *testing.T) {
 		size6      uint64
 		yes, never []string
 	}{
-		"whole prefix":      {networkOf(list{"10.0.0.0/24"}, nil, nil, "10.0.0.1"), 253, 0, []string{"10.0.0.2", "10.0.0.254"}, []string{"10.0.0.0", "10.0.0.1", "10.0.0.255", "10.0.1.1", "fd00::1"}},
-		"range":             {networkOf(list{"10.0.0.0/24"}, list{"10.0.0.128/25"}, nil), 127, 0, []string{"10.0.0.128", "10.0.0.254"}, []string{"10.0.0.127", "10.0.0.255"}},
-		"exclude":           {networkOf(list{"10.0.0.0/24"}, nil, list{"10.0.0.0/28", "10.0.0.53/32"}), 238, 0, []string{"10.0.0.16", "10.0.0.52", "10.0.0.54"}, []string{"10.0.0.15", "10.0.0.53"}},
-		"all excluded":      {networkOf(list{"10.0.0.0/24"}, nil, list{"10.0.0.0/16"}), 0, 0, nil, []string{"10.0.0.5"}},
-		"overlapping":       {networkOf(list{"10.0.0.0/24"}, list{"10.0.0.0/25", "10.0.0.64/26", "10.0.0.0/24"}, nil), 254, 0, nil, nil},
-		"range of no more":  {networkOf(list{"10.0.0.0/24"}, list{"10.9.0.0/24"}, nil), 0, 0, nil, []string{"10.9.0.5"}},
-		"two prefixes":      {networkOf(list{"10.0.0.0/30", "10.0.1.0/30"}, nil, nil), 4, 0, []string{"10.0.0.1", "10.0.1.2"}, []string{"10.0.1.0", "10.0.0.3"}},
-		"point to point":    {networkOf(list{"10.0.0.0/31", "fd00::/127"}, nil, nil), 2, 2, []string{"10.0.0.0", "fd00::1"}, nil},
-		"both families":     {networkOf(list{"10.0.0.0/24", "fd00::/120"}, nil, list{"fd00::80/121"}, "fd00::1"), 254, 126, []string{"fd00::2", "fd00::7f"}, []string{"fd00::", "fd00::1", "fd00::80"}},
-		"IPv6 of many":      {networkOf(list{"fd00::/64"}, nil, nil), 0, maxSize, []string{"fd00::1"}, []string{"fd00::"}},
-		"IPv6 end of space": {networkOf(list{"fd00::/64"}, list{"fd00:0:0:0:ffff:ffff:ffff:fff0/124"}, nil), 0, 16, []string{"fd00::ffff:ffff:ffff:ffff"}, nil},
+		"whole prefix":       {networkOf(list{"10.0.0.0/24"}, nil, nil, "10.0.0.1"), 253, 0, []string{"10.0.0.2", "10.0.0.254"}, []string{"10.0.0.0", "10.0.0.1", "10.0.0.255", "10.0.1.1", "fd00::1"}},
+		"range":              {networkOf(list{"10.0.0.0/24"}, list{"10.0.0.128/25"}, nil), 127, 0, []string{"10.0.0.128", "10.0.0.254"}, []string{"10.0.0.127", "10.0.0.255"}},
+		"exclude":            {networkOf(list{"10.0.0.0/24"}, nil, list{"10.0.0.0/28", "10.0.0.53/32"}), 238, 0, []string{"10.0.0.16", "10.0.0.52", "10.0.0.54"}, []string{"10.0.0.15", "10.0.0.53"}},
+		"external, no range": {external(networkOf(list{"10.0.0.0/24", "fd00::/64"}, nil, nil)), 0, 0, nil, []string{"10.0.0.5", "fd00::5"}},
+		"all excluded":       {networkOf(list{"10.0.0.0/24"}, nil, list{"10.0.0.0/16"}), 0, 0, nil, []string{"10.0.0.5"}},
+		"overlapping":        {networkOf(list{"10.0.0.0/24"}, list{"10.0.0.0/25", "10.0.0.64/26", "10.0.0.0/24"}, nil), 254, 0, nil, nil},
+		"range of no more":   {networkOf(list{"10.0.0.0/24"}, list{"10.9.0.0/24"}, nil), 0, 0, nil, []string{"10.9.0.5"}},
+		"two prefixes":       {networkOf(list{"10.0.0.0/30", "10.0.1.0/30"}, nil, nil), 4, 0, []string{"10.0.0.1", "10.0.1.2"}, []string{"10.0.1.0", "10.0.0.3"}},
+		"point to point":     {networkOf(list{"10.0.0.0/31", "fd00::/127"}, nil, nil), 2, 2, []string{"10.0.0.0", "fd00::1"}, nil},
+		"both families":      {networkOf(list{"10.0.0.0/24", "fd00::/120"}, nil, list{"fd00::80/121"}, "fd00::1"), 254, 126, []string{"fd00::2", "fd00::7f"}, []string{"fd00::", "fd00::1", "fd00::80"}},
+		"IPv6 of many":       {networkOf(list{"fd00::/64"}, nil, nil), 0, maxSize, []string{"fd00::1"}, []string{"fd00::"}},
+		"IPv6 end of space":  {networkOf(list{"fd00::/64"}, list{"fd00:0:0:0:ffff:ffff:ffff:fff0/124"}, nil), 0, 16, []string{"fd00::ffff:ffff:ffff:ffff"}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p, err := PoolOf(c.network)

@@ -85,7 +85,7 @@ func (r *request) reserve(ctx context.Context, ip netip.Addr, claimLearned bool)
 			continue
 		case err != nil:
 			return fmt.Errorf("read who has %s: %w", ip, err)
-		case has.Spec.Source == v1alpha1.SourceLearned && claimLearned:
+		case claimLearned && claimable(has):
 			if err := r.claim(ctx, has); !apierrors.IsConflict(err) && !apierrors.IsNotFound(err) {
 				return err
 			}
@@ -128,6 +128,17 @@ func (r *request) reservation(ip netip.Addr) *v1alpha1.Neighbor {
 		Status: &v1alpha1.NeighborStatus{ManagingNode: r.node, Virtual: r.virtual,
 			Endpoint: &v1alpha1.EndpointReference{Namespace: r.endpoint.Namespace, Name: r.endpoint.Name}},
 	}
+}
+
+// claimable reports whether an endpoint may take the address of a Neighbor. It may not take a physical host's,
+// because picot cannot make that host stop using it.
+func claimable(n *v1alpha1.Neighbor) bool {
+	return n.Spec.Source == v1alpha1.SourceLearned && (n.Status == nil || !IsOutside(n.Status.Endpoint))
+}
+
+// IsOutside reports whether a binding with this endpoint, which may be nil, was learned at an external port.
+func IsOutside(e *v1alpha1.EndpointReference) bool {
+	return e != nil && model.EndpointKey{Namespace: e.Namespace, Name: e.Name}.IsExternal()
 }
 
 // claim turns a learned Neighbor into a reservation for the endpoint. It patches the Neighbor instead of
@@ -210,6 +221,8 @@ func holder(n *v1alpha1.Neighbor) string {
 		return "the Neighbor " + n.Name + ", which names no endpoint"
 	case n.Status.Endpoint == nil:
 		return "the host " + string(n.Status.MAC)
+	case IsOutside(n.Status.Endpoint):
+		return "the host " + string(n.Status.MAC) + " behind the external port"
 	}
 	return "endpoint " + n.Status.Endpoint.Namespace + "/" + n.Status.Endpoint.Name
 }

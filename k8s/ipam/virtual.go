@@ -17,10 +17,17 @@ import (
 // belong to the network. The elected agent deletes a reservation that no endpoint claims.
 //
 // An error wraps ErrTaken or an error of the API server.
-func (a *Allocator) ReserveVirtual(ctx context.Context, network, networkUID string, endpoint types.NamespacedName, addresses []netip.Addr) error {
-	r := &request{Allocator: a, pool: &Pool{network: network, uid: networkUID}, endpoint: endpoint, virtual: true}
+func (a *Allocator) ReserveVirtual(ctx context.Context, network string, endpoint types.NamespacedName, addresses []netip.Addr) error {
+	r := &request{Allocator: a, endpoint: endpoint, virtual: true}
+	if err := r.readPool(ctx, network); err != nil {
+		return err
+	}
 	for _, ip := range addresses {
-		if err := r.reserve(ctx, ip, true); err != nil {
+		err := r.pool.grants(ip)
+		if err == nil {
+			err = r.reserve(ctx, ip, true)
+		}
+		if err != nil {
 			r.undo(ctx)
 			return fmt.Errorf("reserve a virtual address in network %s for endpoint %s: %w", network, endpoint, err)
 		}

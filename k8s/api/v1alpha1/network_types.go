@@ -37,6 +37,7 @@ type Network struct {
 // +kubebuilder:validation:XValidation:rule="!has(self.allocation) || !has(self.allocation.ranges) || self.allocation.ranges.all(r, has(self.prefixes) && self.prefixes.exists(p, cidr(p).containsCIDR(r)))",message="each range of allocation must be inside one of the network's prefixes"
 // +kubebuilder:validation:XValidation:rule="!has(self.gateway) || self.gateway.addresses.all(a, !isIP(a) || has(self.prefixes) && self.prefixes.exists(p, !isCIDR(p) || cidr(p).containsIP(a) || p.contains(':') && self.linkLocal && cidr('fe80::/10').containsIP(a)))",message="each address must be inside one of the network's prefixes, or IPv6 link-local in a network with an IPv6 prefix and linkLocal",fieldPath=".gateway.addresses"
 // +kubebuilder:validation:XValidation:rule="!has(self.external) || self.?learning.?enabled.orValue(true)",message="an external port needs learning to find the outside hosts: remove learning.enabled, or external",fieldPath=".external"
+// +kubebuilder:validation:XValidation:rule="!has(self.external) || !has(self.prefixes) || self.prefixes.size() == 0 || self.?allocation.?ranges.orValue([]).size() > 0 || self.?dhcp.?server.orValue('picot') == 'network'",message="a network with an external port shares its prefixes with physical hosts: list the addresses that only picot uses, or set dhcp.server to network",fieldPath=".allocation.ranges"
 type NetworkSpec struct {
 	// NamespaceSelector selects the namespaces whose pods and NetworkEndpoints may
 	// join the network; {} selects all. Select by kubernetes.io/metadata.name if
@@ -62,7 +63,9 @@ type NetworkSpec struct {
 	Prefixes []Prefix `json:"prefixes,omitempty"`
 
 	// Allocation limits which addresses picot allocates to endpoints that request no
-	// specific address. If it is unset, picot allocates from all prefixes.
+	// specific address. If it is unset, picot allocates from all prefixes. With an
+	// external port it also limits the addresses that pods can request, and without
+	// ranges picot gives out none.
 	// +optional
 	Allocation *Allocation `json:"allocation,omitempty"`
 

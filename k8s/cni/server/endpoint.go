@@ -186,6 +186,12 @@ func (s *Server) create(ctx context.Context, r *cniapi.Request, a *cniapi.Attach
 // reservation provides addresses, it uses those. Otherwise it reserves the addresses that the pod asked for,
 // and one address of each IP family that is still missing.
 func (s *Server) allocate(ctx context.Context, r *cniapi.Request, o *podObjects, a *cniapi.Attachment, e *v1alpha1.NetworkEndpoint) error {
+	network, _ := s.o.Source.Network(a.Network)
+	if network.External.Enabled() {
+		if err := s.refuseOutsideMAC(ctx, a); err != nil {
+			return err
+		}
+	}
 	res, err := s.readReservation(ctx, r, o, a)
 	switch {
 	case err != nil:
@@ -198,6 +204,11 @@ func (s *Server) allocate(ctx context.Context, r *cniapi.Request, o *podObjects,
 		res.inheritSettings(&e.Spec)
 	case !a.Assigned:
 		if a.Addresses, err = s.o.Allocator.AllocateAs(ctx, a.Network, types.NamespacedName(keyOf(e)), e.Name, addrs(a.Addresses)); err != nil {
+			return retryLater("%v", err)
+		}
+	case network.External.Enabled() && len(network.Prefixes) > 0:
+		// A tenant can configure the IPAM plugin, so its choice must pass the allocator's rules too.
+		if _, err := s.o.Allocator.Reserve(ctx, a.Network, types.NamespacedName(keyOf(e)), addrs(a.Addresses)); err != nil {
 			return retryLater("%v", err)
 		}
 	}

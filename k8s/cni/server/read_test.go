@@ -25,7 +25,7 @@ import (
 // noAddresses is an Allocator for a network without prefixes.
 type noAddresses struct{}
 
-func (noAddresses) ReserveVirtual(context.Context, string, string, types.NamespacedName, []netip.Addr) error {
+func (noAddresses) ReserveVirtual(context.Context, string, types.NamespacedName, []netip.Addr) error {
 	return nil
 }
 

@@ -35,7 +35,7 @@ type Allocator interface {
 	// Reserve is like AllocateAs, but reserves only the wanted addresses.
 	Reserve(ctx context.Context, network string, endpoint types.NamespacedName, wanted []netip.Addr) ([]netip.Prefix, error)
 	// ReserveVirtual reserves addresses that the endpoints of the endpoint's namespace share.
-	ReserveVirtual(ctx context.Context, network, networkUID string, endpoint types.NamespacedName, addresses []netip.Addr) error
+	ReserveVirtual(ctx context.Context, network string, endpoint types.NamespacedName, addresses []netip.Addr) error
 	// Release frees the addresses of an endpoint that was never created. The addresses of a created endpoint
 	// are freed when the endpoint is deleted.
 	Release(ctx context.Context, network string, endpoint types.NamespacedName) error

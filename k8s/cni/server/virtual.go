@@ -69,7 +69,7 @@ func (s *Server) reserveVirtual(ctx context.Context, pod *metav1.ObjectMeta, e *
 	for _, ip := range list {
 		e.Spec.VirtualAddresses = append(e.Spec.VirtualAddresses, v1alpha1.IPAddress(ip.String()))
 	}
-	if err := s.o.Allocator.ReserveVirtual(ctx, network, s.o.Source.NetworkUID(network), types.NamespacedName(keyOf(e)), list); err != nil {
+	if err := s.o.Allocator.ReserveVirtual(ctx, network, types.NamespacedName(keyOf(e)), list); err != nil {
 		return retryLater("%v", err)
 	}
 	return nil
