@@ -5,6 +5,7 @@ package device
 import (
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"net/netip"
 	"slices"
@@ -13,18 +14,32 @@ import (
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/agent/linkmon"
+	"picot.dev/picot/xsk/xdp"
 )
 
-// This file decides whether a device can be a Network's external port. picot only opens a packet socket on
-// such a device, or adds a VLAN device to it (vlan.go). It changes none of the device's settings, so it has
-// nothing to restore if the agent stops or the node begins to use the device.
+// This file decides whether a device can be a Network's external port. picot adds a VLAN device to such a
+// device (vlan.go), or else a packet socket and a tc program that both end with the agent. It changes none of the
+// device's settings, so it has nothing to restore if the agent stops or the node begins to use the device.
 
 var (
 	// ErrExternal marks a device that cannot be an external port until an administrator changes something.
 	ErrExternal = errors.New("cannot be an external port")
 	// ErrNoCarrier marks a device that could be an external port, but has no link to its switch.
-	ErrNoCarrier = errors.New("has no carrier: check its cable and the port of the switch")
+	ErrNoCarrier = errors.New("cannot be an external port now")
 )
+
+// ExternalError explains why a node cannot serve an external port.
+type ExternalError struct {
+	External
+	Reason, Remedy string
+	kind           error // ErrExternal or ErrNoCarrier
+}
+
+func (e *ExternalError) Error() string {
+	return fmt.Sprintf("%s %v: %s: %s", e.External, e.kind, e.Reason, e.Remedy)
+}
+
+func (e *ExternalError) Unwrap() error { return e.kind }
 
 // External is the device of an external port, and the VLAN on it. VLAN is 0 for untagged frames.
 type External struct {
@@ -53,11 +68,11 @@ const (
 )
 
 func (x External) refuse(remedy, format string, args ...any) error {
-	return fmt.Errorf("%s %w: %s: %s", x, ErrExternal, fmt.Sprintf(format, args...), remedy)
+	return &ExternalError{x, fmt.Sprintf(format, args...), remedy, ErrExternal}
 }
 
-// Check returns nil if the node can serve the external port now. Otherwise the error has a remedy, and is an
-// [ErrExternal] or an [ErrNoCarrier] unless the kernel could not be asked. Check changes nothing.
+// Check returns nil if the node can serve the external port now. Otherwise the error is an [ExternalError],
+// unless the kernel could not be asked. Check changes nothing.
 func (x External) Check(k Kernel, n Node) error {
 	l, ok := n.Links[x.Device]
 	switch {
@@ -91,7 +106,7 @@ func (x External) Check(k Kernel, n Node) error {
 	case !l.Admin:
 		return x.refuse("set it up in the node's network configuration, without an address", "the device is down")
 	case !l.Up:
-		return fmt.Errorf("device %s %w", l.Name, ErrNoCarrier)
+		return &ExternalError{x, "the device has no carrier", "check its cable and the port of the switch", ErrNoCarrier}
 	}
 	return nil
 }
@@ -156,3 +171,11 @@ func (Netlink) NodeUse(ifindex int, own []netip.Addr) (use Use, err error) {
 	}
 	return use, err
 }
+
+// SLAACRemedy tells an administrator how to remove the address [Use.SLAAC] from the named device.
+func SLAACRemedy(name string) string {
+	return fmt.Sprintf("disable IPv6 on the device in the node's network configuration (sysctl net/ipv6/conf/%s/disable_ipv6=1)", name)
+}
+
+// GuardSpare implements Kernel.
+func (Netlink) GuardSpare(ifindex int) (io.Closer, error) { return xdp.GuardSpare(ifindex) }

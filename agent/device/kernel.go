@@ -3,6 +3,7 @@
 package device
 
 import (
+	"io"
 	"net/netip"
 
 	"picot.dev/picot/fastpath"
@@ -42,6 +43,8 @@ type Kernel interface {
 	// NodeUse reports the node's addresses and routes on a device. The addresses in "own" count as configured
 	// even if they come from SLAAC.
 	NodeUse(ifindex int, own []netip.Addr) (Use, error)
+	// GuardSpare closes an unused device to the node until the result is closed; see [xdp.GuardSpare].
+	GuardSpare(ifindex int) (io.Closer, error)
 	// AddVLAN creates picot's VLAN device on a device, or repairs an existing one, and returns its index. The
 	// new device is up. No frame passes from it to the node's network stack, also after the agent has ended.
 	AddVLAN(parent, vlan int) (ifindex int, err error)

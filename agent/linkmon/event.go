@@ -80,8 +80,8 @@ const (
 	Down
 	// MTUChanged reports that a device has a new MTU.
 	MTUChanged
-	// Changed reports that a device has a new MAC address, master device or type. It also reports a change of
-	// Link.Admin or Link.Carrier after which Link.Up is still the same.
+	// Changed reports that a device has a new MAC address, master device, type or active member. It also reports
+	// a change of Link.Admin or Link.Carrier after which Link.Up is still the same.
 	Changed
 )
 

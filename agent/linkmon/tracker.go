@@ -179,6 +179,6 @@ func diff(old, is Link) (events []Event) {
 	add(MTUChanged, is.MTU != old.MTU)
 	add(Up, !old.Up && is.Up)
 	stateToo := old.Up == is.Up && (is.Admin != old.Admin || is.Carrier != old.Carrier)
-	add(Changed, is.MAC != old.MAC || is.Master != old.Master || is.Type != old.Type || stateToo)
+	add(Changed, is.MAC != old.MAC || is.Master != old.Master || is.Type != old.Type || is.ActiveMember != old.ActiveMember || stateToo)
 	return events
 }

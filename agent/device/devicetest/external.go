@@ -3,6 +3,7 @@
 package devicetest
 
 import (
+	"io"
 	"net/netip"
 	"slices"
 
@@ -22,6 +23,31 @@ func (k *Kernel) NodeUse(ifindex int, _ []netip.Addr) (use device.Use, err error
 		use.Configured = "address 192.0.2.1/24"
 	}
 	return use, k.try("fit " + d.name)
+}
+
+// GuardSpare implements device.Kernel. The operations are named "guard DEV" and "unguard DEV".
+func (k *Kernel) GuardSpare(ifindex int) (io.Closer, error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	d, err := k.find(ifindex)
+	if err == nil {
+		err = k.mutate("guard "+d.name, func() {})
+	}
+	if err != nil {
+		return nil, err
+	}
+	return spareGuard{k, d.name}, nil
+}
+
+type spareGuard struct {
+	k      *Kernel
+	device string
+}
+
+func (g spareGuard) Close() error {
+	g.k.mu.Lock()
+	defer g.k.mu.Unlock()
+	return g.k.mutate("unguard "+g.device, func() {})
 }
 
 // AddVLAN implements device.Kernel. The operation is named "add-vlan DEV", after the new device. No link event
