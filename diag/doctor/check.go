@@ -12,7 +12,7 @@ import (
 func Evaluate(c *Config, f *Facts) Report {
 	node, locator := slices.Concat(kernelChecks(c, f), placeChecks(c, f), deviceChecks(c, f)), locatorChecks(c, f)
 	t := findTransports(c, f, slices.Concat(node, locator))
-	checks := slices.Concat(t.excuse(node), mtuChecks(c, f, t), t.excuse(locator), t.checks(), agentChecks(c, f))
+	checks := slices.Concat(t.excuse(node), mtuChecks(c, f, t), t.excuse(locator), t.checks(), externalChecks(f), agentChecks(c, f))
 	if f.Host.Capabilities != nil {
 		checks = mergeDenied(checks)
 	}

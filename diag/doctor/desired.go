@@ -84,6 +84,7 @@ func resolveCluster(ctx context.Context, c *Config, api *client.Client) (*Desire
 	}
 	state, problems := s.Result()
 	w := &Desired{State: state}
+	w.readNodeLabels(ctx, api, c.Node)
 	for _, p := range problems {
 		w.add(p.Error(), p)
 	}

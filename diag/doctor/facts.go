@@ -93,13 +93,14 @@ func (c *Config) PinDir() string { return c.BPFFS + "/" + xdp.DirName(c.Node) }
 
 // Facts holds everything that [Read] found, including the errors that it met.
 type Facts struct {
-	Host    Host
-	Steps   []Step // the results of testing kernel features in temporary namespaces
-	Devices map[string]Device
-	Desired *Desired // the node's desired state; nil if doctor was given neither manifests nor an API server
-	Routing Routing
-	UDP     UDP
-	Agent   Agent
+	Host     Host
+	Steps    []Step // the results of testing kernel features in temporary namespaces
+	Devices  map[string]Device
+	Desired  *Desired // the node's desired state; nil if doctor was given neither manifests nor an API server
+	External []External
+	Routing  Routing
+	UDP      UDP
+	Agent    Agent
 }
 
 // Host describes the kernel and the resources of the node, and how much of them the agent needs.
@@ -208,6 +209,10 @@ type Program struct {
 
 // Desired is the desired state that the manifests or the API objects describe.
 type Desired struct {
+	// NodeLabels are the labels of the node. Doctor reads them only if an external port has a node selector.
+	NodeLabels    map[string]string
+	NodeLabelsErr error
+
 	Err      error // set if doctor could not read picot's objects from the manifests or the API server
 	State    model.State
 	Problems []ObjectProblem

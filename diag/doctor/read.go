@@ -43,6 +43,7 @@ func read(ctx context.Context, c *Config, try func(routes.Owner) []Step) *Facts 
 		}
 		f.Devices[name] = readDevice(c, f, name, false)
 	}
+	f.External = readExternal(c, f)
 	f.Host = readHost(c, f)
 	f.Routing = readRouting(ctx, c, f)
 	readLeftovers(c, &f.Agent)

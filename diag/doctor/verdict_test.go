@@ -179,6 +179,13 @@ func TestEachFaultTurnsItsCheck(t *testing.T) {
 		{"run directory", func(_ *Config, f *Facts) { f.Host.RunDir = unix.EROFS }, Fail, "place /run/picot/run directory", "read-only", "--run-dir"},
 
 		{"no such port", onDevice("veth-a", func(d *Device) { *d = Device{Name: d.Name} }), Fail, "device veth-a/exists", "device does not exist", "spec.interface"},
+		{"a wrong external device", func(_ *Config, f *Facts) {
+			x := device.External{Device: "eth9"}
+			f.External = []External{{External: x, Network: "red", Err: x.Check(nil, device.Node{})}}
+		}, Fail, "device eth9/external", "external port of Network red: the device does not exist", "correct spec.external.device"},
+		{"an external device that is open to its link", func(_ *Config, f *Facts) {
+			f.External = []External{{External: device.External{Device: "eth1"}, Network: "red", Open: "it has an address"}}
+		}, Warn, "device eth1/external", "can reach this node", "eth1/disable_ipv6=1"},
 		{"a tbf on a port", onDevice("veth-a", func(d *Device) { d.Shaper = "tbf" }), Warn, "device veth-a/rate limit", "qdisc tbf does not limit", "spec.bandwidth"},
 		{"uplink down", onDevice("up0", func(d *Device) { d.Up = false }), Fail, "device up0/up", "down", "ip link set dev up0 up"},
 		{"no carrier", onDevice("up0", func(d *Device) { d.Carrier = false }), Fail, "device up0/up", "no carrier", "switch port"},
