@@ -185,6 +185,7 @@ func assemble(base platform, c Config, queues []int, owner *upgrade.Owner) (*Age
 			return nil, err
 		}
 		a.learner = a.kube.learner
+		a.node.SetExternalAPI(externalAPI{a.kube.ports, a.kube})
 	}
 	return a, nil
 }
@@ -228,6 +229,7 @@ func (a *Agent) Run(ctx context.Context) error {
 			a.kube.mayWrite <- a.owner.Cold()
 		}
 		err = a.loop(ctx)
+		a.releaseExternalPorts(ctx)
 	}
 	a.logEnd(ctx, err)
 	if errors.Is(err, errHandedOver) {

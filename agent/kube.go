@@ -20,6 +20,7 @@ import (
 	"picot.dev/picot/k8s/client"
 	cniserver "picot.dev/picot/k8s/cni/server"
 	"picot.dev/picot/k8s/events"
+	"picot.dev/picot/k8s/external"
 	"picot.dev/picot/k8s/ipam"
 	"picot.dev/picot/k8s/leader"
 	"picot.dev/picot/k8s/leader/lease"
@@ -60,6 +61,7 @@ type kube struct {
 	learned  *bindings.Learned
 	learner  *learner.Learner
 	underlay *underlay
+	ports    *external.Leases // the Leases of the external ports
 	// cni answers the requests of the CNI plugin. It is nil if the agent runs with --cni=false.
 	cni        *cniserver.Server
 	portStates *portStates
@@ -112,6 +114,7 @@ func connect(config *rest.Config, c *Config, took metrics.Timings, wall func() t
 	if err := k.connectBindings(c, took, wall); err != nil {
 		return nil, err
 	}
+	k.ports = external.New(external.Options{Client: api, Node: c.NodeName, NetworkUID: k.source.NetworkUID, Log: c.Log})
 	if c.CNI {
 		k.cni, err = newCNI(c, k)
 	}
@@ -166,6 +169,7 @@ func (k *kube) run(ctx context.Context, send func(update)) {
 	}
 	group.Go(func() { k.source.Run(ctx) })
 	group.Go(func() { k.events.Run(ctx) })
+	group.Go(func() { k.ports.Run(ctx) })
 	opened := false
 	relists := uint64(0)
 	nodes := map[string]bool{}
@@ -238,7 +242,7 @@ func explicitDeletes(d *model.Delta, s objectCache) (n int) {
 }
 
 // allListed reports whether all objects have been listed once. That includes the bindings of every network
-// that has a local endpoint.
+// that has a local endpoint, or whose external port this node holds.
 //
 // A restarted agent forwards by the state in its checkpoint file until then. If it switched to the listed
 // objects earlier, it would briefly forget the hosts on other nodes.
@@ -253,7 +257,7 @@ func allListed(here map[model.EndpointKey]string, d *model.Delta, g *source.Gate
 			return false
 		}
 	}
-	return g.Open()
+	return g.Open() && g.Held
 }
 
 // The method write runs k.writeAll, which does the agent's writes to the API server. It first waits until

@@ -102,6 +102,7 @@ func (a *Agent) loop(ctx context.Context) error {
 			a.reportHealth()
 		}
 		a.node.Query(now)
+		a.elect(now)
 		if a.node.Dirty() || !due.IsZero() && !now.Before(due) {
 			var err error
 			if due, err = a.apply(ctx, now); err != nil {
@@ -124,7 +125,7 @@ func (a *Agent) sleep(now, due, refresh, probe time.Time) time.Duration {
 	if !a.held.until.IsZero() {
 		until = min(until, a.held.until.Sub(now))
 	}
-	if !due.IsZero() {
+	if due = reconcile.Earliest(due, a.node.NextElection()); !due.IsZero() {
 		until = min(until, due.Sub(now))
 	}
 	return max(until, applyEvery)

@@ -31,6 +31,23 @@ func BuildGARP(dst []byte, ip packet.IP, mac packet.MAC) int {
 	return GARPLen
 }
 
+// RARPLen is the length of the frame that [BuildRARP] writes, which is the minimum of Ethernet without the FCS.
+const RARPLen = 60
+
+// BuildRARP writes a broadcast RARP request from mac to dst (RFC 903), as hypervisors do after a migration. It
+// teaches the switches where mac is, and changes no host's cache. It returns the frame's length, or 0 if dst is
+// shorter than RARPLen.
+func BuildRARP(dst []byte, mac packet.MAC) int {
+	const requestReverse = 3
+	if len(dst) < RARPLen {
+		return 0
+	}
+	clear(dst[:RARPLen])
+	putEther(dst, packet.Broadcast, mac, packet.EtherTypeRARP)
+	putARP(dst[packet.EthernetLen:], requestReverse, mac, 0, mac, 0)
+	return RARPLen
+}
+
 // BuildUnsolicitedNA writes a Neighbor Advertisement for all nodes to dst, which announces that ip is at mac.
 // It returns the frame's length, or 0 if dst is shorter than NALen or ip is not IPv6. The Override flag is
 // set, so that hosts replace their cached MAC (RFC 4861 section 7.2.6).

@@ -2294,15 +2294,10 @@ rules:
   resources:
   - leases
   verbs:
-  - create
-- apiGroups:
-  - coordination.k8s.io
-  resourceNames:
-  - picot-reclaimer
-  resources:
-  - leases
-  verbs:
   - get
+  - list
+  - watch
+  - create
   - update
 - apiGroups:
   - ""
@@ -2366,6 +2361,7 @@ rules:
   - ""
   resources:
   - namespaces
+  - nodes
   verbs:
   - list
   - watch
@@ -2484,13 +2480,6 @@ rules:
   - create
   - patch
   - delete
-- apiGroups:
-  - ""
-  resources:
-  - nodes
-  verbs:
-  - list
-  - watch
 - apiGroups:
   - networking.k8s.io
   resources:
@@ -2976,8 +2965,16 @@ spec:
       resources:
       - leases
   validations:
-  - expression: variables.holder == '' || (variables.node != '' && (variables.holder
-      == variables.node || (object.metadata.namespace == 'picot-nodes' && variables.holder.startsWith(variables.node
+  - expression: object.metadata.namespace != 'picot-system' || object.metadata.name
+      == 'picot-reclaimer' || variables.external
+    message: in picot-system an agent writes only the lease picot-reclaimer and those
+      of external ports
+  - expression: '!variables.external || variables.holder != '''' || oldObject == null
+      || oldObject.spec.?holderIdentity.orValue('''') in ['''', variables.node]'
+    message: only its holder releases the lease of an external port
+  - expression: (variables.external && oldObject != null && object.spec == oldObject.spec)
+      || variables.holder == '' || (variables.node != '' && (variables.holder == variables.node
+      || (object.metadata.namespace == 'picot-nodes' && variables.holder.startsWith(variables.node
       + '/'))))
     message: an agent holds a lease only in its own node's name
   - expression: object.metadata.namespace != 'picot-nodes' || object.metadata.name
@@ -2989,6 +2986,8 @@ spec:
     name: node
   - expression: 'has(object.spec.holderIdentity) ? object.spec.holderIdentity : '''''
     name: holder
+  - expression: object.metadata.namespace == 'picot-system' && object.metadata.name.startsWith('picot-external-')
+    name: external
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy

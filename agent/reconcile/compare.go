@@ -29,7 +29,7 @@ func (r *Reconciler) PortsLost(old *status.Status) (lost []string) {
 	want := r.ports.wanted()
 	for _, p := range old.Ports {
 		_, there := r.ports.links[p.Device]
-		if _, wanted := want[p.Device]; there && !wanted && len(p.Sockets) > 0 {
+		if _, wanted := want[p.Device]; there && !wanted && len(p.Sockets) > 0 && p.Endpoint != model.ExternalEndpoint(p.Network).String() {
 			lost = append(lost, p.Endpoint)
 		}
 	}

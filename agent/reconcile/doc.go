@@ -13,6 +13,9 @@
 // snapshot. A failed step does not stop the other steps: Apply retries it with backoff, and NotReady or
 // Problems reports it.
 //
+// Elect runs the elections of the Networks' external ports, and Apply opens those that this node holds
+// (external*.go).
+//
 // Pins and device settings that an earlier agent left behind are removed once it is certain that no endpoint
 // needs them (sweep.go).
 //

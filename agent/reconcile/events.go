@@ -31,6 +31,7 @@ func (r *Reconciler) OnDesired(d model.Delta) {
 		r.changed = began
 	}
 	r.ports.onDesired(d)
+	r.externals.onDesired(d)
 	if _, ok := d.Nodes[r.config.NodeName]; ok {
 		r.ups.retrySoon()
 		r.ups.survey.stale = true
@@ -45,6 +46,7 @@ func (r *Reconciler) Restore(s model.State) {
 	d := r.Admit(model.Diff(model.NewState(), s))
 	r.peers.onDesired(d)
 	r.tables.apply(d)
+	r.externals.onDesired(d)
 	r.markAll()
 }
 

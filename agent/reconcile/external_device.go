@@ -12,7 +12,7 @@ import (
 func (p *ports) checkExternal(x device.External) error {
 	return x.Check(p.kernel, device.Node{
 		Links: p.links, Addresses: p.tables.state.Nodes[p.config.NodeName].Addresses, IsUplink: p.isUplink,
-		IsPort: func(name string) bool { return p.attached[name] != nil || p.unadopted[name] },
+		IsPort: func(name string) bool { return p.isWorkloadPort(name) || p.unadopted[name] },
 	})
 }
 

@@ -61,6 +61,7 @@ func (r *Reconciler) Inventory() (ports []OpenPort, ups []OpenUplink) {
 // takes over their XDP programs and keeps their port IDs. A later Apply attaches the remaining devices from
 // scratch.
 func (r *Reconciler) Inherit(ports []OpenPort, ups []OpenUplink) {
+	r.externals.inherit(ports)
 	want := r.ports.wanted()
 	offered := map[string]bool{}
 	for _, o := range ports {
@@ -79,7 +80,7 @@ func (r *Reconciler) Inherit(ports []OpenPort, ups []OpenUplink) {
 		}
 	}
 	for device, p := range r.ports.attached {
-		if !offered[device] {
+		if !offered[device] && !p.key.IsExternal() {
 			// An earlier call of Inherit expected to get this port's sockets from the old agent. The old
 			// agent no longer offers them, so this agent must open its own.
 			p.sockets = false
@@ -180,6 +181,7 @@ func (r *Reconciler) Compile() *table.Snapshot {
 
 // Disinherit undoes Inherit after a takeover has failed.
 func (r *Reconciler) Disinherit() (err error) {
+	r.externals.disinherit()
 	for device, p := range r.ports.attached {
 		r.tables.portDown(p.key)
 		err = errors.Join(err, p.program.Close())

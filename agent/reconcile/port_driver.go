@@ -39,6 +39,8 @@ func (a *port) usesPacket() bool { return a.program != nil && a.program.Mode() =
 // driver returns the name of the port's driver, or "" if the port has no program yet.
 func (a *port) driver() string {
 	switch {
+	case a.key.IsExternal():
+		return status.DriverPacket
 	case a.program == nil:
 		return ""
 	case a.usesPacket():

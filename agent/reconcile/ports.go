@@ -195,7 +195,7 @@ func (p *ports) sync(now time.Time) (next time.Time) {
 		}
 	}
 	for name, b := range p.retry {
-		if _, ok := want[name]; !ok && p.attached[name] == nil {
+		if _, ok := want[name]; !ok && !p.isWorkloadPort(name) {
 			delete(p.retry, name)
 			continue
 		}
@@ -218,6 +218,8 @@ func (p *ports) closeUnwanted(now time.Time, want map[string]model.Endpoint) {
 		_, ok := want[name]
 		same := p.sameDevice(name, a)
 		switch b := p.retry[name]; {
+		case a.key.IsExternal():
+			continue // the port's election decides when it closes
 		case !a.closing.IsZero():
 			if b != nil && now.Before(b.due) {
 				continue
@@ -284,6 +286,10 @@ func (p *ports) openWanted(now time.Time, want map[string]model.Endpoint) {
 			continue
 		}
 		a := p.attached[name]
+		if a != nil && a.key.IsExternal() {
+			p.fail(now, name, fmt.Errorf("%s: interface %s: %w", p.describe(e.EndpointKey), name, device.RefuseWorkload("it is the external port of Network %s", a.key.Name)))
+			continue
+		}
 		if a != nil && (!a.closing.IsZero() || !p.stays(name, a, want)) {
 			continue // the previous port on this device must be detached before a new one is attached
 		}
@@ -333,6 +339,12 @@ func (p *ports) describe(key model.EndpointKey) string {
 func (p *ports) missingError(device string) error {
 	return fmt.Errorf("%s: spec.interface: device %s does not exist: create it, or give another",
 		p.describe(p.missing[device]), device)
+}
+
+// isWorkloadPort reports whether the named device is attached as the port of an endpoint.
+func (p *ports) isWorkloadPort(name string) bool {
+	a := p.attached[name]
+	return a != nil && !a.key.IsExternal()
 }
 
 // has reports whether an attached port with open sockets has the given index.

@@ -71,6 +71,7 @@ type Reconciler struct {
 	announcer *announcer
 	peers     *peers
 	queries   *queries
+	externals *externals
 	drops     recentDrops
 	remote    remoteNodes
 
@@ -108,6 +109,7 @@ func New(c Config) *Reconciler {
 	r.peers = &peers{tables: r.tables, ports: r.ports, log: c.Log, onDown: c.NodeDown, all: map[string]*peer{}, sent: map[uint32]probe{}}
 	r.queries = &queries{peers: r.peers, all: map[Asked]*question{}, sent: map[uint32]query{}}
 	r.peers.onOther = r.queries.receive
+	r.externals = &externals{Reconciler: r, all: map[string]*externalPort{}}
 	r.nodes = newNodes(&r.config, r.tables, r.ups, r.udp)
 	r.ups.create(r)
 	return r
@@ -157,6 +159,7 @@ func (r *Reconciler) Apply(ctx context.Context, now time.Time) (next time.Time, 
 	r.ups.refusal = r.ownRefusal()
 	keep := r.ups.refusal == "" && (!r.listed || now.Before(r.ports.keepUntil))
 	soonest(r.ports.sync(now))
+	soonest(r.externals.sync(now))
 	if r.ups.waiting() || r.udp.waiting() {
 		// Opening an uplink's sockets is slow. Give the workers the new tables first, so that local ports can
 		// already forward to each other. The workers also need the secret before the UDP port opens.
@@ -170,6 +173,7 @@ func (r *Reconciler) Apply(ctx context.Context, now time.Time) (next time.Time, 
 	soonest(r.publish(ctx, now))
 	soonest(r.ports.bringUp(now))
 	soonest(r.announcer.sync(now))
+	soonest(r.externals.announce(now))
 	if r.ports.leftover {
 		r.ports.leftover, r.swept = false, false
 	}

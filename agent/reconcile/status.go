@@ -58,6 +58,9 @@ func (r *Reconciler) portStatus(s *status.Status, sockets []fastpath.SocketInfo)
 			MAC: p.entry.MAC.String(), Up: p.link.Up, MTU: p.mtu, Worker: p.entry.Worker, Driver: p.driver(),
 			IngressLimit: uint64(p.entry.Bandwidth.Ingress), EgressLimit: uint64(p.entry.Bandwidth.Egress),
 		}
+		if p.key.IsExternal() {
+			st.Network = p.key.Name
+		}
 		if p.entry.ID != 0 {
 			st.Traffic = traffic(r.engine.Counters(index))
 			for _, k := range sockets {
@@ -188,5 +191,6 @@ func (r *Reconciler) Status() status.Status {
 	r.uplinkStatus(&s, sockets)
 	s.UDP = r.udpStatus()
 	r.nodeStatus(&s)
+	s.External = r.externals.status()
 	return s
 }

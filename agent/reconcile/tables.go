@@ -214,7 +214,8 @@ func (t *tables) setPath(name string, r nodePath) {
 }
 
 func (t *tables) setFDB(k model.Key, e *model.Binding) {
-	if e.Node == t.self {
+	local := e.Node == t.self && !e.Endpoint.IsExternal()
+	if local {
 		if t.bound[e.Endpoint.EndpointKey] == nil {
 			t.bound[e.Endpoint.EndpointKey] = map[model.Key]bool{}
 		}
@@ -228,7 +229,7 @@ func (t *tables) setFDB(k model.Key, e *model.Binding) {
 	if e.Static {
 		entry.Roles, entry.AutoconfigureIPv6 = e.Roles, e.AutoconfigureIPv6
 	}
-	if e.Node == t.self {
+	if entry.External = e.Endpoint.IsExternal(); local {
 		p, attached := t.ports[e.Endpoint.EndpointKey]
 		if !attached {
 			// The MAC belongs to an endpoint of this node whose port is not attached, so the MAC is

@@ -96,6 +96,9 @@ func (r *Reconciler) PortStates() map[model.EndpointKey]PortState {
 		notes[key] = n
 	}
 	for device, x := range p.attached {
+		if x.key.IsExternal() {
+			continue
+		}
 		n := notes[x.key]
 		n.Open = true
 		if x.sockets && p.retry[device] == nil {

@@ -43,7 +43,7 @@ rules:
   resources: [fdbentries, neighbors]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [""]
-  resources: [namespaces]
+  resources: [namespaces, nodes]
   verbs: [list, watch]
 - apiGroups: [""]
   resources: [events]
@@ -61,9 +61,6 @@ rules:
 - apiGroups: [picot.dev]
   resources: [srv6nodes]
   verbs: [create, patch, delete]
-- apiGroups: [""]
-  resources: [nodes]
-  verbs: [list, watch]
 - apiGroups: [networking.k8s.io]
   resources: [servicecidrs]
   verbs: [list]
@@ -75,12 +72,8 @@ metadata:
   namespace: picot-system
 rules:
 - apiGroups: [coordination.k8s.io]
-  resources: [leases]
-  verbs: [create]
-- apiGroups: [coordination.k8s.io]
-  resources: [leases]
-  resourceNames: [picot-reclaimer]
-  verbs: [get, update]
+  resources: [leases] # picot-reclaimer, and one for each external port
+  verbs: [get, list, watch, create, update]
 - apiGroups: [""]
   resources: [secrets]
   resourceNames: [picot-udp]

@@ -295,7 +295,8 @@ spec:
 ---
 # picot-lease lets an agent take the Lease for its own node only, and write only
 # its own node's in picot-nodes. There a holder is the node's name and that of the
-# process, since two of one node share the token during an upgrade.
+# process, since two of one node share the token during an upgrade. In the Lease of an
+# external port, an agent may annotate another node's unchanged spec to challenge that node.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -323,8 +324,17 @@ spec:
       ? request.userInfo.extra['authentication.kubernetes.io/node-name'][0] : ''
   - name: holder
     expression: "has(object.spec.holderIdentity) ? object.spec.holderIdentity : ''"
+  - name: external
+    expression: object.metadata.namespace == 'picot-system' && object.metadata.name.startsWith('picot-external-')
   validations:
+  - expression: object.metadata.namespace != 'picot-system' || object.metadata.name == 'picot-reclaimer' || variables.external
+    message: in picot-system an agent writes only the lease picot-reclaimer and those of external ports
   - expression: >-
+      !variables.external || variables.holder != '' || oldObject == null ||
+      oldObject.spec.?holderIdentity.orValue('') in ['', variables.node]
+    message: only its holder releases the lease of an external port
+  - expression: >-
+      (variables.external && oldObject != null && object.spec == oldObject.spec) ||
       variables.holder == '' || (variables.node != '' && (variables.holder == variables.node ||
       (object.metadata.namespace == 'picot-nodes' && variables.holder.startsWith(variables.node + '/'))))
     message: an agent holds a lease only in its own node's name

@@ -223,6 +223,13 @@ func printStatus(w io.Writer, s status.Status) {
 	if s.GatewayReady != nil {
 		fmt.Fprintf(w, "gateway ready\t%t\n", *s.GatewayReady)
 	}
+	for _, x := range s.External {
+		if x.Holder == "" {
+			fmt.Fprintf(w, "external port\t%s: no node holds %s; kubectl describe pnet %[1]s gives the reason\n", x.Network, x.Link)
+		} else {
+			fmt.Fprintf(w, "external port\t%s: %s holds %s in term %d\n", x.Network, x.Holder, x.Link, x.Term)
+		}
+	}
 	if s.Held != "" {
 		fmt.Fprintf(w, "held\t%s\n", s.Held)
 	}

@@ -32,6 +32,8 @@ const (
 	AskNextHop QuestionKind = 1
 	// AskExternalPort asks whether the node holds the network's external port, and in which term.
 	AskExternalPort QuestionKind = 2
+	// AskExternalHolder asks which node holds that port, as far as the asked node knows.
+	AskExternalHolder QuestionKind = 3
 )
 
 // Question is one question to another node. Its answer is a number, whose meaning depends on Kind. The answer

@@ -20,6 +20,8 @@ var (
 	ErrOutside = errors.New("outside the network")
 	// ErrOverlap means that a prefix overlaps the addresses of the cluster's nodes, pods or services.
 	ErrOverlap = errors.New("overlaps the cluster's addresses")
+	// ErrLinkInUse means that another Network has its external port on the same device and VLAN.
+	ErrLinkInUse = errors.New("the external port of another network")
 	// ErrNoID means that a Network has no ID in its spec, and none has been allocated yet.
 	ErrNoID = fmt.Errorf("%w: no id", ErrInvalid)
 	// ErrNotSelected means that the Network's namespaceSelector does not select the endpoint's namespace.

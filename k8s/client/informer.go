@@ -24,7 +24,7 @@ import (
 
 // InformerOptions configures an Informer of objects of type T. All fields are optional.
 type InformerOptions[T Object] struct {
-	FieldSelector string
+	FieldSelector, LabelSelector string
 	// Trim returns a copy of an object with only the fields that the caller reads, to save memory. The
 	// informer fills in the namespace, name, UID and resourceVersion of the copy. Trim may also be called
 	// with an object that it has already trimmed.
@@ -68,11 +68,11 @@ func NewInformer[T Object, L runtime.Object](from Collection[L], o InformerOptio
 		Handler:    o.handler(), Transform: o.transform, Indexers: indexers, Logger: &i.logger,
 		ListerWatcher: &cache.ListWatch{
 			ListWithContextFunc: func(ctx context.Context, opts metav1.ListOptions) (runtime.Object, error) {
-				opts.FieldSelector = o.FieldSelector
+				opts.FieldSelector, opts.LabelSelector = o.FieldSelector, o.LabelSelector
 				return repeat(ctx, i, canRepeatList, func() (L, error) { return from.List(ctx, opts) })
 			},
 			WatchFuncWithContext: func(ctx context.Context, opts metav1.ListOptions) (watch.Interface, error) {
-				opts.FieldSelector = o.FieldSelector
+				opts.FieldSelector, opts.LabelSelector = o.FieldSelector, o.LabelSelector
 				w, err := repeat(ctx, i, canRepeatWatch, func() (watch.Interface, error) { return from.Watch(ctx, opts) })
 				i.failure.Store(&err)
 				return w, err

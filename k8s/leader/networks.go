@@ -21,6 +21,7 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/external"
 	"picot.dev/picot/k8s/ipam"
 	"picot.dev/picot/k8s/source"
 	"picot.dev/picot/k8s/writer"
@@ -75,13 +76,14 @@ func Run(ctx context.Context, o Options) error {
 	n.users = newUsers(o.Client, o.Log, func(name string) { w.Enqueue(name, writer.Static) }, func() { enqueue(n.view.Names()) })
 	n.ranges = &clusterRanges{nodes: map[string][]clusterRange{}, changed: func(list []netip.Prefix) { enqueue(n.view.Overlapping(list)) }}
 	n.mtus = &mtus{changed: func() { enqueue(n.view.Names()) }}
+	n.external = &externalPorts{leases: external.New(external.Options{Client: o.Client, Log: o.Log})}
 	var wg sync.WaitGroup
 	if o.Nodes != nil {
 		nodes, err := newNodes(*o.Nodes, o.Client, o.Rate, o.Log)
 		if err != nil {
 			return err
 		}
-		nodes.ranges, nodes.mtus = n.ranges, n.mtus
+		nodes.ranges, nodes.mtus, n.external.mayForward = n.ranges, n.mtus, o.Nodes.MayForward
 		wg.Go(func() { nodes.run(ctx) })
 		wg.Go(func() { n.ranges.followServices(ctx, o.Client, o.Log) })
 	}
@@ -95,6 +97,8 @@ func Run(ctx context.Context, o Options) error {
 	}
 	wg.Go(func() { r.run(ctx) })
 	wg.Go(func() { newPools(o.Client, o.Usage, o.Log).run(ctx) })
+	wg.Go(func() { n.external.leases.Run(ctx) })
+	wg.Go(func() { n.external.run(ctx, enqueue) })
 	wg.Go(func() { n.view.Run(ctx) })
 	wg.Go(func() { w.Run(ctx, n) })
 	wg.Wait()
@@ -103,11 +107,12 @@ func Run(ctx context.Context, o Options) error {
 
 // networks computes the status of Networks. It is a writer.Decider.
 type networks struct {
-	view   *source.Networks
-	users  *users
-	ranges *clusterRanges
-	mtus   *mtus
-	warn   func(object model.Ref, uid, reason, message string)
+	view     *source.Networks
+	users    *users
+	ranges   *clusterRanges
+	mtus     *mtus
+	external *externalPorts
+	warn     func(object model.Ref, uid, reason, message string)
 
 	mu sync.Mutex
 	// The map "offered" holds the network IDs that this agent has allocated since its election, each with its
@@ -155,10 +160,11 @@ func (n *networks) Decide(name string) writer.Op {
 	sizes := n.mtus.get()
 	sizes.setMTU(&x, next)
 	setOrRemove(sizes.tooLarge(next.MTU), sizes.known)
+	n.external.setStatus(name, &x, next, set)
 	if equality.Semantic.DeepEqual(next, &x.Status) {
 		return writer.Op{}
 	}
-	status := map[string]any{"conditions": next.Conditions, "prefixesInUse": next.PrefixesInUse}
+	status := map[string]any{"conditions": next.Conditions, "prefixesInUse": next.PrefixesInUse, "external": externalPatch(next.External)}
 	for key, value := range map[string]int32{"id": next.ID, "mtu": next.MTU, "defaultMTU": next.DefaultMTU} {
 		if status[key] = value; value == 0 {
 			status[key] = nil // null removes the field (RFC 7386)

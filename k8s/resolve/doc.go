@@ -12,6 +12,7 @@
 // A [Resolver] applies the rules between objects:
 //
 //	network ID  the Network that has it in status.id, else the oldest  networks.go
+//	link        the Network that has it in its status, else the oldest external.go
 //	locator     the oldest SRv6Node; an edit displaces no other node   nodes.go
 //	device      the oldest NetworkEndpoint                             endpoints.go
 //	MAC, IP     the NetworkEndpoint that the static binding names      endpoints.go

@@ -38,3 +38,51 @@ func (p *problems) external(e *v1alpha1.External, n *model.Network) model.Extern
 	}
 	return out
 }
+
+// link identifies the device and the VLAN of an external port.
+type link struct {
+	device string
+	vlan   uint16
+}
+
+func (n *networkRow) link() link { return link{n.External.Device, n.External.VLAN} }
+
+// claimsLink reports whether the network competes for the link of an external port. n may be nil.
+func (n *networkRow) claimsLink() bool { return n != nil && n.valid && n.External.Enabled() }
+
+// indexLink records whether the named network n asks for its link, and marks all networks that ask for that link
+// as changed.
+func (r *Resolver) indexLink(name string, n *networkRow, claims bool) {
+	if !n.claimsLink() {
+		return
+	}
+	setMember(r.links, n.link(), name, claims)
+	for other := range r.links[n.link()] {
+		r.ids.changed = append(r.ids.changed, other)
+		r.ids.dirty[r.networks[other].ID] = true
+	}
+}
+
+// withOwnLink removes the external port from "next", the state of the network n, if another network owns its
+// link. Two networks on one link would be bridged. The owner is the network that has the link in its status, and
+// otherwise the oldest, so an edit never takes a link from a network that uses it.
+func (r *Resolver) withOwnLink(n *networkRow, next *model.Network) []model.Problem {
+	owner := n
+	for name := range r.links[n.link()] {
+		o := r.networks[name]
+		if has := o.statusLink == o.link(); has != (owner.statusLink == owner.link()) {
+			if has {
+				owner = o
+			}
+		} else if o.age.Compare(owner.age) < 0 {
+			owner = o
+		}
+	}
+	if owner == n {
+		return nil
+	}
+	next.External = model.External{}
+	holder := networkRef(owner.Name)
+	return []model.Problem{{Object: networkRef(n.Name), Field: "spec.external", Is: model.ErrLinkInUse, Holder: holder, Kept: true,
+		Reason: n.External.Link() + " is the external port of " + holder.String() + ", so this network has none", Remedy: "give each network its own device or VLAN"}}
+}

@@ -18,12 +18,13 @@ import (
 // networkRow is a stored Network.
 type networkRow struct {
 	model.Network
-	age      Age
-	statusID uint32
-	valid    bool            // true if model.Network is usable, because it holds the current spec or the last valid one
-	selector labels.Selector // selects the namespaces that may join; nil if spec.namespaceSelector is missing or invalid
-	segments []segmentGrant
-	problems []model.Problem // the Network's problems, other than conflicts with other objects
+	age        Age
+	statusID   uint32
+	statusLink link            // the link that status.external names
+	valid      bool            // true if model.Network is usable, because it holds the current spec or the last valid one
+	selector   labels.Selector // selects the namespaces that may join; nil if spec.namespaceSelector is missing or invalid
+	segments   []segmentGrant
+	problems   []model.Problem // the Network's problems, other than conflicts with other objects
 }
 
 // allocated reports whether the elected agent has confirmed the network's ID in status.id.
@@ -42,6 +43,9 @@ func (r *Resolver) SetNetwork(name string, o *v1alpha1.Network) {
 	}
 	v, list := ParseNetwork(o)
 	n := &networkRow{Network: v, age: AgeOf(&o.ObjectMeta), statusID: uint32(o.Status.ID), valid: len(list) == 0}
+	if e := o.Status.External; e != nil {
+		n.statusLink = link{e.Device, uint16(e.VLAN)}
+	}
 	if last, ok := r.lastNetwork(o, v.ID); ok && !n.valid {
 		n.Network, list, n.valid = last, markKept(list), true
 	}
@@ -61,9 +65,11 @@ func (r *Resolver) putNetwork(name string, n *networkRow) {
 	if old := r.networks[name]; old.claimsID() {
 		r.ids.set(old.ID, name, false)
 	}
+	r.indexLink(name, r.networks[name], false)
 	if delete(r.networks, name); n != nil {
 		r.networks[name] = n
 	}
+	r.indexLink(name, n, true)
 	if n.claimsID() {
 		r.ids.set(n.ID, name, true)
 	}
@@ -116,6 +122,7 @@ func (r *Resolver) effectiveNetwork(n *networkRow, holders map[uint32]*networkRo
 		return nil, n.problems
 	}
 	next, list := r.withFreeGateway(n.Network)
+	list = append(list, r.withOwnLink(n, &next)...)
 	return &next, slices.Concat(n.problems, list)
 }
 

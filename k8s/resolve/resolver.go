@@ -36,6 +36,7 @@ type Resolver struct {
 	// The following indexes let the Resolver find the objects that it must resolve again after a change.
 	ids      idClaims
 	locators locatorClaims
+	links    map[link]map[string]bool // for each link, the networks that ask for an external port on it
 	// The map "blocked" holds the updated SRv6Nodes whose new locator overlaps the locator of another node.
 	// These updates are not in effect yet.
 	blocked map[string]model.Node
@@ -66,6 +67,7 @@ func New(node string, bindings Bindings) *Resolver {
 		namespaces: map[string]labels.Set{},
 		ids:        idClaims{names: map[uint32]map[string]bool{}, dirty: map[uint32]bool{}},
 		locators:   locatorClaims{names: map[netip.Prefix]map[string]bool{}, dirty: map[netip.Prefix]bool{}},
+		links:      map[link]map[string]bool{},
 		blocked:    map[string]model.Node{},
 		claimed:    map[model.Key][]model.EndpointKey{},
 		devices:    map[device][]model.EndpointKey{},

@@ -75,6 +75,9 @@ func (s *Source) followHosted(ctx context.Context) {
 func (s *Source) wanted(left map[string]time.Time) (list []string, soonest time.Duration) {
 	s.mu.Lock()
 	hosted := s.p.Hosted()
+	for _, name := range s.heldNetworks() {
+		hosted[name] = true
+	}
 	s.mu.Unlock()
 	now := time.Now()
 	for n := range hosted {
@@ -98,6 +101,28 @@ func (s *Source) wanted(left map[string]time.Time) (list []string, soonest time.
 		}
 	}
 	return slices.Sorted(maps.Keys(left)), soonest
+}
+
+// Hold sets whether this node holds a network's external port. The Source then watches the network's bindings, as
+// if the network had an endpoint on this node.
+func (s *Source) Hold(network string, holds bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if delete(s.held, network); holds {
+		s.held[network] = true
+	}
+	signal(s.hosted)
+}
+
+// heldNetworks returns those networks of Hold that are in effect and have an external port. The caller must hold
+// the lock.
+func (s *Source) heldNetworks() (names []string) {
+	for name := range s.held {
+		if n, ok := s.p.Network(name); ok && n.External.Enabled() {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // after is like time.After, but returns a nil channel for a negative duration.

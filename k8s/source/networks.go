@@ -45,6 +45,10 @@ type NetworkObject struct {
 	Prefixes   []netip.Prefix // those of the Network's spec.prefixes that are valid
 	Status     v1alpha1.NetworkStatus
 	Problems   []model.Problem
+	// Resolved is true if the Network is in effect. External is then its external port, unless another Network
+	// owns the link.
+	Resolved bool
+	External model.External
 }
 
 // NewNetworks returns a Networks, which sends no request until Run is called.
@@ -112,6 +116,8 @@ func (n *Networks) Get(name string) (NetworkObject, bool) {
 	defer n.mu.Unlock()
 	x, ok := n.stored[name]
 	x.Problems = n.s.p.NetworkProblems(name)
+	effective, resolved := n.s.p.Network(name)
+	x.External, x.Resolved = effective.External, resolved
 	return x, ok && n.synced
 }
 

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"log/slog"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -64,10 +65,12 @@ type Gates struct {
 	Secret bool
 	// Hosted is the set of networks for which the first list of FDBEntries and Neighbors has been received.
 	Hosted map[string]bool
+	// Held is true if Hosted has every network whose external port this node holds (see [Source.Hold]).
+	Held bool
 }
 
 // Open reports whether the fields Networks, Nodes, Endpoints, Own and Secret are all true. It ignores the
-// field Hosted.
+// fields Hosted and Held.
 func (g *Gates) Open() bool { return g.Networks && g.Nodes && g.Endpoints && g.Own && g.Secret }
 
 // Source watches the API server and caches the objects that concern one node. Create it with New.
@@ -86,6 +89,7 @@ type Source struct {
 	// with the suffix "/own" if the watch covers only the bindings that this node manages.
 	synced      map[string]bool
 	gates       Gates
+	held        map[string]bool     // the networks whose external port this node holds
 	relists     uint64              // how often a watch had to start again by listing all its objects
 	watchErrors map[request]failing // the list and watch requests whose last attempt failed
 	failureLog  failureLog
@@ -113,6 +117,7 @@ func New(o Options) (*Source, error) {
 		epoch:       &epoch{over: make(chan struct{})},
 		synced:      map[string]bool{},
 		gates:       Gates{Hosted: map[string]bool{}},
+		held:        map[string]bool{},
 		watchErrors: map[request]failing{},
 	}
 	s.p.feedback = o.Feedback
@@ -161,6 +166,7 @@ func (s *Source) Take() (model.Delta, Gates) {
 	defer s.mu.Unlock()
 	g := s.gates
 	g.Hosted = maps.Clone(g.Hosted)
+	g.Held = !slices.ContainsFunc(s.heldNetworks(), func(name string) bool { return !g.Hosted[name] })
 	d := s.p.Take()
 	if s.secret.taken != s.secret.valid {
 		d.Secrets, s.secret.taken = s.secret.valid, s.secret.valid
@@ -205,7 +211,7 @@ func (s *Source) update(e *epoch, f func(p *projection) []Object) {
 	keys := f(s.p)
 	for _, name := range s.p.ResolveNetworks() {
 		keys = append(keys, Object{Kind: v1alpha1.KindNetwork, Name: name})
-		if len(s.p.Members(name)) > 0 {
+		if len(s.p.Members(name)) > 0 || s.held[name] {
 			signal(s.hosted)
 		}
 	}

@@ -33,7 +33,7 @@ func TestRightsOfTheAgent(t *testing.T) {
 	}
 	for namespace, more := range map[string][]string{
 		"kube-system":  nil,
-		"picot-system": {"leases create", "leases get picot-reclaimer update", "secrets list picot-udp update watch"},
+		"picot-system": {"leases create get list update watch", "secrets list picot-udp update watch"},
 		"picot-nodes":  {"leases create delete get list update watch"},
 	} {
 		got, want := rights("picot-agent", namespace), slices.Concat(rights("default", namespace), everywhere, more)

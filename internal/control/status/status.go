@@ -45,6 +45,8 @@ type Status struct {
 	DroppedLastMinute *uint64 `json:"droppedLastMinute,omitempty"`
 	// LastMinute has the counters of the ports and uplinks that had traffic in the last minute.
 	LastMinute []Recent `json:"lastMinute,omitempty"`
+	// External has the external port of each Network that has one.
+	External []ExternalPort `json:"external,omitempty"`
 	// API describes the communication with the API server. It is absent if the agent reads manifest files
 	// instead.
 	API *API `json:"api,omitempty"`
@@ -54,6 +56,17 @@ type Status struct {
 	// GatewayReady reports whether the OVN gateway, a separate process, is ready. It is absent if
 	// the node has no OVN gateway.
 	GatewayReady *bool `json:"gatewayReady,omitempty"`
+}
+
+// ExternalPort is this node's view of a Network's external port.
+type ExternalPort struct {
+	Network string `json:"network"`
+	Link    string `json:"link"` // the device and the VLAN, such as "VLAN 100 on eth1"
+	// Holder is the node to which this node sends the traffic for outside hosts. It is absent if no node holds
+	// the port.
+	Holder string `json:"holder,omitempty"`
+	Term   uint64 `json:"term"`   // a number that grows with each change of the holder
+	Active bool   `json:"active"` // true if this node has the port open
 }
 
 // Recent has the counters of one port or uplink for the last minute.
