@@ -162,7 +162,7 @@ type Stats struct {
 	Observations   uint64
 	NoPort         uint64 // counts observations from a port that is down, is unknown or has no endpoint
 	Off            uint64 // counts observations in a network that is unknown or has learning disabled
-	Gateway        uint64 // counts observations whose source MAC or IP address belongs to the network's gateway
+	Gateway        uint64 // counts observations whose source MAC or IP address belongs to the network's gateway or its next hops
 	Static         uint64 // counts observations of a MAC or IP address that another endpoint owns statically
 	Frozen         uint64 // counts observations that were ignored because the binding has moved too often and is frozen
 	Weak           uint64 // counts observations whose kind of frame is too weak as evidence to create or move a binding

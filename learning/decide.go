@@ -86,7 +86,7 @@ func (c *Core) checkWant(e *entry) {
 	n := c.networks[e.key.Network]
 	switch {
 	case ep == nil || n == nil || !learns(n, ep, e.key.IP) || ep.Network != n.Name:
-	case e.key.IsNeighbor() && (!c.learnable(n, e.key.IP) || !c.atPort(model.MACKey(n.Name, w.mac), ep, p)):
+	case e.key.IsNeighbor() && (!c.learnable(n, ep, e.key.IP) || !c.atPort(model.MACKey(n.Name, w.mac), ep, p)):
 	case e.ours(c.node, ep) && (!e.key.IsNeighbor() || e.b.MAC == w.mac):
 		if e.inFlight.Seq != 0 && e.inFlight.Op != model.OpRefresh {
 			// The stored binding already points to the port on which the host was seen, but an unfinished
@@ -196,7 +196,7 @@ func (c *Core) decideOurs(e *entry) (model.Op, model.Binding) {
 	n := c.networks[e.key.Network]
 	switch {
 	case ep == nil || ep.EndpointRef != e.b.Endpoint, p != nil && !p.Up, c.superseded(e),
-		n != nil && (!learns(n, ep, e.key.IP) || e.key.IsNeighbor() && !c.learnable(n, e.key.IP)):
+		n != nil && (!learns(n, ep, e.key.IP) || e.key.IsNeighbor() && !c.learnable(n, ep, e.key.IP)):
 		return model.OpDelete, model.Binding{}
 	case n == nil:
 		return 0, model.Binding{}

@@ -34,9 +34,17 @@ func (c *Core) isolated(e *entry, n *model.Network, ep *model.Endpoint, mac pack
 	return !n.Isolation.Allowed(ep.Segment, segment) || !n.Isolation.Allowed(segment, ep.Segment)
 }
 
-// learnable reports whether an address may have a learned Neighbor in the network.
-func (c *Core) learnable(n *model.Network, ip packet.IP) bool {
+// learnable reports whether an address may have a Neighbor that was learned from the endpoint ep.
+func (c *Core) learnable(n *model.Network, ep *model.Endpoint, ip packet.IP) bool {
+	if foreignNextHop(n, ep, ip) {
+		return false
+	}
 	return n.Contains(ip.Addr()) && !n.Gateway.Has(ip.Addr()) && !n.IsServer(ip.Addr()) && !c.staticLinkLocal(n, ip)
+}
+
+// foreignNextHop reports whether ip is the next hop of a route, and ep may not be one.
+func foreignNextHop(n *model.Network, ep *model.Endpoint, ip packet.IP) bool {
+	return n.IsNextHop(ip.Addr()) && !n.AllowsNextHop(ep.EndpointKey, ep.Roles)
 }
 
 // staticLinkLocal reports whether ip is the EUI-64 link-local address of a static MAC. Such an address is

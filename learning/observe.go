@@ -46,7 +46,7 @@ func (c *Core) Observe(o observe.Observation, now Now) {
 	here := c.observeMAC(p, ep, n, &o)
 	switch {
 	case !here || o.IP == packet.IP{}:
-	case n.Gateway.Has(o.IP.Addr()), n.IsServer(o.IP.Addr()):
+	case n.Gateway.Has(o.IP.Addr()), n.IsServer(o.IP.Addr()), foreignNextHop(n, ep, o.IP):
 		c.stats.Gateway++
 	case !n.Contains(o.IP.Addr()):
 		c.stats.OutOfPrefix++

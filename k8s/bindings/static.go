@@ -249,7 +249,7 @@ func (p *Static) differs(k model.Key, r *model.Binding, e *resolve.Endpoint) boo
 		return true
 	}
 	if !k.IsNeighbor() {
-		return r.Segment != e.Segment || r.Roles != e.Roles || r.AutoconfigureIPv6 != e.Guest.AutoconfigureIPv6
+		return r.Segment != e.Segment || r.Roles != p.roles(e) || r.AutoconfigureIPv6 != e.Guest.AutoconfigureIPv6
 	}
 	return r.MAC != e.MAC || r.Virtual != e.IsVirtual(k)
 }
@@ -257,7 +257,13 @@ func (p *Static) differs(k model.Key, r *model.Binding, e *resolve.Endpoint) boo
 // wanted returns the static binding that the endpoint e should have.
 func (p *Static) wanted(k model.Key, e *resolve.Endpoint) *model.Binding {
 	return &model.Binding{Static: true, Node: p.o.Node, Endpoint: e.EndpointRef, InstanceID: e.InstanceID, Segment: e.Segment, MAC: e.MAC,
-		Reservation: reservationOf(k, e), Virtual: e.IsVirtual(k), Roles: e.Roles, AutoconfigureIPv6: e.Guest.AutoconfigureIPv6}
+		Reservation: reservationOf(k, e), Virtual: e.IsVirtual(k), Roles: p.roles(e), AutoconfigureIPv6: e.Guest.AutoconfigureIPv6}
+}
+
+// The method roles returns the roles that the FDBEntry of the endpoint e should have.
+func (p *Static) roles(e *resolve.Endpoint) model.Roles {
+	n, _ := p.o.Source.Network(e.Network)
+	return e.BindingRoles(&n)
 }
 
 // The method claim returns an API write that turns the stored binding r into a static binding of the endpoint e.

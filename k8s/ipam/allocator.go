@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 )
@@ -55,9 +56,9 @@ func (a *Allocator) Allocate(ctx context.Context, network string, endpoint types
 }
 
 // AllocateAs is like Allocate, which chooses free addresses by hashing the endpoint's name. AllocateAs hashes
-// the parameter "name" instead.
-func (a *Allocator) AllocateAs(ctx context.Context, network string, endpoint types.NamespacedName, name string, wanted []netip.Addr) ([]netip.Prefix, error) {
-	return a.run(ctx, network, &request{Allocator: a, endpoint: endpoint, seed: network + "/" + endpoint.Namespace + "/" + name}, wanted)
+// the parameter "name" instead. It also gives the endpoint one next hop of each of the given routes.
+func (a *Allocator) AllocateAs(ctx context.Context, network string, endpoint types.NamespacedName, name string, wanted []netip.Addr, routes ...model.NetworkRoute) ([]netip.Prefix, error) {
+	return a.run(ctx, network, &request{Allocator: a, endpoint: endpoint, routes: routes, seed: network + "/" + endpoint.Namespace + "/" + name}, wanted)
 }
 
 // Reserve is like Allocate, but reserves only the wanted addresses.
@@ -104,6 +105,9 @@ func (r *request) reserveAll(ctx context.Context, wanted []netip.Addr) (list []n
 	if err := r.checkWanted(wanted, has); err != nil {
 		return nil, err
 	}
+	if wanted, err = r.reserveNextHops(ctx, wanted, has); err != nil {
+		return nil, err
+	}
 	for i := range r.pool.families {
 		f := &r.pool.families[i]
 		ours := func(ip netip.Addr) bool { return r.pool.family(ip) != f }
@@ -130,12 +134,12 @@ func (r *request) reserveAll(ctx context.Context, wanted []netip.Addr) (list []n
 }
 
 // checkWanted returns an error if the endpoint may not have a wanted address. It keeps the addresses that it has
-// when the network gets an external port.
+// when the network gets an external port or a route.
 func (r *request) checkWanted(wanted, has []netip.Addr) error {
 	for _, ip := range wanted {
 		err := r.pool.Usable(ip)
 		if err == nil && !slices.Contains(has, ip) {
-			err = r.pool.grants(ip)
+			err = r.pool.grants(ip, r.endpoint.Namespace)
 		}
 		if err != nil {
 			return err

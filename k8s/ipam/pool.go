@@ -24,6 +24,10 @@ type Pool struct {
 	families [2]family
 	// external is true if the network shares its prefixes with the hosts behind an external port.
 	external bool
+	// nextHops holds the next hops of the network's routes, which only the routerNamespaces can get, on request.
+	// The value is true if the address would otherwise be allocatable.
+	nextHops         map[netip.Addr]bool
+	routerNamespaces []string
 }
 
 // family is the IPv4 or the IPv6 part of a Pool.
@@ -76,6 +80,7 @@ func PoolOf(n *v1alpha1.Network) (*Pool, error) {
 		}
 	}
 	p.fill(ranges, exclude)
+	p.setNextHopsAside(&n.Spec)
 	return p, nil
 }
 
@@ -146,9 +151,15 @@ func (p *Pool) Usable(a netip.Addr) error {
 	return nil
 }
 
-// grants returns an error if an endpoint may not ask for the address because a physical host may have it.
-func (p *Pool) grants(a netip.Addr) error {
-	if p.external && !p.Allocates(a) {
+// grants returns an error if an endpoint of the namespace may not ask for the address, because it is the next hop
+// of a route or because a physical host may have it.
+func (p *Pool) grants(a netip.Addr, namespace string) error {
+	inRange, nextHop := p.nextHops[a]
+	if nextHop && !slices.Contains(p.routerNamespaces, namespace) {
+		return fmt.Errorf("%s is the next hop of a route of network %s: ask for another address, or ask an administrator to add %s to the Network's spec.routerNamespaces",
+			a, p.network, namespace)
+	}
+	if p.external && !inRange && !p.Allocates(a) {
 		return fmt.Errorf("%s is left to the hosts behind the external port of network %s: ask for an address that is in the Network's spec.allocation.ranges and not excluded, or for none", a, p.network)
 	}
 	return nil

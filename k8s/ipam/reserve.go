@@ -34,7 +34,21 @@ type request struct {
 	created []*v1alpha1.Neighbor
 	// virtual is true if the request is for virtual addresses, which the endpoints of a namespace share.
 	virtual bool
+	// routes are those of which the endpoint must get one next hop each.
+	routes []model.NetworkRoute
 }
+
+// takenError reports who has a requested address. It wraps ErrTaken.
+type takenError struct {
+	ip             netip.Addr
+	holder, advice string
+}
+
+func (e *takenError) Error() string {
+	return fmt.Sprintf("%v: %s belongs to %s%s", ErrTaken, e.ip, e.holder, e.advice)
+}
+
+func (*takenError) Unwrap() error { return ErrTaken }
 
 // current reads the endpoint and returns the usable addresses that it already has. It returns none if the
 // endpoint does not exist or is being deleted.
@@ -99,7 +113,7 @@ func (r *request) reserve(ctx context.Context, ip netip.Addr, claimLearned bool)
 		case r.uid != "" && has.Status != nil && has.Status.Endpoint != nil && has.Status.Endpoint.UID == string(r.uid):
 			return nil
 		case has.Spec.Source == v1alpha1.SourceLearned || !sameName(has.Status, r.endpoint):
-			return fmt.Errorf("%w: %s belongs to %s: ask for another one, or for none", ErrTaken, ip, holder(has))
+			return &takenError{ip, holder(has), ": ask for another one, or for none"}
 		case time.Now().After(deadline):
 			return fmt.Errorf("%w: %s is bound on node %s to the deleted endpoint of this name: retry", ErrReleasing, ip, has.Status.ManagingNode)
 		}

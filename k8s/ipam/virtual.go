@@ -23,7 +23,7 @@ func (a *Allocator) ReserveVirtual(ctx context.Context, network string, endpoint
 		return err
 	}
 	for _, ip := range addresses {
-		err := r.pool.grants(ip)
+		err := r.pool.grants(ip, endpoint.Namespace)
 		if err == nil {
 			err = r.reserve(ctx, ip, true)
 		}
@@ -41,8 +41,7 @@ func (r *request) share(ip netip.Addr, has *v1alpha1.Neighbor) error {
 	if r.virtual && isVirtual(has) && has.Status.Endpoint.Namespace == r.endpoint.Namespace {
 		return nil
 	}
-	return fmt.Errorf("%w: %s belongs to %s, and only the endpoints of one namespace can share an address, if all list it as virtual: choose another one",
-		ErrTaken, ip, holder(has))
+	return &takenError{ip, holder(has), ", and only the endpoints of one namespace can share an address, if all list it as virtual: choose another one"}
 }
 
 func isVirtual(n *v1alpha1.Neighbor) bool {

@@ -77,7 +77,8 @@ type FDBEntryStatus struct {
 	// +optional
 	Segment Segment `json:"segment,omitempty"`
 	// Roles are the roles of the owning endpoint, if the binding is static. Other nodes need them to
-	// relay DHCP requests and Router Solicitations to the endpoint.
+	// relay DHCP requests and Router Solicitations to the endpoint. An endpoint that was
+	// written by hand with the address of a next hop also has the role router here.
 	// +kubebuilder:validation:MaxItems=2
 	// +listType=set
 	// +optional

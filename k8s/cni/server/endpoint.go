@@ -192,21 +192,29 @@ func (s *Server) allocate(ctx context.Context, r *cniapi.Request, o *podObjects,
 			return err
 		}
 	}
+	routes, err := nextHopRoutes(o.pod, a.Network, s.o.Source.Network)
+	if err == nil && a.Assigned {
+		err = checkCovered(routes, addrs(a.Addresses), "the IPAM plugin")
+	}
+	if err != nil {
+		return err
+	}
 	res, err := s.readReservation(ctx, r, o, a)
 	switch {
 	case err != nil:
 		return err
 	case res != nil:
+		res.routes = routes
 		if err := s.reserve(ctx, res, o.pod, a); err != nil {
 			return err
 		}
 		e.Spec.Reservation = res.key.Name
 		res.inheritSettings(&e.Spec)
 	case !a.Assigned:
-		if a.Addresses, err = s.o.Allocator.AllocateAs(ctx, a.Network, types.NamespacedName(keyOf(e)), e.Name, addrs(a.Addresses)); err != nil {
+		if a.Addresses, err = s.o.Allocator.AllocateAs(ctx, a.Network, types.NamespacedName(keyOf(e)), e.Name, addrs(a.Addresses), routes...); err != nil {
 			return retryLater("%v", err)
 		}
-	case network.External.Enabled() && len(network.Prefixes) > 0:
+	case network.External.Enabled() && len(network.Prefixes) > 0, slices.ContainsFunc(addrs(a.Addresses), network.IsNextHop):
 		// A tenant can configure the IPAM plugin, so its choice must pass the allocator's rules too.
 		if _, err := s.o.Allocator.Reserve(ctx, a.Network, types.NamespacedName(keyOf(e)), addrs(a.Addresses)); err != nil {
 			return retryLater("%v", err)

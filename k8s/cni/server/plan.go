@@ -65,6 +65,9 @@ func (s *Server) plan(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachme
 		if _, err := s.segmentIn(w.Network, pod, namespace); err != nil {
 			return nil, err
 		}
+		if _, err := nextHopRoutes(pod, w.Network, s.o.Source.Network); err != nil {
+			return nil, err
+		}
 		if _, err := virtualAddresses(pod, w.Network, s.o.Source.Network); err != nil {
 			return nil, err
 		}

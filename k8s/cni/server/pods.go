@@ -118,6 +118,7 @@ func (c *checker) checkAll(ctx context.Context) {
 			return
 		}
 	}
+	c.noteUnready()
 	// given holds the interfaces that each pod was given, by the pod's "namespace/name".
 	given := map[string][]attached{}
 	for _, r := range c.records.list() {
@@ -174,7 +175,7 @@ func stripPod(pod *corev1.Pod) *corev1.Pod {
 		}
 	}
 	for _, c := range pod.Status.Conditions {
-		if c.Type == corev1.PodReadyToStartContainers {
+		if c.Type == corev1.PodReadyToStartContainers || c.Type == corev1.ContainersReady {
 			out.Status.Conditions = append(out.Status.Conditions, corev1.PodCondition{Type: c.Type, Status: c.Status})
 		}
 	}

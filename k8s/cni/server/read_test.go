@@ -18,6 +18,7 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apisim"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/internal/model"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/source"
 )
@@ -29,7 +30,7 @@ func (noAddresses) ReserveVirtual(context.Context, string, types.NamespacedName,
 	return nil
 }
 
-func (noAddresses) AllocateAs(context.Context, string, types.NamespacedName, string, []netip.Addr) ([]netip.Prefix, error) {
+func (noAddresses) AllocateAs(context.Context, string, types.NamespacedName, string, []netip.Addr, ...model.NetworkRoute) ([]netip.Prefix, error) {
 	return nil, nil
 }
 

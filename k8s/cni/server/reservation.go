@@ -36,6 +36,8 @@ type reservation struct {
 	// seed is the name from which the first MAC and addresses are derived.
 	seed  string
 	claim *ipamClaim // claim is nil unless the pod names an IPAMClaim for the interface.
+	// routes are those for which the pod asks to be a next hop.
+	routes []model.NetworkRoute
 
 	// stored is the NetworkEndpoint that stores the reservation, or nil before the workload's first start.
 	stored *v1alpha1.NetworkEndpoint
@@ -263,13 +265,16 @@ func (s *Server) reserveAddresses(ctx context.Context, res *reservation, a *cnia
 		if i := slices.IndexFunc(wanted, func(ip netip.Addr) bool { return !slices.Contains(fixed, ip) }); i >= 0 {
 			return refuse("IPAMClaim %s/%s has the addresses %v but not %s: ask for no address, or delete the claim", res.claim.Namespace, res.claim.Name, fixed, wanted[i])
 		}
+		if err := checkCovered(res.routes, fixed, "IPAMClaim "+res.claim.Name); err != nil {
+			return err
+		}
 		if a.Addresses, err = s.o.Allocator.Reserve(ctx, a.Network, res.key, fixed); err != nil {
 			return retryLater("%v; the address is that of IPAMClaim %s, so delete the claim to get another", err, res.claim.Name)
 		}
 	case a.Assigned:
 		_, err = s.o.Allocator.Reserve(ctx, a.Network, res.key, wanted)
 	default:
-		a.Addresses, err = s.o.Allocator.AllocateAs(ctx, a.Network, res.key, res.seed, wanted)
+		a.Addresses, err = s.o.Allocator.AllocateAs(ctx, a.Network, res.key, res.seed, wanted, res.routes...)
 	}
 	switch {
 	case errors.Is(err, ipam.ErrTaken) && len(wanted) == 0:

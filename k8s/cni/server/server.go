@@ -30,8 +30,8 @@ import (
 type Allocator interface {
 	// AllocateAs reserves the wanted addresses for an endpoint. If the network has an IP family for which no
 	// address is wanted, AllocateAs chooses one, based on a hash of the string "name". It returns the
-	// addresses with the network's prefix length.
-	AllocateAs(ctx context.Context, network string, endpoint types.NamespacedName, name string, wanted []netip.Addr) ([]netip.Prefix, error)
+	// addresses with the network's prefix length. They include one next hop of each of the given routes.
+	AllocateAs(ctx context.Context, network string, endpoint types.NamespacedName, name string, wanted []netip.Addr, routes ...model.NetworkRoute) ([]netip.Prefix, error)
 	// Reserve is like AllocateAs, but reserves only the wanted addresses.
 	Reserve(ctx context.Context, network string, endpoint types.NamespacedName, wanted []netip.Addr) ([]netip.Prefix, error)
 	// ReserveVirtual reserves addresses that the endpoints of the endpoint's namespace share.
@@ -83,6 +83,7 @@ type Server struct {
 	// Each change closes the channel and replaces it with a new one.
 	endpointChange atomic.Pointer[chan struct{}]
 
+	unready      atomic.Pointer[map[model.EndpointKey]bool] // unready holds the results of Unready.
 	report       atomic.Pointer[Report]
 	taintProblem atomic.Pointer[string]
 }

@@ -1,0 +1,100 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	cniapi "picot.dev/picot/k8s/cni/api"
+)
+
+// nextHopKey is the Pod annotation that asks for one free next hop address of each listed route. An entry such as
+// "0.0.0.0/0" applies to all networks of the pod, and one such as "red=10.9.0.0/16" to the named network.
+const nextHopKey = v1alpha1.Group + "/next-hop-for"
+
+// nextHopRoutes returns the routes of one network for which a pod asks to be a next hop. It skips an address
+// family that the network lacks, so that one manifest fits all networks. The function lookUp returns a network by
+// its name.
+func nextHopRoutes(pod *metav1.ObjectMeta, network string, lookUp func(string) (model.Network, bool)) (routes []model.NetworkRoute, err error) {
+	invalid := func(format string, args ...any) error {
+		return refuse("annotation %s of Pod %s/%s: "+format, append([]any{nextHopKey, pod.Namespace, pod.Name}, args...)...)
+	}
+	text := strings.TrimSpace(pod.Annotations[nextHopKey])
+	if text == "" {
+		return nil, nil
+	}
+	n, _ := lookUp(network)
+	count := 0
+	for part := range strings.SplitSeq(text, ",") {
+		name, prefix, named := strings.Cut(strings.TrimSpace(part), "=")
+		if !named {
+			name, prefix = network, name
+		}
+		to, err := netip.ParsePrefix(prefix)
+		if err != nil {
+			return nil, invalid(`invalid entry %.80q: write it like "0.0.0.0/0, ::/0" or "red=10.9.0.0/16"`, part)
+		}
+		if _, ok := lookUp(name); !ok {
+			return nil, invalid("Network %.80q does not exist: correct the name", name)
+		}
+		if name != network {
+			continue
+		}
+		if count++; count > cniapi.MaxAddresses {
+			return nil, invalid("too many routes of Network %s: list at most %d, and only one of those with the same next hops", name, cniapi.MaxAddresses)
+		}
+		switch i := slices.IndexFunc(n.Routes, func(r model.NetworkRoute) bool { return r.To == to }); {
+		case !slices.Contains(n.RouterNamespaces, pod.Namespace):
+			return nil, invalid("Network %s does not let the pods of this namespace be next hops: ask an administrator to add %s to the Network's spec.routerNamespaces",
+				name, pod.Namespace)
+		case i >= 0:
+			routes = append(routes, n.Routes[i])
+		case len(n.Routes) == 0 || slices.ContainsFunc(n.Prefixes, func(p netip.Prefix) bool { return p.Addr().Is4() == to.Addr().Is4() }):
+			return nil, invalid("Network %s has no route to %s: add it to the Network's spec.routes, remove the entry, or write NETWORK=%s if it is meant for another network",
+				name, to, to)
+		}
+	}
+	if count > 0 && len(routes) == 0 {
+		return nil, invalid("Network %s has no prefix in the address family of these routes: list one of its spec.routes", network)
+	}
+	return routes, nil
+}
+
+// checkCovered returns an error unless the addresses, which the allocator did not choose, include a next hop of
+// each route. The argument source names where they come from.
+func checkCovered(routes []model.NetworkRoute, addresses []netip.Addr, source string) error {
+	for _, r := range routes {
+		if !slices.ContainsFunc(addresses, func(ip netip.Addr) bool { return slices.Contains(r.Via, ip) }) {
+			return refuse("annotation %s: %s has chosen the addresses %v, and none is a next hop of the route to %s: let picot allocate the addresses",
+				nextHopKey, source, addresses, r.To)
+		}
+	}
+	return nil
+}
+
+// Unready reports whether the kubelet has found the pod of a local endpoint not ready. It returns false if the
+// endpoint has no pod, or if the Server does not know the pod's state. Any goroutine may call it.
+func (s *Server) Unready(endpoint model.EndpointKey) bool {
+	unready := s.unready.Load()
+	return unready != nil && (*unready)[endpoint]
+}
+
+// noteUnready stores the result of [Server.Unready] for the endpoints of the recorded interfaces.
+func (c *checker) noteUnready() {
+	unready := map[model.EndpointKey]bool{}
+	for _, r := range c.records.list() {
+		if pod, ok := c.pods.Get(r.podKey()); ok && belongsTo(r, pod) {
+			unready[r.key()] = slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
+				return c.Type == corev1.ContainersReady && c.Status == corev1.ConditionFalse
+			})
+		}
+	}
+	c.unready.Store(&unready)
+}

@@ -1,0 +1,93 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ipam
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+)
+
+// setNextHopsAside removes the next hops of the network's routes from the allocatable addresses. There can be
+// thousands, so it passes over them in order, once for each range.
+func (p *Pool) setNextHopsAside(spec *v1alpha1.NetworkSpec) {
+	p.nextHops, p.routerNamespaces = map[netip.Addr]bool{}, spec.RouterNamespaces
+	for _, r := range spec.Routes {
+		for _, text := range r.Via {
+			if ip, err := netip.ParseAddr(string(text)); err == nil {
+				p.nextHops[ip] = p.Allocates(ip)
+			}
+		}
+	}
+	sorted := slices.SortedFunc(maps.Keys(p.nextHops), netip.Addr.Compare)
+	for i := range p.families {
+		f := &p.families[i]
+		var left []span
+		for _, s := range f.spans {
+			left = append(left, s)
+			for _, ip := range sorted {
+				if !ip.Less(s.first) && !s.last.Less(ip) {
+					last := len(left) - 1
+					left = append(left[:last], left[last].without(span{ip, ip})...)
+				}
+			}
+		}
+		f.spans, f.size = left, 0
+		for _, s := range left {
+			f.size += s.size()
+		}
+	}
+}
+
+// reserveNextHops reserves one next hop of each route, unless wanted contains one already. It returns wanted with
+// these addresses. The list "has" holds the addresses that the endpoint has now.
+func (r *request) reserveNextHops(ctx context.Context, wanted, has []netip.Addr) ([]netip.Addr, error) {
+	for _, route := range r.routes {
+		inRoute := func(ip netip.Addr) bool { return slices.Contains(route.Via, ip) }
+		if slices.ContainsFunc(wanted, inRoute) {
+			continue
+		}
+		if i := slices.IndexFunc(has, inRoute); i >= 0 {
+			wanted = append(slices.Clip(wanted), has[i])
+			continue
+		}
+		ip, err := r.reserveNextHop(ctx, route)
+		if err != nil {
+			return nil, err
+		}
+		wanted = append(slices.Clip(wanted), ip)
+	}
+	return wanted, nil
+}
+
+// reserveNextHop reserves the first free next hop of a route. It takes a learned address only if none is free.
+func (r *request) reserveNextHop(ctx context.Context, route model.NetworkRoute) (netip.Addr, error) {
+	var owners []string
+	for _, claimLearned := range []bool{false, true} {
+		owners = nil
+		for _, ip := range route.Via {
+			if r.pool.external && !r.pool.nextHops[ip] {
+				owners = append(owners, ip.String()+" is outside spec.allocation, and so is left to a host behind the external port")
+				continue
+			}
+			if err := r.pool.grants(ip, r.endpoint.Namespace); err != nil {
+				return ip, err
+			}
+			err := r.reserve(ctx, ip, claimLearned)
+			var taken *takenError
+			if !errors.As(err, &taken) {
+				return ip, err
+			}
+			owners = append(owners, fmt.Sprintf("%s belongs to %s", ip, taken.holder))
+		}
+	}
+	return netip.Addr{}, fmt.Errorf("%w among the next hops of the route to %s (%s): add an address to its via, or run fewer pods at once (maxSurge: 0)",
+		ErrFull, route.To, strings.Join(owners, ", "))
+}
