@@ -14,6 +14,7 @@ import (
 
 	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/linkmon"
+	"picot.dev/picot/internal/model"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	cniserver "picot.dev/picot/k8s/cni/server"
 	"picot.dev/picot/k8s/ipam"
@@ -40,6 +41,11 @@ func (a *Agent) podReport() cniserver.Report {
 		return cniserver.Report{}
 	}
 	return a.kube.cni.Report()
+}
+
+// podUnready reports whether the pod of a local endpoint is known not to be ready.
+func (a *Agent) podUnready(e model.EndpointKey) bool {
+	return a.kube != nil && a.kube.cni != nil && a.kube.cni.Unready(e)
 }
 
 // startUntainting starts a goroutine that removes the Node's startup taint when the agent is ready. It does

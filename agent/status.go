@@ -96,7 +96,7 @@ func routeStatus(s *table.Snapshot) []status.Route {
 		for _, r := range v.Routes {
 			for _, a := range r.Via {
 				router := v.Router(a)
-				row := status.Route{Network: v.Name, To: r.To.String(), Via: a.String(), State: router.State()}
+				row := status.Route{Network: v.Name, To: r.To.String(), Via: a.String(), State: router.State(), Reason: router.Reason}
 				if !router.MAC.IsZero() {
 					row.MAC, row.Where = router.MAC.String(), where(s, s.FDB(table.NetIndex(i), router.MAC.Uint64()))
 				}

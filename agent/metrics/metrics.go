@@ -34,7 +34,7 @@ type collector struct {
 	frames, bytes, drops, kernel, xdp, icmp, marked *prometheus.Desc
 	up, ready, snapshot, rounds, handed             *prometheus.Desc
 	fdb, neighbors, nextHops, rtt, probes           *prometheus.Desc
-	problems, problem, fill, udp                    *prometheus.Desc
+	problems, problem, fill, udp, routerAlive       *prometheus.Desc
 	portsUsed, portsMax, podsMissing                *prometheus.Desc
 	learning                                        learningMetrics
 	api                                             apiMetrics
@@ -75,6 +75,7 @@ func newCollector(desc describe) *collector {
 
 		portsUsed:   desc("ports_used", "Workload ports that the node's endpoints ask for."),
 		portsMax:    desc("ports_max", "Workload ports that the node can have: --max-ports."),
+		routerAlive: desc("route_next_hop_alive", "1 if a next hop of a Network's routes is alive, 0 if it is down or absent. picot show routes gives the reason.", "network", "address"),
 		podsMissing: desc("pods_missing_interfaces", "Running pods that lack an interface they asked for, or whose interface does not work."),
 	}
 }
@@ -154,6 +155,9 @@ func (m *collector) Collect(ch chan<- prometheus.Metric) {
 		}
 		counter(m.probes, n.Answered, n.Node, "answered")
 		counter(m.probes, n.Lost, n.Node, "lost")
+	}
+	for _, h := range s.NextHops {
+		gauge(m.routerAlive, number(h.State == "alive"), h.Network, h.Address)
 	}
 	gauge(m.ready, number(s.Ready))
 	gauge(m.snapshot, float64(s.Snapshot))

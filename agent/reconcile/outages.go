@@ -204,6 +204,7 @@ func (r *Reconciler) mtuMismatches(overhead int) (texts []string) {
 // Problems returns a message for each fault that does not make the agent unready.
 func (r *Reconciler) Problems() []string {
 	all := append(r.locatorProblems(), r.externals.problems()...)
+	all = append(all, r.tables.nextHopProblems()...)
 	if err := r.udp.backoff.err; err != nil {
 		all = append(all, err.Error())
 	}

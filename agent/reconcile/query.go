@@ -82,20 +82,21 @@ func (t *tables) setAnswer(q srv6.Question, value uint32) { t.dirty = t.SetAnswe
 
 // NextQuery returns the time at which Query has work, or zero if it has none.
 func (r *Reconciler) NextQuery(now time.Time) time.Time {
-	if len(r.queries.all) == 0 {
+	if len(r.queries.all) == 0 && !r.hops.busy() {
 		return time.Time{}
 	}
 	return cmp.Or(r.queries.next, now)
 }
 
-// Query reads the answers that have arrived, and sends the questions again. It does nothing before the time
-// that NextQuery returns, and reports whether it ran.
+// Query reads the answers that have arrived, checks the next hops of routes, and sends the questions again. It
+// does nothing before the time that NextQuery returns, and reports whether it ran.
 func (r *Reconciler) Query(now time.Time) (ran bool) {
 	if next := r.NextQuery(now); next.IsZero() || now.Before(next) {
 		return false
 	}
 	r.queries.next = now.Add(QueryEvery)
 	r.peers.receive(now)
+	r.hops.round(now)
 	r.queries.sendRound(now)
 	return true
 }

@@ -56,6 +56,8 @@ type Config struct {
 	// NodeDown is called with true when another node neither renews its Lease nor answers probes, and with
 	// false when that node recovers.
 	NodeDown func(node string, down bool)
+	// Unready, if it is not nil, reports whether the pod of a local endpoint is known not to be ready.
+	Unready func(model.EndpointKey) bool
 }
 
 // Reconciler owns a node's ports, uplinks, routes and tables.
@@ -72,6 +74,7 @@ type Reconciler struct {
 	peers     *peers
 	queries   *queries
 	externals *externals
+	hops      *hopChecker
 	drops     recentDrops
 	remote    remoteNodes
 
@@ -110,6 +113,7 @@ func New(c Config) *Reconciler {
 	r.queries = &queries{peers: r.peers, all: map[Asked]*question{}, sent: map[uint32]query{}}
 	r.peers.onOther = r.queries.receive
 	r.externals = &externals{Reconciler: r, all: map[string]*externalPort{}}
+	r.hops = &hopChecker{config: &r.config, tables: r.tables, queries: r.queries, log: c.Log}
 	r.nodes = newNodes(&r.config, r.tables, r.ups, r.udp)
 	r.ups.create(r)
 	return r
@@ -132,6 +136,7 @@ func DataPathOf(e *fastpath.Engine) DataPath {
 // SetDataPath sets the engine that receives the sockets and the table snapshots.
 func (r *Reconciler) SetDataPath(d DataPath) {
 	r.engine, r.announcer.engine, r.peers.engine = d.Engine, d.Sender, d.Prober
+	r.hops.engine, r.hops.started = d.Sender, time.Now()
 	r.ports.sockets, r.ups.sockets, r.udp.sockets = d.Sockets, d.Sockets, d.Sockets
 }
 

@@ -192,5 +192,6 @@ func (r *Reconciler) Status() status.Status {
 	s.UDP = r.udpStatus()
 	r.nodeStatus(&s)
 	s.External = r.externals.status()
+	s.NextHops = r.tables.nextHopStatus()
 	return s
 }

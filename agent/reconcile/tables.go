@@ -32,7 +32,9 @@ type tables struct {
 	// only the entries of that port.
 	bound   map[model.EndpointKey]map[model.Key]bool
 	members members
-	with6   int // the number of networks that have an IPv6 prefix
+	// nextHops holds the next hops of each network that has routes.
+	nextHops map[string]*networkHops
+	with6    int // the number of networks that have an IPv6 prefix
 
 	learningEnabled bool // true if the agent learns bindings from traffic, which it does not with --manifests
 	function        uint16
@@ -58,7 +60,7 @@ func newTables(self string, function uint16, key packet.HashKey) *tables {
 		Builder: b, last: b.Snapshot(), self: self, state: model.NewState(), function: function, hashKey: key,
 		ids: map[string]table.NetworkID{}, ports: map[model.EndpointKey]table.Port{}, hops: map[string]nodePath{},
 		bound: map[model.EndpointKey]map[model.Key]bool{}, members: members{}, failures: map[string]error{},
-		stale: map[string]liveness{}, transports: map[string]*nodeTransport{},
+		nextHops: map[string]*networkHops{}, stale: map[string]liveness{}, transports: map[string]*nodeTransport{},
 	}
 }
 

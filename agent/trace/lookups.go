@@ -23,6 +23,10 @@ func (x *run) explainLookups(net table.NetIndex) {
 	if stage == walk.StageValidate {
 		return
 	}
+	if answersCheck(t) {
+		x.step("next hop", "the answer shows the agent that the next hop is alive")
+		return
+	}
 	if t.ToAgent {
 		x.step("dhcp", "the worker passes the request to the agent")
 		return
@@ -44,6 +48,11 @@ func (x *run) explainLookups(net table.NetIndex) {
 	}
 	x.explainIsolation(net, t.FDB)
 	x.explainPath(t.FDB)
+}
+
+// answersCheck reports whether the frame is a next hop's answer to the agent's ARP request or Neighbor Solicitation.
+func answersCheck(t *walk.Trace) bool {
+	return t.ToAgent && (t.Message.Op == arpnd.ARPReply || t.Message.Op == arpnd.NA)
 }
 
 // explainRelay adds a step to the trace's result if a broadcast or multicast is relayed as unicast.

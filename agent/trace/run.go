@@ -213,7 +213,7 @@ func (x *run) conclude() {
 		}
 	case walk.Answered:
 		r.Meaning = "picot answers on the port that the frame came from"
-		if t.ToAgent {
+		if t.ToAgent && !answersCheck(t) {
 			x.note("not checked: the contents of the request; the agent ignores one that is invalid or names another server")
 		}
 	case walk.Local:

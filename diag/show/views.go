@@ -115,9 +115,9 @@ func printNeighbors(w io.Writer, s []status.Neighbor) {
 }
 
 func printRoutes(w io.Writer, s []status.Route) {
-	fmt.Fprintln(w, "NETWORK\tTO\tVIA\tSTATE\tMAC\tWHERE")
+	fmt.Fprintln(w, "NETWORK\tTO\tVIA\tSTATE\tMAC\tWHERE\tREASON")
 	for _, r := range s {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", r.Network, r.To, r.Via, r.State, cmp.Or(r.MAC, "-"), cmp.Or(r.Where, "-"))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", r.Network, r.To, r.Via, r.State, cmp.Or(r.MAC, "-"), cmp.Or(r.Where, "-"), cmp.Or(r.Reason, "-"))
 	}
 }
 

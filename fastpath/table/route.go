@@ -5,6 +5,7 @@ package table
 import (
 	"net/netip"
 	"slices"
+	"sync/atomic"
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
@@ -16,6 +17,12 @@ type Router struct {
 	Address netip.Addr
 	MAC     packet.MAC // zero if no host is accepted as this next hop
 	Alive   bool
+	// LastResort is true if the next hop gets packets although it is not alive, while its route has none that is.
+	LastResort bool
+	Reason     string // explains the state to the user
+	// Heard, if it is not nil, is set to true by a worker that receives an ARP reply or a Neighbor Advertisement
+	// from the next hop to the gateway. The agent clears it.
+	Heard *atomic.Bool
 
 	seed uint64 // the hash of Address, which is the same on all nodes
 }
@@ -72,8 +79,8 @@ func (v *NetworkView) LeadsTo(r Route, mac packet.MAC) bool {
 	return false
 }
 
-// Choose returns the next hop of r for the flow with the given hash, or nil if none is alive. The caller must
-// not modify the result.
+// Choose returns the next hop of r for the flow with the given hash, or nil if none is alive or a last
+// resort. The caller must not modify the result.
 //
 // Each next hop scores each flow, and the highest score wins (rendezvous hashing, RFC 2991 section 4). So a
 // next hop that fails or is added changes the choice only for the flows that it loses or wins.
@@ -82,7 +89,11 @@ func (v *NetworkView) Choose(r Route, flow uint64) *Router {
 	var highest uint64
 	for _, i := range v.via(r) {
 		h := &v.routers[i]
-		if score := packet.Scramble(flow ^ h.seed); h.Alive && score >= highest {
+		score := packet.Scramble(flow^h.seed) >> 1
+		if h.Alive {
+			score |= 1 << 63
+		}
+		if (h.Alive || h.LastResort) && score >= highest {
 			best, highest = h, score
 		}
 	}
@@ -119,7 +130,8 @@ func (n *network) compileRouters() []Router {
 	}
 	for _, r := range n.routers {
 		if i, ok := slices.BinarySearchFunc(n.spec.NextHops, r.Address, netip.Addr.Compare); ok {
-			out[i].MAC, out[i].Alive = r.MAC, r.Alive && !r.MAC.IsZero()
+			r.Alive, r.LastResort, r.seed = r.Alive && !r.MAC.IsZero(), r.LastResort && !r.MAC.IsZero(), out[i].seed
+			out[i] = r
 		}
 	}
 	return out

@@ -58,6 +58,10 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 		f.Drop(ReasonRARP)
 		return
 	}
+	if w.noteNextHop(s, p, in.network, m) {
+		f.Verdict, f.ToAgent = Answered, true
+		return
+	}
 	*v = arpnd.View{GatewayMAC: in.network.ServerMAC()}
 	if arpnd.NeedsView(m) {
 		if in.network.IsServerIP(m.Target) {

@@ -34,6 +34,8 @@ type Status struct {
 	Frames    Frames   `json:"frames"`
 	FDBSize   int      `json:"fdbSize"`
 	Neighbors int      `json:"neighbors"`
+	// NextHops lists the next hops of the routes of the networks in which the node has a port.
+	NextHops []NextHop `json:"nextHops,omitempty"`
 	// PortsUsed is the number of workload ports that the node's endpoints need. MaxPorts is the limit, set by
 	// --max-ports.
 	PortsUsed int `json:"portsUsed"`
@@ -249,9 +251,21 @@ type Route struct {
 	Via     string `json:"via"`
 	// State is "alive" or "down", or "absent" if no host that may be a next hop has the address.
 	State string `json:"state"`
-	MAC   string `json:"mac,omitempty"`
+	// Reason explains the state.
+	Reason string `json:"reason,omitempty"`
+	MAC    string `json:"mac,omitempty"`
 	// Where is the location of the next hop: the device name of a local port, or the name of another node.
 	Where string `json:"where,omitempty"`
+}
+
+// NextHop is one address in the routes of a network.
+type NextHop struct {
+	Network string `json:"network"`
+	Address string `json:"address"`
+	// State is "alive" or "down", or "absent" if no host that may be a next hop has the address.
+	State string `json:"state"`
+	// Reason explains the state.
+	Reason string `json:"reason"`
 }
 
 // Socket is the status of one AF_XDP socket.

@@ -1,0 +1,200 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package reconcile
+
+import (
+	"log/slog"
+	"slices"
+	"time"
+
+	"picot.dev/picot/arpnd"
+	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+)
+
+// This file finds out which next hops are alive, without the API server. In each round of queries, the node that
+// has a next hop's port sends the host an ARP request or a Neighbor Solicitation. All other nodes with a port in
+// the network ask that node for the result.
+//
+//	failure                  all nodes know within
+//	port down or deleted     3 rounds: 0.75 s
+//	host does not answer     maxMissed + 3 rounds: 2.25 s
+//	node does not answer     maxMissed + 1 rounds: 1.75 s
+
+const (
+	// startRounds is the number of answers, about two seconds' worth, that a new or recovered next hop must give
+	// before it takes flows from others. A kernel answers before the router on it has started, and a host that
+	// keeps failing must not move flows back and forth.
+	startRounds = 8
+	// startGrace is how long a starting agent waits for the first answer of another node, because its own uplinks
+	// and next hops may not work yet.
+	startGrace = 5 * time.Second
+)
+
+// hopCheck is the progress of the checks of one next hop on one node.
+type hopCheck struct {
+	node   string // the node that has the next hop's port
+	sawUp  bool   // true if the port, which is on this node, has been up
+	missed int    // the number of rounds since the last result
+	passed int    // the number of answers since the last failure
+}
+
+// hopChecker checks the next hops of all networks.
+type hopChecker struct {
+	config   *Config
+	tables   *tables
+	queries  *queries
+	engine   Sender
+	log      *slog.Logger
+	started  time.Time              // the time at which the data path was set
+	answered map[srv6.Question]bool // the questions for which the tables hold an answer
+}
+
+// busy reports whether the checker needs rounds.
+func (c *hopChecker) busy() bool { return len(c.tables.nextHops) > 0 || len(c.answered) > 0 }
+
+// round evaluates the last check of each next hop, and starts the next one.
+func (c *hopChecker) round(now time.Time) {
+	t := c.tables
+	var asked []Asked
+	stale := c.answered
+	c.answered = map[srv6.Question]bool{}
+	for name, x := range t.nextHops {
+		n := t.state.Networks[name]
+		net, known := t.last.NetworkByID(table.NetworkID(n.ID))
+		watched := known && slices.ContainsFunc(t.last.Ports, func(p table.Port) bool { return p.ID != 0 && p.Net == net })
+		differs := watched != x.watched
+		x.watched = watched
+		for _, h := range x.all {
+			was := h.state
+			switch {
+			case !was.accepted():
+			case watched:
+				asked = c.check(now, &n, net, h, asked)
+			default:
+				h.state, h.check = hopUnchecked, hopCheck{}
+			}
+			if h.state != was {
+				differs = true
+				c.logChange(name, x, h, was)
+			}
+		}
+		if differs {
+			t.setNextHops(&n, x)
+		}
+	}
+	for q := range stale {
+		if !c.answered[q] {
+			t.setAnswer(q, 0)
+		}
+	}
+	c.queries.ask(srv6.AskNextHop, asked)
+}
+
+func (c *hopChecker) logChange(network string, x *networkHops, h *nextHop, was hopState) {
+	switch {
+	case h.state == hopAlive:
+		c.log.Info("a next hop is alive", "network", network, "address", h.address)
+	case !h.state.undecided() && (was == hopAlive || was.undecided()):
+		c.log.Warn("a next hop is down", "network", network, "address", h.address, "reason", x.reason(h))
+	}
+}
+
+// check updates the state of one next hop. If the next hop is on another node, check appends the question for that
+// node to asked.
+func (c *hopChecker) check(now time.Time, n *model.Network, net table.NetIndex, h *nextHop, asked []Asked) []Asked {
+	s := c.tables.last
+	// A local endpoint has no entry in the forwarding table while its port is not attached.
+	node, target := c.config.NodeName, s.FDB(net, h.mac.Uint64())
+	if target.Kind() == table.KindRemote {
+		node = s.Node(target).Name
+	}
+	if node != h.check.node {
+		// A next hop that migrates stays alive, but a failure on its former node no longer counts.
+		if h.check = (hopCheck{node: node}); h.state != hopAlive {
+			h.state = hopUnchecked
+		}
+	}
+	q := srv6.Question{Kind: srv6.AskNextHop, Network: n.ID, IP: packet.IPFromAddr(h.address)}
+	if node != c.config.NodeName {
+		h.follow(c.queries.answer(Asked{node, q}), now.Sub(c.started) < startGrace)
+		return append(asked, Asked{node, q})
+	}
+	var port *table.Port
+	if target.Kind() == table.KindLocal {
+		port = s.Port(target)
+	}
+	up := port != nil && !port.Down
+	h.observe(up, h.heard.Swap(false), c.config.Unready != nil && c.config.Unready(h.owner))
+	if up {
+		c.solicit(n, port, h)
+	}
+	c.tables.setAnswer(q, uint32(h.state))
+	c.answered[q] = true
+	return asked
+}
+
+// follow sets the state of a next hop on another node from that node's answer.
+func (h *nextHop) follow(a Answer, justStarted bool) {
+	switch {
+	case !a.Received && justStarted:
+	case a.Silent():
+		h.state = hopNodeSilent
+	case a.Value >= uint32(hopUnchecked) && a.Value <= uint32(hopNoAnswer):
+		h.state, h.check.missed = hopState(a.Value), 0
+	case a.Received:
+		// The other agent may have just started, or may learn of the route or the binding a moment later.
+		if h.check.missed++; h.check.missed > 2*maxMissed {
+			h.state = hopNotThere
+		}
+	}
+}
+
+// observe sets the state of a next hop on this node from the result of one round.
+func (h *nextHop) observe(up, heard, unready bool) {
+	k := &h.check
+	k.sawUp = k.sawUp || up
+	if heard && up {
+		k.missed, k.passed = 0, k.passed+1
+	} else {
+		k.missed++
+	}
+	switch {
+	// A port that has never been up gets some time, because a starting agent attaches its ports one by one.
+	case !up && (k.sawUp || k.missed > maxMissed):
+		h.state, k.passed = hopPortDown, 0
+	case up && k.missed >= maxMissed:
+		h.state, k.passed = hopNoAnswer, 0
+	case k.missed > 0:
+	// A pod's readiness only delays its first packets. It takes none away, because the pod's kernel still forwards
+	// while a container restarts or a readiness probe is slow.
+	case h.state == hopAlive:
+	case unready:
+		h.state = hopUnready
+	case k.passed >= startRounds:
+		h.state = hopAlive
+	default:
+		h.state = hopStarting
+	}
+}
+
+// solicit sends a next hop a unicast ARP request or Neighbor Solicitation from the gateway. A worker sets h.heard
+// when the host answers.
+func (c *hopChecker) solicit(n *model.Network, port *table.Port, h *nextHop) {
+	var frame [arpnd.ProbeLen]byte
+	size := arpnd.BuildProbe(frame[:], proberFor(n, h), packet.IPFromAddr(h.address), h.mac)
+	// A frame that cannot be sent counts as unanswered, because the queue to a frozen guest fills up.
+	_ = c.engine.Send(port.ID.Index(), frame[:size])
+}
+
+// proberFor returns the source addresses for a request to a next hop. It takes only a gateway address in the next
+// hop's own prefix, because the host may have no route to any other.
+func proberFor(n *model.Network, h *nextHop) arpnd.Prober {
+	p := arpnd.Prober{MAC: n.Gateway.MAC}
+	if i := slices.IndexFunc(n.Gateway.Addresses, n.PrefixOf(h.address).Contains); i >= 0 {
+		p.IP = packet.IPFromAddr(n.Gateway.Addresses[i])
+	}
+	return p
+}
