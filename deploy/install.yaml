@@ -273,7 +273,8 @@ spec:
               roles:
                 description: |-
                   Roles are the roles of the owning endpoint, if the binding is static. Other nodes need them to
-                  relay DHCP requests and Router Solicitations to the endpoint.
+                  relay DHCP requests and Router Solicitations to the endpoint. An endpoint that was
+                  written by hand with the address of a next hop also has the role router here.
                 items:
                   description: Role is a service that a workload may offer in its
                     network.
