@@ -89,16 +89,15 @@ func (r *Reconciler) NextQuery(now time.Time) time.Time {
 }
 
 // Query reads the answers that have arrived, checks the next hops of routes, and sends the questions again. It
-// does nothing before the time that NextQuery returns, and reports whether it ran.
-func (r *Reconciler) Query(now time.Time) (ran bool) {
+// does nothing before the time that NextQuery returns.
+func (r *Reconciler) Query(now time.Time) {
 	if next := r.NextQuery(now); next.IsZero() || now.Before(next) {
-		return false
+		return
 	}
 	r.queries.next = now.Add(QueryEvery)
 	r.peers.receive(now)
 	r.hops.round(now)
 	r.queries.sendRound(now)
-	return true
 }
 
 func (q *queries) ask(kind srv6.QuestionKind, asked []Asked) {
