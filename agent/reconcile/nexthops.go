@@ -63,7 +63,10 @@ type nextHop struct {
 type networkHops struct {
 	all  []*nextHop          // in the order of [model.Network.NextHops]
 	macs map[packet.MAC]bool // the MACs in the Neighbors of the next hops
-	// watched is true while this node has a port in the network. Only then does it check the next hops.
+	// local is true if an endpoint of this node has the address of a next hop, even if its port is gone.
+	local bool
+	// watched is true while this node has such an endpoint or a port in the network. Only then does it check the
+	// next hops.
 	watched  bool
 	problems []string
 }
@@ -117,6 +120,7 @@ func (t *tables) resolveNextHops(network string) {
 		if neighbor != nil && !neighbor.MAC.IsZero() {
 			fdb, x.macs[neighbor.MAC] = t.state.FDB[model.MACKey(network, neighbor.MAC)], true
 		}
+		x.local = x.local || fdb != nil && fdb.Static && fdb.Node == t.self
 		switch {
 		case fdb == nil:
 			*h = nextHop{address: a, heard: h.heard, state: hopAbsent}

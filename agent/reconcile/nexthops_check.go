@@ -64,7 +64,7 @@ func (c *hopChecker) round(now time.Time) {
 	for name, x := range t.nextHops {
 		n := t.state.Networks[name]
 		net, known := t.last.NetworkByID(table.NetworkID(n.ID))
-		watched := known && slices.ContainsFunc(t.last.Ports, func(p table.Port) bool { return p.ID != 0 && p.Net == net })
+		watched := known && (x.local || slices.ContainsFunc(t.last.Ports, func(p table.Port) bool { return p.ID != 0 && p.Net == net }))
 		differs := watched != x.watched
 		x.watched = watched
 		for _, h := range x.all {
@@ -155,7 +155,9 @@ func (h *nextHop) follow(a Answer, justStarted bool) {
 // observe sets the state of a next hop on this node from the result of one round.
 func (h *nextHop) observe(up, heard, unready bool) {
 	k := &h.check
-	k.sawUp = k.sawUp || up
+	if up && !k.sawUp {
+		k.sawUp, k.missed = true, 0
+	}
 	if heard && up {
 		k.missed, k.passed = 0, k.passed+1
 	} else {
@@ -164,7 +166,7 @@ func (h *nextHop) observe(up, heard, unready bool) {
 	switch {
 	// A port that has never been up gets some time, because a starting agent attaches its ports one by one.
 	case !up && (k.sawUp || k.missed > maxMissed):
-		h.state, k.passed = hopPortDown, 0
+		h.state, k.missed, k.passed = hopPortDown, 0, 0
 	case up && k.missed >= maxMissed:
 		h.state, k.passed = hopNoAnswer, 0
 	case k.missed > 0:
