@@ -227,6 +227,9 @@ func (e *Election) keep(f *Facts) *external.Lease {
 	case !f.Listed:
 		return nil
 	case !f.Selected || e.faulty > settleFor:
+		if f.Lease.Node != "" && f.Lease.Node != e.self {
+			return nil // a restored Lease names another node, and the candidates replace it
+		}
 		return &external.Lease{Holder: model.Holder{Term: e.holder.Term + 1}, Reason: e.reason(f)}
 	case e.round < e.doubtUntil:
 		return nil

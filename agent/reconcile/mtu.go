@@ -30,7 +30,7 @@ func oversizedPorts(ports map[string]*port, f *remoteNodes) []string {
 	var example *port
 	count := 0
 	for _, p := range ports {
-		if f.udpNode == "" || p.mtu <= f.udpPacket {
+		if f.udpNode == "" || p.mtu <= f.udpPacket || p.key.IsExternal() {
 			continue
 		}
 		if count++; example == nil || p.link.Name < example.link.Name {

@@ -57,7 +57,7 @@ func (p *ports) hasWrongDriver(a *port, e model.Endpoint) bool {
 
 // maxMTU returns the largest MTU that the port's driver supports on the running kernel.
 func (p *ports) maxMTU(a *port) int {
-	if a.usesPacket() {
+	if a.driver() == status.DriverPacket {
 		return fastpath.MaxMTU
 	}
 	return p.config.MaxMTU

@@ -1,0 +1,192 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package election
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/external"
+)
+
+// node is a simulated node with its agent.
+type node struct {
+	name     string
+	election *Election // nil while no agent runs
+	selected bool
+	fault    string
+	noAPI    bool
+	island   int // only nodes on the same island reach each other
+	peers    []string
+
+	lease         external.Lease // the node's cache of the Lease
+	listed, open  bool
+	asked, before []string // the nodes that it asked in the last round, and in the round before
+	opens         int
+	announcements int
+}
+
+// cluster simulates the nodes and the Lease, one round at a time.
+type cluster struct {
+	t       *testing.T
+	network string
+	nodes   []*node
+	byName  map[string]*node
+	lease   external.Lease
+	writes  int // the number of attempted writes of the Lease
+	version int
+	// mostActive is the largest number of nodes that had the port open at the same time.
+	mostActive int
+}
+
+// newCluster starts a cluster in which all nodes are selected, and waits for its first holder. The name of the
+// network changes the order in which the candidates act.
+func newCluster(t *testing.T, network string, size int) *cluster {
+	c := &cluster{t: t, network: network, byName: map[string]*node{}}
+	for i := range size {
+		n := &node{name: fmt.Sprintf("node%03d", i), selected: true}
+		for j := range size {
+			if j != i {
+				n.peers = append(n.peers, fmt.Sprintf("node%03d", j))
+			}
+		}
+		c.nodes, c.byName[n.name] = append(c.nodes, n), n
+		c.start(n, model.Holder{})
+	}
+	c.settles(4 * time.Second)
+	c.run(5 * time.Second)
+	return c
+}
+
+func (c *cluster) start(n *node, saved model.Holder) {
+	n.election, n.lease, n.listed, n.open, n.asked, n.before = New(c.network, n.name, saved), external.Lease{}, false, false, nil, nil
+}
+
+// kill ends a node's agent, and returns the holder that the agent has saved.
+func (c *cluster) kill(n *node) model.Holder {
+	saved := n.election.Holder()
+	n.election, n.open = nil, false
+	return saved
+}
+
+func (c *cluster) store(l external.Lease) {
+	c.version++
+	c.lease, c.lease.Version = l, strconv.Itoa(c.version)
+}
+
+// step runs one round on all nodes. They all see the Lease of the round's start, so their writes can conflict.
+func (c *cluster) step() {
+	watched := c.lease
+	for _, n := range c.nodes {
+		if n.election == nil {
+			continue
+		}
+		if !n.noAPI {
+			n.lease, n.listed = watched, true
+		}
+		a := n.election.Step(c.facts(n))
+		if a.Write != nil && !n.noAPI {
+			c.write(n, *a.Write)
+		}
+		if a.Open && !n.open {
+			n.opens++
+		}
+		if a.Announce {
+			n.announcements++
+		}
+		n.open, n.asked, n.before = a.Open, a.Ask, n.asked
+	}
+	c.mostActive = max(c.mostActive, len(c.active()))
+}
+
+func (c *cluster) facts(n *node) Facts {
+	f := Facts{
+		Lease: n.lease, Listed: n.listed, Selected: n.selected, Fault: n.fault, Open: n.open, Members: true,
+		Peers: n.peers, Alive: func(string) bool { return true }, Answers: map[string]Answer{},
+	}
+	for _, name := range n.asked {
+		// The first answer takes two rounds: one to send the query, and one to read the reply.
+		if m := c.byName[name]; m.election != nil && m.island == n.island && slices.Contains(n.before, name) {
+			state, holder := Answer{Holder: m.election.Holder(), Active: m.open}.Encode()
+			f.Answers[name] = Decode(state, holder, []string{n.name}, f.Peers)
+		}
+	}
+	return f
+}
+
+// write applies the rules of the API server and of the admission policy picot-lease.
+func (c *cluster) write(n *node, l external.Lease) {
+	if c.writes++; n.lease.Version != c.lease.Version {
+		return
+	}
+	foreign := l.Node != n.name && l.Node != "" || l.Node == "" && c.lease.Node != "" && c.lease.Node != n.name
+	if foreign && l.Holder != c.lease.Holder {
+		c.t.Fatalf("%s replaces %+v by %+v, which the admission policy refuses", n.name, c.lease, l)
+	}
+	c.store(l)
+}
+
+func (c *cluster) run(d time.Duration) {
+	for range d / Round {
+		c.step()
+	}
+}
+
+func (c *cluster) active() []*node {
+	return slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return !n.open })
+}
+
+// holder returns the node that the Lease names.
+func (c *cluster) holder() *node { return c.byName[c.lease.Node] }
+
+// other returns a node that the Lease does not name.
+func (c *cluster) other() *node {
+	return c.nodes[slices.IndexFunc(c.nodes, func(n *node) bool { return n != c.holder() })]
+}
+
+// settles waits until the Lease's holder is the only active node and all running agents follow it. It ignores the
+// given nodes.
+func (c *cluster) settles(within time.Duration, except ...*node) {
+	c.t.Helper()
+	for range within / Round {
+		c.step()
+		if h := c.holder(); h != nil && h.open && !slices.Contains(except, h) && !slices.ContainsFunc(c.nodes, func(n *node) bool {
+			return n.election != nil && !slices.Contains(except, n) && (n.election.Holder() != c.lease.Holder || n.open && n != h)
+		}) {
+			return
+		}
+	}
+	c.t.Fatalf("the nodes do not agree on one holder after %v: the Lease is %+v, and %d nodes are active", within, c.lease, len(c.active()))
+}
+
+// stays runs the cluster for half a minute, in which the node h must stay active in the same term. It returns the
+// number of attempted writes.
+func (c *cluster) stays(h *node) (writes int) {
+	c.t.Helper()
+	term, writes := h.election.Holder(), c.writes
+	for i := range 30 * time.Second / Round {
+		if c.step(); !h.open || h.election.Holder() != term || c.lease.Term > term.Term {
+			c.t.Fatalf("after %v, %s is active: %t, and the Lease is %+v; want the term %d to last", i*Round, h.name, h.open, c.lease, term.Term)
+		}
+	}
+	return c.writes - writes
+}
+
+// quiet is like stays, and also allows no write.
+func (c *cluster) quiet(h *node) {
+	c.t.Helper()
+	c.run(time.Second)
+	if writes := c.stays(h); writes > 0 {
+		c.t.Fatalf("%d writes of the Lease, want none", writes)
+	}
+}
+
+func (c *cluster) setAPI(up bool) {
+	for _, n := range c.nodes {
+		n.noAPI = !up
+	}
+}
