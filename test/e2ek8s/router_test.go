@@ -1,0 +1,300 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"picot.dev/picot/internal/lab/testnet"
+)
+
+// connectCluster gives a pod the interface eth0 and default routes, as the cluster's own CNI plugin would. The pod's
+// addresses are 10.88.NUMBER.2 and fd88:NUMBER::2.
+func connectCluster(t *testing.T, s *sandbox, outside *testnet.NS, number int) {
+	ends := func(host int) []string {
+		return []string{fmt.Sprintf("10.88.%d.%d/24", number, host), fmt.Sprintf("fd88:%d::%d/64", number, host)}
+	}
+	testnet.Veth(t, testnet.End{NS: s.NS, Name: "eth0", Addrs: ends(2)}, testnet.End{NS: outside, Name: s.name, Addrs: ends(1)})
+	s.IP(t, fmt.Sprintf("route add default via 10.88.%d.1", number))
+	s.IP(t, fmt.Sprintf("route add default via fd88:%d::1", number))
+}
+
+// startRouter runs picot router with the rights of the example's container, and waits until it is ready.
+func startRouter(t *testing.T, s *sandbox, args ...string) *exec.Cmd {
+	cmd := s.Start(t, "unshare", append([]string{"--mount", "sh", "-ec", `mount -n --bind -o ro /proc/sys /proc/sys
+exec setpriv --no-new-privs --bounding-set=-all,+net_admin "$0" router "$@"`, picot}, args...)...)
+	testnet.Eventually(t, 0, "the router to be ready", func() error {
+		return s.Do(func() error {
+			c, err := net.Dial("tcp", "127.0.0.1:9417")
+			if err == nil {
+				c.Close()
+			}
+			return err
+		})
+	})
+	return cmd
+}
+
+// stream is a TCP connection of which the test has both ends.
+type stream struct{ client, server net.Conn }
+
+// openStream listens at an address in the namespace "to", and dials until a connection is made.
+func openStream(t *testing.T, from, to *testnet.NS, dialled, listening string) (s stream) {
+	t.Helper()
+	var l net.Listener
+	testnet.Must(t, to.Do(func() (err error) { l, err = net.Listen("tcp", listening); return err }))
+	defer l.Close()
+	testnet.Eventually(t, 0, "a connection to "+dialled, func() error {
+		return from.Do(func() (err error) { s.client, err = net.DialTimeout("tcp", dialled, time.Second); return err })
+	})
+	t.Cleanup(func() { s.client.Close() })
+	// An attempt that timed out may have left a connection behind, which ends without data.
+	_, err := s.client.Write([]byte{1})
+	testnet.Must(t, err, l.(*net.TCPListener).SetDeadline(time.Now().Add(testnet.Patience)))
+	for {
+		c, err := l.Accept()
+		testnet.Must(t, err)
+		t.Cleanup(func() { c.Close() })
+		testnet.Must(t, c.SetDeadline(time.Now().Add(testnet.Patience)))
+		if _, err := c.Read(make([]byte, 1)); err == nil {
+			s.server = c
+			return s
+		}
+	}
+}
+
+// source returns the client's address as the server sees it.
+func (s stream) source() string {
+	return netip.MustParseAddrPort(s.server.RemoteAddr().String()).Addr().Unmap().String()
+}
+
+// exchange sends full-size packets in both directions.
+func (s stream) exchange(t *testing.T) {
+	t.Helper()
+	const size = 50000
+	for _, ends := range [][2]net.Conn{{s.client, s.server}, {s.server, s.client}} {
+		testnet.Must(t, ends[0].SetDeadline(time.Now().Add(testnet.Patience)), ends[1].SetDeadline(time.Now().Add(testnet.Patience)))
+		written := make(chan error, 1)
+		go func() { _, err := ends[0].Write(make([]byte, size)); written <- err }()
+		_, err := io.ReadFull(ends[1], make([]byte, size))
+		testnet.Must(t, err, <-written)
+	}
+}
+
+// Members reach a server outside through the routers that run, also from a prefix that the Network got later. A
+// connection survives a crash of its router, and a terminated router gets no more flows.
+func TestRouterPodsMasqueradeTheirNetwork(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	testnet.RequireTool(t, "unshare", "setpriv")
+	testnet.Must(t, c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, `mtu: 1380
+gateway: {addresses: [10.0.0.1, "fd00:10::1"]}
+routerNamespaces: [default]
+routes: [{to: 0.0.0.0/0, via: [10.0.0.2, 10.0.0.3]}, {to: "::/0", via: ["fd00:10::2", "fd00:10::3"]}]`))
+	c.start(0)
+	outside := testnet.New(t, "outside")
+	outside.Addr(t, "lo", "192.0.2.1/32", "2001:db8::1/128")
+	add := func(r *cri, s *sandbox, addresses ...string) {
+		s.conf.CapabilityArgs["ips"] = addresses
+		testnet.Eventually(t, 0, "ADD of "+s.name, func() error { _, err := r.add(r.list("1.1.0", `"network": "red"`), s); return err })
+	}
+	one, two := c.runtime(c.n1), c.runtime(c.n2)
+	var routers []*sandbox
+	for i, r := range []*cri{one, two} {
+		s := r.sandbox(fmt.Sprint("r", i+1), `picot.dev/router: "true", picot.dev/next-hop-for: "0.0.0.0/0,::/0"`)
+		s.Sysctl(t, "net.ipv4.conf.all.rp_filter", "1")
+		connectCluster(t, s, outside, i+1)
+		add(r, s)
+		routers = append(routers, s)
+	}
+	early, late := two.sandbox("early", ""), one.sandbox("late", "")
+	add(two, early, "10.0.0.9", "fd00:10::9")
+	c.server.Patch(t, redPath, `{"spec": {"prefixes": ["10.0.0.0/24", "fd00:10::/64", "10.0.1.0/24", "fd00:11::/64"]}}`)
+	add(one, late, "10.0.1.9", "fd00:11::9")
+
+	// The function "onlyThrough" waits until many flows in a row leave through the router with the given number.
+	onlyThrough := func(number int) (streams []stream) {
+		t.Helper()
+		testnet.Eventually(t, 0, fmt.Sprint("all flows to take router ", number), func() error {
+			streams = nil
+			for i := range 16 {
+				server := []string{"192.0.2.1:80", "[2001:db8::1]:80"}[i%2]
+				s := openStream(t, []*sandbox{early, late}[i/8].NS, outside, server, server)
+				if got := s.source(); got != fmt.Sprintf("10.88.%d.2", number) && got != fmt.Sprintf("fd88:%d::2", number) {
+					return fmt.Errorf("the server sees %s", got)
+				}
+				streams = append(streams, s)
+			}
+			return nil
+		})
+		return streams
+	}
+	ports := []string{"--forward=2222=10.0.0.9:22", "--forward=2222=[fd00:10::9]:22"}
+	first := startRouter(t, routers[0], ports...)
+	streams := append(onlyThrough(1),
+		openStream(t, outside, early.NS, "10.88.1.2:2222", "10.0.0.9:22"), openStream(t, outside, early.NS, "[fd88:1::2]:2222", "[fd00:10::9]:22"))
+	testnet.Must(t, first.Process.Kill())
+	_ = first.Wait()
+	streams[0].exchange(t)
+	first = startRouter(t, routers[0], ports...)
+	for _, s := range streams {
+		s.exchange(t)
+	}
+
+	startRouter(t, routers[1])
+	testnet.Must(t, first.Process.Signal(syscall.SIGTERM), first.Wait())
+	onlyThrough(2)[0].exchange(t)
+}
+
+// A pod with an interface in each of two networks carries the routes of each to the other, without NAT.
+func TestRouterPodJoinsTwoNetworks(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	testnet.RequireTool(t, "unshare", "setpriv")
+	for i, name := range []string{"red", "blue"} {
+		testnet.Must(t, c.AddNetwork(name, 100+i, []string{fmt.Sprintf("10.0.%d.0/24", i+1), fmt.Sprintf("fd00:%d::/64", i+1)}, fmt.Sprintf(`mtu: %[3]d
+gateway: {addresses: [10.0.%[1]d.1, "fd00:%[1]d::1"]}
+routerNamespaces: [default]
+routes: [{to: 10.0.%[2]d.0/24, via: [10.0.%[1]d.2]}, {to: "fd00:%[2]d::/64", via: ["fd00:%[1]d::2"]}]`, i+1, 2-i, 1300+80*i)))
+	}
+	c.start(0)
+	one, two := c.runtime(c.n1), c.runtime(c.n2)
+	pod := one.chained("router", `picot.dev/networks: "red, blue", picot.dev/router: "true",
+  picot.dev/next-hop-for: "blue=10.0.1.0/24, red=10.0.2.0/24, blue=fd00:1::/64, red=fd00:2::/64"`)
+	_, err := one.add(one.chain("10.88.1.0/24"), pod)
+	testnet.Must(t, err)
+	startRouter(t, pod)
+	a := two.chained("a", `picot.dev/networks: '[{"name": "red", "ips": ["10.0.1.9", "fd00:1::9"]}]'`)
+	b := two.chained("b", `picot.dev/networks: '[{"name": "blue", "ips": ["10.0.2.9", "fd00:2::9"]}]'`)
+	both, list := two.chained("both", `picot.dev/networks: "red, blue"`), two.chain("10.88.2.0/24")
+	for _, s := range []*sandbox{a, b, both} {
+		_, err := two.add(list, s)
+		testnet.Must(t, err)
+	}
+	for server, source := range map[string]string{"10.0.2.9:80": "10.0.1.9", "[fd00:2::9]:80": "fd00:1::9"} {
+		s := openStream(t, a.NS, b.NS, server, server)
+		if s.exchange(t); s.source() != source {
+			t.Errorf("the server sees %s, want %s", s.source(), source)
+		}
+	}
+	wantPaths(t, both, map[string]string{"10.0.2.9": "10.0.2.9 dev net2", "10.0.1.9": "10.0.1.9 dev net1", "fd00:2::9": ":: dev net2"})
+}
+
+// manyRoutes returns routes of both families in YAML's flow style, each followed by a comma.
+func manyRoutes(count int) string {
+	var text strings.Builder
+	for i := range count / 2 {
+		fmt.Fprintf(&text, `{to: 172.%d.%d.0/24, via: [10.0.0.2]}, {to: "fd09:%x::/47", via: ["fd00:10::2"]}, `, 16+i/256, i%256, i+1)
+	}
+	return text.String()
+}
+
+func TestCNIGivesPodsTheNetworksRoutes(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	for i, name := range []string{"red", "blue"} {
+		testnet.Must(t, c.AddNetwork(name, 100+i, []string{"10.0.0.0/24", "fd00:10::/64"}, `gateway: {addresses: [10.0.0.1, "fd00:10::1"]}
+routerNamespaces: [default]
+routes: [`+manyRoutes([]int{9996, 0}[i])+`{to: 0.0.0.0/0, via: [10.0.0.2]}, {to: "::/0", via: ["fd00:10::2"]},
+  {to: 192.168.0.0/16, via: [10.0.0.2]}, {to: 192.168.7.0/24, via: [10.0.0.3]}]`))
+	}
+	c.start(0)
+	r, outside := c.runtime(c.n1), testnet.New(t, "outside")
+	red, blue := r.list("1.1.0", `"network": "red"`), r.list("0.4.0", `"network": "blue"`)
+
+	// A pod keeps its default routes, and answers the kubelet through eth0 even if a route contains the node's address.
+	pod := r.sandbox("pod", "")
+	connectCluster(t, pod, outside, 1)
+	began := time.Now()
+	result, err := r.add(red, pod)
+	testnet.Must(t, err)
+	t.Logf("ADD with 10,000 routes took %v", time.Since(began))
+	if len(result.Routes) != 9998 {
+		t.Errorf("the result has %d routes, want all but the two default routes", len(result.Routes))
+	}
+	wantPaths(t, pod, map[string]string{
+		"192.0.2.1": "dev eth0", "2001:db8::1": "dev eth0", "172.35.1.1": "via 10.0.0.1 dev net1", "fd09:1380::1": "via fd00:10::1 dev net1",
+		"192.168.1.1": "via 10.0.0.1 dev net1", "192.168.1.1 from 10.88.1.2": "dev eth0",
+	})
+
+	// Of two networks with the same route the first is preferred, unless a socket has the address of the second.
+	second := &sandbox{pod.NS, new(*pod.conf), pod.name}
+	second.conf.IfName, second.conf.CapabilityArgs = "net2", map[string]any{"ips": []string{"10.0.0.77"}}
+	_, err = r.add(blue, second)
+	testnet.Must(t, err)
+	wantPaths(t, pod, map[string]string{"192.168.1.1": "dev net1", "192.168.1.1 from 10.0.0.77": "via 10.0.0.1 dev net2"})
+	testnet.Must(t, r.check(blue, second), r.del(blue, second))
+
+	// A pod without default routes gets the Network's. A next hop gets no route to its own destinations.
+	alone, hop := r.sandbox("alone", ""), r.sandbox("hop", "")
+	connectCluster(t, hop, outside, 2)
+	hop.conf.CapabilityArgs["ips"] = []string{"10.0.0.3"}
+	for _, s := range []*sandbox{alone, hop} {
+		_, err = r.add(blue, s)
+		testnet.Must(t, err)
+	}
+	wantPaths(t, alone, map[string]string{"192.0.2.1": "via 10.0.0.1 dev net1", "2001:db8::1": "via fd00:10::1 dev net1"})
+	wantPaths(t, hop, map[string]string{"192.168.7.1": "dev eth0", "192.168.6.1": "dev net1", "192.168.200.1": "dev net1"})
+
+	// CHECK ignores a change of the Network, and notices a lost route.
+	c.server.Patch(t, strings.Replace(redPath, "red", "blue", 1), `{"spec": {"routes": [{"to": "198.51.100.0/24", "via": ["10.0.0.3"]}]}}`)
+	testnet.Must(t, r.check(blue, alone), r.check(red, pod))
+	pod.IP(t, "route delete 172.35.1.0/24")
+	if err := r.check(red, pod); err == nil || !strings.Contains(err.Error(), "lost the route to 172.35.1.0/24") {
+		t.Errorf("CHECK without a route: %v", err)
+	}
+	testnet.Must(t, r.del(red, pod))
+	if rules := pod.IP(t, "rule"); strings.Contains(rules, "7069") {
+		t.Errorf("rules after DEL:\n%s", rules)
+	}
+}
+
+// Each client gets the first routes of a Network that has too many, and all its other settings. It uses these routes
+// although it prefers the default route of a second interface.
+func TestRealDHCPClientsGetTheNetworksRoutes(t *testing.T) {
+	t.Parallel()
+	testnet.RequireRoot(t)
+	testnet.RequireTool(t, "dhclient", "dhcpcd", "busybox", "/lib/systemd/systemd-networkd", "tcpdump")
+	c := newCluster(t)
+	testnet.Must(t, c.AddNetwork("routed", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, `mtu: 1380
+dhcp: {dnsServers: [10.96.0.10], searchDomains: [example.test]}
+gateway: {addresses: [10.0.0.1, "fd00:10::1"]}
+routes: [{to: 10.96.0.0/12, via: [10.0.0.2]}, `+manyRoutes(200)+`]`))
+	var guests []*dhcpGuest
+	for i, client := range dhcpClients() {
+		guests = append(guests, c.addDHCPGuest(client, "routed", 10+i))
+	}
+	testnet.Must(t, c.n1.Start(testnet.Within(t, 0)))
+	for _, g := range guests {
+		c.wantReady(g.Pod)
+		g.boot()
+	}
+	for _, g := range guests {
+		want := []string{"default via 10.0.0.1 ", "10.9.0.0/16 via 10.0.0.9 ", "172.16.20.0/24 via 10.0.0.1 ", "10.96.0.0/12 via 10.0.0.1 ", "10.96.0.10", "example.test", "pref low"}
+		// dhcpcd handles Router Advertisements itself, and not all its versions read their routes.
+		if g.client.name != "dhcpcd" {
+			want = append(want, "fd09:11::/47 via fe80::")
+		}
+		c.eventually(0, g.Name+" to have the routes", func() error {
+			state := g.shell("ip -4 route; ip -6 route") + g.read(g.client.resolver)
+			for _, text := range want {
+				if !strings.Contains(state, text) {
+					return fmt.Errorf("%q is missing in:\n%s", text, state)
+				}
+			}
+			return nil
+		})
+		g.shell("ip route prepend default dev spare-end")
+		if got := g.shell("ip route get 192.0.2.1; ip route get 10.96.0.10"); !strings.Contains(got, "192.0.2.1 dev spare-end") || !strings.Contains(got, "10.96.0.10 via 10.0.0.1") {
+			t.Errorf("%s routes:\n%s", g.Name, got)
+		}
+	}
+}
