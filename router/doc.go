@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package router makes a pod the next hop of a Network's routes. The pod's kernel forwards the packets, and this
-// package only writes its nftables rules. The pod's interfaces select the job:
+// package only writes its nftables and routing rules. The pod's interfaces select the job:
 //
 //	one network:       net1 ──► masquerade ──► eth0      net1 ◄── only replies and forwarded ports ◄── eth0
 //	several networks:  net1 ◄──► net2, unchanged         nothing to or from eth0

@@ -134,7 +134,14 @@ func (r *Router) checkForward(f Forward, earlier []Forward) error {
 }
 
 // Open makes the pod forward packets and attract flows. Existing connections continue.
-func (r *Router) Open() error { return write(r.chains()) }
+func (r *Router) Open() error {
+	if r.masquerades() {
+		if err := r.routeOutwards(); err != nil {
+			return err
+		}
+	}
+	return write(r.chains())
+}
 
 // Drain makes the nodes send their flows to other next hops. The pod still forwards the packets that arrive.
 func (r *Router) Drain() error { return write(append(r.chains(), silence()...)) }

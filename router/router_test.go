@@ -188,6 +188,21 @@ func TestMembersAreMasqueradedAndTCPFitsBothMTUs(t *testing.T) {
 	}
 }
 
+func TestNetworksRoutesInThePodDoNotCaptureTheClustersAddresses(t *testing.T) {
+	s := newSite(t, 1386)
+	// Calico gives pods such routes.
+	s.pod.IP(t, "route add 169.254.1.1 dev eth0")
+	s.pod.IP(t, "route replace default via 169.254.1.1")
+	s.node.Addr(t, "pod", "169.254.1.1/32")
+	s.pod.IP(t, "route add 192.0.0.0/8 via 10.30.0.1")
+	s.pod.IP(t, "route add 2001::/16 via fd00:30::1")
+	s.pod.Sysctl(t, "net.ipv4.conf.all.rp_filter", "1")
+	s.open()
+	for _, f := range families() {
+		s.exchange(s.connect(s.member, s.node, at(f.server, 80), at(f.server, 80)))
+	}
+}
+
 func TestSenderOfALongReplyLearnsTheNetworksMTU(t *testing.T) {
 	s := newSite(t, 1386)
 	s.open()
