@@ -75,7 +75,7 @@ func (w *worker) processCaptured(k *sock, frames []walk.Frame) {
 		if slot != 0 && w.handoffCount != handed {
 			continue // the frame was passed to another worker, which will complete its capture record
 		}
-		r.Verdict, r.Reason, r.Reply = f.Verdict, f.Reason, f.Reply
+		r.Verdict, r.Reason, r.Reply = f.Verdict, f.Reason, f.Reply && !f.Asks
 		c.pending = append(c.pending, pendingRecord{slot, r, lastStaged(w.egressSocket(k, f))})
 	}
 	w.flushAll()
@@ -120,7 +120,7 @@ func (r *Captured) describe(w *worker, k *sock, i int, f *walk.Frame) {
 		// generation 0, which no real port ID has.
 		r.From = PortDevice(table.NewPortID(k.port, 0))
 	}
-	r.Verdict, r.Reason, r.Reply = f.Verdict, f.Reason, f.Reply
+	r.Verdict, r.Reason, r.Reply = f.Verdict, f.Reason, f.Reply && !f.Asks
 	switch f.Verdict {
 	case walk.Local:
 		r.To = PortDevice(w.snap.Ports[f.Port].ID)
@@ -150,6 +150,8 @@ func (w *worker) egressSocket(k *sock, f *walk.Frame) *sock {
 	case f.Verdict == walk.Remote || f.Detour:
 		q, _ := w.eng.uplinkQueue(int(f.Uplink), f.Hash, w.id)
 		return w.uplinkSock(int(f.Uplink), q)
+	case f.Asks:
+		return w.byPort[f.Port]
 	}
 	return w.replySocket(k)
 }

@@ -49,6 +49,8 @@ func (w *worker) emit(k *sock, f *walk.Frame, src xsk.Desc) {
 			w.release(src.Addr.Chunk())
 		}
 		return
+	case f.Asks:
+		t = w.byPort[f.Port] // every worker can send on an external port, which uses the driver af_packet
 	default:
 		if t = w.replySocket(k); t == nil && k.uplink >= 0 && w.eng.owners[k.uplink][0] != w.id {
 			w.emitHandoff(k, f, src, w.eng.owners[k.uplink][0], handoffDesc{remote: true, uplink: uint8(k.uplink), cell: cell})

@@ -93,6 +93,11 @@ func (t Target) Frozen() bool { return t&targetFrozen != 0 }
 // current [Holder].
 func (t Target) External() bool { return t&targetExternal != 0 }
 
+// IsWorkload reports whether the target is a local port other than an external port.
+func (t Target) IsWorkload() bool {
+	return t&(3<<targetKindShift|targetExternal) == Target(KindLocal)<<targetKindShift
+}
+
 // Neighbor is the result of a neighbour lookup: a MAC in bits 0..47, and flags in the higher bits.
 type Neighbor uint64
 

@@ -5,6 +5,7 @@ package walk
 import (
 	"encoding/binary"
 
+	"picot.dev/picot/arpnd"
 	"picot.dev/picot/fastpath/icmperr"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/packet"
@@ -17,13 +18,19 @@ func (w *Walk) deliverLocal(s *table.Snapshot, p *table.Port, f *Frame, b []byte
 		f.Drop(ReasonPortDown)
 		return
 	}
-	if to.ID == p.ID {
+	if to.ID == p.ID && !p.External { // only the gateway sends a frame from an external port back there
 		f.Drop(ReasonSamePort)
 		return
 	}
 	if !in.network.Allows(p.Segment, target.Segment()) {
 		f.Drop(ReasonSegment)
 		return
+	}
+	if target.External() {
+		if r := w.checkLeaving(in.network, to, b); r != ReasonNone {
+			f.Drop(r)
+			return
+		}
 	}
 	if mtu := portMTU(to, b); tooLong(f, l, mtu) {
 		w.tooBig(s, p, f, l, deviceLimit(l, mtu))
@@ -56,9 +63,7 @@ func (w *Walk) deliver(s *table.Snapshot, p *table.Port, f *Frame, b []byte, in 
 		w.route(s, p, f, in)
 		return
 	default:
-		if !w.passToAgent(p, f, in) {
-			f.Drop(ReasonUnknownUnicast)
-		}
+		w.deliverUnknown(s, p, f, in)
 		return
 	}
 	if !in.network.Allows(p.Segment, target.Segment()) {
@@ -68,6 +73,9 @@ func (w *Walk) deliver(s *table.Snapshot, p *table.Port, f *Frame, b []byte, in 
 	node := s.Node(target)
 	if node == nil || len(node.NextHops) == 0 {
 		f.Drop(ReasonNodeUnresolved)
+		if target.External() && target.Index() == 0 {
+			f.Drop(ReasonExternalHolder)
+		}
 		return
 	}
 	// Write the flag only if it is clear, so that the workers do not compete for its cache line.
@@ -102,6 +110,18 @@ func (w *Walk) deliver(s *table.Snapshot, p *table.Port, f *Frame, b []byte, in 
 	f.Len += before
 	e.Push(f.Buf[f.Off:], n, uint32(p.Network), uint32(p.Segment), hash, tos)
 	f.Verdict, f.Uplink, f.Hash = Remote, hop.Uplink, hash
+}
+
+// deliverUnknown sets the verdict of a unicast frame whose destination MAC has no FDB entry. That MAC may belong to
+// an outside host that is not learned yet.
+func (w *Walk) deliverUnknown(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) {
+	switch {
+	case w.passToAgent(p, f, in):
+	case in.network.Outside == 0 || packet.MAC(f.Bytes()) == arpnd.ProbeMAC():
+		f.Drop(ReasonUnknownUnicast)
+	default:
+		w.sendOutside(s, p, f, in)
+	}
 }
 
 // pick chooses one of n next hops by a flow's hash. It uses the middle bits of the hash, because the top bits

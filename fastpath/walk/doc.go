@@ -11,11 +11,13 @@
 //	                                       ├─ gateway MAC ─ gateway.go ─ routed, then as unicast
 //	                                       │                route.go ─── to a next hop, if outside the network
 //	                                       └─ unicast ───── deliver.go ─ Local, Remote, Dropped
+//	external port ─ inbound.go ───────────────────────────────────────── Answered, as unicast, Dropped
 //	uplink ──────── uplink.go ─ decapsulation ────────────────────────── Local, Dropped
 //
 // loops.go stops forwarding loops, pathmtu.go and echo.go read ICMPv6 messages and probes, icmp.go and
 // errorback.go send ICMP errors, and observe.go reports source addresses to learning. bandwidth.go applies
-// the ports' rate limits to frames that have passed all other checks.
+// the ports' rate limits to frames that have passed all other checks. outbound.go decides which frames leave
+// through an external port.
 //
 // Every frame gets exactly one [Verdict], and every dropped frame exactly one [DropReason] (reasons.go).
 //

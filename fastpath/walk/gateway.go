@@ -36,7 +36,9 @@ func (w *Walk) route(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) {
 	case !known && !in.network.Contains(ip):
 		w.routeOut(s, p, f, in, ip)
 	case !known || !w.forward(s, p, f, in, n.MAC()):
-		w.reject(s, p, f, l, ReasonGatewayNoNeighbor, icmperr.HostUnreachable)
+		if !w.resolveForGateway(s, p, f, in, ip) {
+			w.reject(s, p, f, l, ReasonGatewayNoNeighbor, icmperr.HostUnreachable)
+		}
 	}
 }
 

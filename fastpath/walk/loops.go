@@ -54,7 +54,7 @@ func (w *Walk) checkSourcePort(s *table.Snapshot, p *table.Port, b []byte, src u
 	if t.Kind() == table.KindNone {
 		return ReasonNone
 	}
-	if !here && t.Static() {
+	if !here && (t.Static() || t.External()) {
 		return ReasonStaticMACConflict
 	}
 	l := w.limitsOf(p)

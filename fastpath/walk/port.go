@@ -9,7 +9,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// FromPort sets the verdicts of at most table.Batch frames that workload port p received.
+// FromPort sets the verdicts of at most table.Batch frames that port p received.
 func (w *Walk) FromPort(s *table.Snapshot, p *table.Port, frames []Frame) {
 	n := min(len(frames), table.Batch)
 	// Look up the destinations of all frames before processing the first frame, so that the cache misses of
@@ -33,6 +33,12 @@ func (w *Walk) FromPort(s *table.Snapshot, p *table.Port, frames []Frame) {
 	in.network, in.portMAC = nil, p.MAC.Uint64()
 	if int(p.Net) < len(s.Networks) && s.Networks[p.Net].Known {
 		in.network = &s.Networks[p.Net]
+	}
+	if p.External {
+		for i := range frames[:n] {
+			w.fromOutside(s, p, &frames[i], in, w.targets[i], w.owners[i])
+		}
+		return
 	}
 	for i := range frames[:n] {
 		w.fromPort(s, p, &frames[i], in, w.targets[i], w.owners[i])

@@ -64,6 +64,13 @@ const (
 	ReasonGatewayLoop
 	ReasonGatewaySource
 
+	ReasonExternalForeign
+	ReasonExternalSource
+	ReasonExternalTagged
+	ReasonExternalHolder
+	ReasonExternalResolving
+	ReasonExternalRate
+
 	ReasonUDPSecret
 	ReasonOuterMAC
 	ReasonOuter
@@ -207,7 +214,7 @@ var reasonTable = [NumReasons]ReasonInfo{
 	ReasonRogueDHCP:         {"rogue_dhcp", StageValidate, Fault, "port security: the endpoint sends to DHCP clients without the role dhcpServer", "spec.roles of the NetworkEndpoint: add dhcpServer if it is a DHCP server or relay"},
 	ReasonUnsupportedEncap:  {"unsupported_encapsulation", StageValidate, Fault, "port security cannot inspect this encapsulation: mac+ip allows IPv4, IPv6 and ARP behind at most two VLAN tags; mac allows no third tag and no 802.2 SNAP header", "what the pod sends; set portSecurity to off on the NetworkEndpoint and the Network if it must send this"},
 	ReasonNetwork:           {"network_unknown", StageValidate, Fault, "the port's network is not programmed", "picot show status, and the Network that the endpoint names"},
-	ReasonStaticMACConflict: {"static_mac_conflict", StageLookup, Fault, "the source MAC is statically bound to another port or node, or is the gateway's, and port security is off", "whether a guest bridges two of its ports (a loop), or another endpoint uses this MAC"},
+	ReasonStaticMACConflict: {"static_mac_conflict", StageLookup, Fault, "the source MAC is statically bound to another port or node, or is the gateway's or an outside host's, and port security is off", "whether a guest bridges two of its ports (a loop), or another endpoint uses this MAC"},
 	ReasonMACFlapping:       {"mac_flapping", StageLookup, Fault, "the port exceeds 1000 frames per second from MACs that were learned on other ports, or sends the same frame 128 times from a MAC that has just moved or is frozen", "picot show moves: two hosts with one MAC, a guest that bridges two of its ports, or an API server that does not answer"},
 
 	ReasonGroupDHCP:  {"not_flooded_dhcp", StageGroup, Expected, "DHCP broadcast or multicast that picot neither answers nor relays", "if a client gets no lease: that its NetworkEndpoint has an address of that family and, for DHCPv6, spec.autoconfigureIPv6; and spec.dhcp of the Network"},
@@ -247,6 +254,13 @@ var reasonTable = [NumReasons]ReasonInfo{
 	ReasonGatewayNextHopDown: {"gateway_next_hop_down", StageLookup, Fault, "the route to the destination has no next hop that is alive", "picot show routes: a next hop that is down does not answer, and the address of an absent one belongs to no host that may be a next hop"},
 	ReasonGatewayLoop:        {"gateway_routing_loop", StageLookup, Fault, "the sender is itself a next hop of the route to the destination", "the routing table of the sender: it must reach the destination through another interface"},
 	ReasonGatewaySource:      {"gateway_invalid_source", StageLookup, Fault, "the source address is link-local, loopback, multicast or unspecified, so the packet must not leave the network", "that the sender has an address within the network's prefixes"},
+
+	ReasonExternalForeign:   {"external_not_for_network", StageLookup, Expected, "a frame from the link of an external port is for another outside host or another VLAN, or is the answer to a request of picot", "nothing, unless the frame has a VLAN tag and is meant for this network: then spec.external.vlan of the Network"},
+	ReasonExternalSource:    {"external_inside_source", StageValidate, Fault, "a frame from the link of an external port has the MAC or address of a workload or of the network's gateway as its source", "picot pcap for the sender: a physical host or router with an address of spec.gateway or spec.allocation.ranges, a loop in the physical network, or a second active node"},
+	ReasonExternalTagged:    {"external_vlan_tag", StageLookup, Fault, "a frame for the external port has a VLAN tag, with which it could reach another VLAN of the link", "the sender: give each VLAN its own Network with spec.external.vlan"},
+	ReasonExternalHolder:    {"external_not_active", StageLookup, Fault, "the network's external port has no active node, or the frame entered at another node than the active one", "status.external and the condition ExternalPort of the Network; a few drops are normal during a takeover"},
+	ReasonExternalResolving: {"external_resolving", StageLookup, Notable, "picot must first ask the hosts behind the external port for the MAC of an address; the sender repeats the frame", "nothing, unless it continues: then that the outside host exists, and that the API server is reachable"},
+	ReasonExternalRate:      {"external_rate_limit", StageLookup, Notable, "a port sends more than 100 ARP or ND requests per second to the outside, or all ports more than 2000, or the outside broadcasts more than 100 DHCP answers or 2 Router Advertisements per second", "which host scans the network or sends so many frames"},
 
 	ReasonUDPSecret:     {"udp_wrong_secret", StageSocket, Fault, "a packet to the port of the UDP transport lacks the GRE header with the cluster's secret; picot neither answers nor captures it", "that all nodes have the same Secret picot-udp; tcpdump on the node shows the sender, which may be a port scanner or a pod"},
 	ReasonOuterMAC:      {"outer_wrong_mac", StageUplink, Fault, "the destination MAC is not the uplink's: the sender has a wrong or stale MAC for this node, and a switch floods its frames", "the neighbour entry (ip -6 neigh) on the sending node or the last router, and spec.nextHop of this node's SRv6Node"},

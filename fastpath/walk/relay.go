@@ -22,7 +22,7 @@ import (
 //
 // Only the destination MAC changes (as RFC 6085 allows for IPv6), and then the frame passes all checks for unicast.
 // The recipients come from the tables, so a restart or a migration loses no state. The frame itself goes to the
-// first recipient, and the worker sends copies to the others.
+// first recipient, and the worker sends copies to the others. An external port counts as a server and as a router.
 
 // pxeServer is the UDP port of PXE boot servers and proxyDHCP servers (PXE specification 2.1, section 2.2.3).
 const pxeServer = 4011
@@ -53,9 +53,9 @@ func (w *Walk) group(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) {
 		if kind == DHCPv4 && n.Learning.Enabled && p.Security != model.SecurityMACIP {
 			w.observeLease(s, p, b, l)
 		}
-		w.relayToEach(s, p, f, n.Recipients.DHCPServers, ReasonNoServer)
+		w.relayRequest(s, p, f, in, n.Recipients.DHCPServers)
 	case routers && kind == RouterSolicitation && p.Guest.AutoconfigureIPv6:
-		w.relayToEach(s, p, f, n.Recipients.Routers, ReasonNoServer)
+		w.relayRequest(s, p, f, in, n.Recipients.Routers)
 	case routers && p.Roles&model.RoleRouter != 0 && isARPOrND(b, l) && in.message.Op == arpnd.RA && len(b) <= MaxDHCPLen:
 		w.relayToEach(s, p, f, n.Recipients.Autoconfigured, ReasonGroupND)
 	case servers && p.Roles&model.RoleDHCPServer != 0:
@@ -106,17 +106,34 @@ func (w *Walk) relayToEach(s *table.Snapshot, p *table.Port, f *Frame, to []pack
 		f.Drop(none)
 		return
 	}
-	others := skipUnreachable(s, p, to[1:])
+	if w.queueCopies(s, p, f, to[1:]) {
+		w.relayTo(s, p, f, to[0])
+	}
+}
+
+// relayRequest relays a DHCP request or Router Solicitation to the given servers, and to the external port.
+func (w *Walk) relayRequest(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, servers []packet.MAC) {
+	if !mayAskOutside(p, in.network) || in.layout.Tags != 0 {
+		w.relayToEach(s, p, f, servers, ReasonNoServer)
+	} else if w.queueCopies(s, p, f, servers) {
+		w.sendOutside(s, p, f, in)
+	}
+}
+
+// queueCopies stores f for those further recipients that port p may send to. If the port exceeds its rate limit, it
+// drops f and returns false.
+func (w *Walk) queueCopies(s *table.Snapshot, p *table.Port, f *Frame, others []packet.MAC) bool {
+	others = skipUnreachable(s, p, others)
 	if len(others) > 0 && len(w.copies) == maxCopied || !w.limitsOf(p).requests.Take(w.Now) {
 		f.Drop(ReasonRequestRate)
-		return
+		return false
 	}
 	if len(others) > 0 {
 		w.copies = w.copies[:len(w.copies)+1]
 		c := &w.copies[len(w.copies)-1]
 		c.port, c.to, c.n = p.ID, others, copy(c.data[:], f.Bytes())
 	}
-	w.relayTo(s, p, f, to[0])
+	return true
 }
 
 // skipUnreachable returns the part of the list that begins with the first MAC to which port p may send.
@@ -135,6 +152,10 @@ func (w *Walk) relayTo(s *table.Snapshot, p *table.Port, f *Frame, to packet.MAC
 	target := s.FDB(p.Net, to.Uint64())
 	if w.tracing {
 		w.keys[0], w.targets[0], w.relayed = table.FDBKey(p.Net, to.Uint64()), target, true
+	}
+	if p.External {
+		w.fromOutside(s, p, f, &w.ingress, target, 0)
+		return
 	}
 	w.fromPort(s, p, f, &w.ingress, target, 0)
 }

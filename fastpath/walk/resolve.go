@@ -80,7 +80,7 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 			w.askOwner(s, p, f, in, v.MAC)
 			return
 		}
-		w.answer(p, f, l, m, v)
+		w.answer(&w.limitsOf(p).answer, f, l, m, v)
 	case arpnd.Forward, arpnd.NotARequest:
 		if m.Unicast {
 			w.deliver(s, p, f, b, in, target)
@@ -92,14 +92,17 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 	default:
 		if o == arpnd.UnansweredUnknown {
 			w.keepUnanswered(p, b, m.Target)
+			if w.askOutside(s, p, f, in) {
+				return
+			}
 		}
 		f.Drop(unansweredReasons[o])
 	}
 }
 
-// answer overwrites an ARP or ND request with its reply, if the port's rate limit allows an answer.
-func (w *Walk) answer(p *table.Port, f *Frame, l *packet.Layout, m *arpnd.Message, v *arpnd.View) {
-	if !w.limitsOf(p).answer.Take(w.Now) {
+// answer overwrites an ARP or ND request with its reply, if the token bucket allows an answer.
+func (w *Walk) answer(limit *arpnd.Bucket, f *Frame, l *packet.Layout, m *arpnd.Message, v *arpnd.View) {
+	if !limit.Take(w.Now) {
 		f.Drop(ReasonAnswerRate)
 		return
 	}

@@ -26,6 +26,9 @@ type Trace struct {
 	Hash uint64
 	// ToAgent is true if the verdict is Answered and the agent writes the answer. Out is nil then.
 	ToAgent bool
+	// Outside is true if the frame, or the request that replaces it, goes to the external port without an FDB entry.
+	// Asks is true if Out is such a request.
+	Outside, Asks bool
 	// RelayedTo lists the MACs to which a broadcast or multicast is relayed. The verdict is that for the first.
 	RelayedTo []packet.MAC
 	// Router is the next hop that the gateway chose for a destination outside the network, or nil.
@@ -103,12 +106,13 @@ func newTraceWalk(ports int, l Limits, frame []byte) (*Walk, []Frame, error) {
 func (w *Walk) trace(f *Frame) Trace {
 	t := Trace{
 		Verdict: f.Verdict, Reason: f.Reason, Hash: f.Hash, ToAgent: f.ToAgent, Router: w.router,
+		Outside: w.outside, Asks: f.Asks,
 		Outer: w.outers[0], PathMTUs: w.PathMTUs.Take(), Claims: w.Observations.Take(),
 		Message: w.ingress.message, View: w.ingress.view,
 		MAC: packet.MACFromUint64(w.keys[0]), FDB: w.targets[0], Net: table.NetIndex(w.keys[0] >> 48),
 	}
 	switch {
-	case f.Verdict == Local:
+	case f.Verdict == Local || f.Asks && !f.Detour:
 		t.Port = int(f.Port)
 	case f.Verdict == Remote || f.Detour:
 		t.Uplink = int(f.Uplink)

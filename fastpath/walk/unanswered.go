@@ -56,6 +56,8 @@ func (w *Walk) HasUnanswered(now int64) bool { return now < w.learn.unansweredUn
 // the index of its port. A request stays stored if send returns false.
 func (w *Walk) RetryUnanswered(s *table.Snapshot, send func(port int, answer []byte) bool) {
 	buf := make([]byte, 2*maxRequestLen)
+	w.retrying = true
+	defer func() { w.retrying = false }()
 	for i, o := range w.learn.ports[:min(len(w.learn.ports), len(s.Ports))] {
 		if w.Now >= o.unansweredUntil || s.Ports[i].ID != o.id {
 			continue

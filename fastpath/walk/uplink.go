@@ -89,13 +89,12 @@ func (w *Walk) deliverInner(s *table.Snapshot, uplink int, f *Frame, o *srv6.Out
 		f.Drop(ReasonInner)
 		return
 	}
-	if b[0]&1 != 0 {
-		f.Drop(ReasonInnerGroup)
-		return
-	}
-	if target.Kind() != table.KindLocal {
-		f.Drop(ReasonNotLocal)
-		return
+	if !target.IsWorkload() || table.Segment(o.Arg) == table.ExternalSegment {
+		var r DropReason
+		if target, r = w.innerTarget(s, b, o, target, net); r != ReasonNone {
+			f.Drop(r)
+			return
+		}
 	}
 	to := s.Port(target)
 	if to == nil || to.Down {

@@ -43,6 +43,9 @@ type Frame struct {
 	Reply bool
 	// Detour is true if that ICMP error must leave through the uplink in the field Uplink instead.
 	Detour bool
+	// Asks is true if the rewritten frame is not an ICMP error, but an ARP or ND request for the hosts behind an
+	// external port. Unless Detour is true, it must leave through the port in the field Port.
+	Asks bool
 	// ToAgent is true if the verdict is Answered, but the worker has nothing to send, because the agent answers.
 	ToAgent bool
 	Uplink  uint8  // the number of the egress uplink, set if the verdict is Remote
@@ -120,8 +123,10 @@ type Walk struct {
 
 	copies []copied // the relayed frames that have further recipients
 
-	tracing bool // true if the frame is only traced, so that it must not count towards a port's rate limits
-	relayed bool // true if the traced frame was relayed as unicast
+	tracing  bool // true if the frame is only traced, so that it must not count towards a port's rate limits
+	relayed  bool // true if the traced frame was relayed as unicast
+	outside  bool // true if the traced frame was directed to the external port without an FDB entry
+	retrying bool // true while RetryUnanswered runs, which must not repeat a request to the outside
 
 	router *table.Router // the next hop that the gateway chose for the traced frame
 
@@ -153,6 +158,8 @@ type portLimits struct {
 	// lastRequest holds the position in Walk.DHCPRequests of the port's latest request of each kind, counted from 1.
 	lastRequest [numRequestKinds]uint64
 	fragments   fragments
+	inbound     inboundLimits // used only by an external port
+	outbound    outboundLimits
 }
 
 // New returns a Walk. The argument "ports" is the maximum number of ports, and must be at least 1.
@@ -207,5 +214,7 @@ func (l *portLimits) begin(id table.PortID, w *Walk) {
 	l.errors = arpnd.NewBucket(w.limits.ErrorRate, w.limits.ErrorBurst, w.Now)
 	l.moving = arpnd.NewBucket(movingRate, movingBurst, w.Now)
 	l.repeats, l.linkLocals, l.fragments = repeats{}, newLinkLocals{}, fragments{}
+	l.inbound.begin(w.limits, w.Now)
+	l.outbound = outboundLimits{asks: arpnd.NewBucket(askRate, askBurst, w.Now)}
 	l.requests, l.lastRequest = arpnd.NewBucket(requestRate, requestBurst, w.Now), [numRequestKinds]uint64{}
 }

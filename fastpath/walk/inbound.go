@@ -1,0 +1,330 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package walk
+
+import (
+	"encoding/binary"
+	"time"
+
+	"picot.dev/picot/arpnd"
+	"picot.dev/picot/fastpath/observe"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/packet"
+)
+
+// This file decides the frames that an external port receives from its physical link, the "outside".
+//
+//	external port ─┬─ VLAN tag, or a MAC or address of the inside as source ─ Dropped
+//	               ├─ ARP or ND request for an inside address ─────────────── Answered
+//	               ├─ unicast to an inside MAC or to the gateway ──────────── deliver.go
+//	               ├─ DHCP answer, Router Advertisement ───────────────────── relay.go, if the Network allows it
+//	               └─ all other frames ────────────────────────────────────── Dropped
+//
+// Learning gets a new binding only from a host that answers a request of picot. If a frame merely claims an address,
+// the walk turns that frame into a unicast request to the claimed MAC. A storm of forged frames therefore causes no
+// write to the API server, and cannot displace a real host.
+
+// answerWindow is how long after a request the walk accepts its answer (MAX_MULTICAST_SOLICIT times RETRANS_TIMER in
+// RFC 4861 section 10).
+const answerWindow = 3 * time.Second
+
+// inboundLimits holds the token buckets of an external port. Each kind of frame has its own, so that a storm of one
+// kind does not stop the others.
+type inboundLimits struct {
+	// answers limits the ARP and ND answers. Learned hosts share the second half, and all others the first.
+	answers [8]arpnd.Bucket
+	// changed limits the requests that verify a new MAC of a known address, and announced those for a new address.
+	changed, announced arpnd.Bucket
+	// leases and advertisements limit the relayed DHCP answers and Router Advertisements.
+	leases, advertisements arpnd.Bucket
+}
+
+func (x *inboundLimits) begin(l Limits, now int64) {
+	for i := range x.answers {
+		x.answers[i] = arpnd.NewBucket(l.AnswerRate, l.AnswerBurst, now)
+	}
+	x.changed, x.announced = arpnd.NewBucket(5000, 1000, now), arpnd.NewBucket(100, 1000, now)
+	x.leases, x.advertisements = arpnd.NewBucket(100, 500, now), arpnd.NewBucket(2, 10, now)
+}
+
+// fromOutside is like fromPort, for a frame that the external port p received.
+func (w *Walk) fromOutside(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, target table.Target, owner table.Neighbor) {
+	b, l := f.Bytes(), &in.layout
+	if r := checkOutside(s, p, b, in); r != ReasonNone {
+		f.Drop(r)
+		return
+	}
+	if !l.Plain && isARPOrND(b, l) {
+		w.resolveOutside(s, p, f, in, target, owner)
+		return
+	}
+	if n, known := s.Neighbor(p.Net, l.Source); known {
+		if n.MAC48() == mac48(b[6:]) {
+			w.report(s, p, n.MAC48(), l.Source, arpnd.Weak, 0, b, l)
+		} else if belongsInside(s, p, n) {
+			f.Drop(ReasonExternalSource)
+			return
+		}
+	}
+	switch {
+	case b[0]&1 != 0:
+		w.relayLease(s, p, f, in)
+	case !isInside(target):
+		f.Drop(ReasonExternalForeign)
+	case !in.network.DHCP.ServerInNetwork && toDHCPClient(b, l):
+		f.Drop(ReasonRogueDHCP)
+	case target.Kind() == table.KindGateway && in.network.MTU != 0 && l.L3Len > in.network.MTU:
+		// Another node could not send this error, because a routed frame no longer has its sender's MAC.
+		w.tooBig(s, p, f, l, in.network.MTU)
+	default:
+		w.deliver(s, p, f, b, in, target)
+	}
+}
+
+// checkOutside parses a frame from the external port p, and checks its Ethernet header.
+func checkOutside(s *table.Snapshot, p *table.Port, b []byte, in *ingress) DropReason {
+	const vlanID = 0xfff
+	l := &in.layout
+	switch {
+	case len(b) < packet.EthernetLen:
+		return ReasonRunt
+	case !packet.Parse(b, l) || l.ChainBroken:
+		return ReasonMalformed
+	case l.Tags > 1 || l.Tags == 1 && binary.BigEndian.Uint16(b[packet.EthernetLen:])&vlanID != 0:
+		return ReasonExternalForeign // the frame belongs to another VLAN of the link
+	case b[6]&1 != 0 || mac48(b[6:]) == 0:
+		return ReasonSourceMAC
+	case in.network == nil:
+		return ReasonNetwork
+	case in.network.Outside.Kind() != table.KindLocal || in.network.Outside.Index() != p.ID.Index():
+		return ReasonExternalHolder
+	case isInsideMAC(s, p, packet.MAC(b[6:])):
+		return ReasonExternalSource
+	}
+	return ReasonNone
+}
+
+// isInside reports whether t is a workload port, another node or the gateway.
+func isInside(t table.Target) bool { return t != 0 && !t.External() }
+
+func isInsideMAC(s *table.Snapshot, p *table.Port, mac packet.MAC) bool {
+	return mac == arpnd.ProbeMAC() || isInside(s.FDB(p.Net, mac.Uint64()))
+}
+
+// belongsInside reports whether the neighbour n, which may be 0, is a workload or the gateway.
+func belongsInside(s *table.Snapshot, p *table.Port, n table.Neighbor) bool {
+	return n.Static() || n != 0 && isInside(s.FDB(p.Net, n.MAC48()))
+}
+
+func toDHCPClient(b []byte, l *packet.Layout) bool {
+	if l.Proto != packet.ProtoUDP {
+		return false
+	}
+	port := udpDestination(b, l)
+	return l.IsIPv4() && port == dhcpClient || l.IsIPv6() && port == dhcp6Client
+}
+
+// relayLease relays a broadcast DHCP answer from outside to the inside client that it names. It drops all other
+// broadcast and multicast frames.
+func (w *Walk) relayLease(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) {
+	b, l := f.Bytes(), &in.layout
+	m := bootpTo(b, l, dhcpClient, bootReply)
+	switch {
+	case m == nil || !in.network.DHCP.ServerInNetwork || f.More != 0 || !isInside(s.FDB(p.Net, m.client().Uint64())):
+		f.Drop(groupKind(b, l))
+	case !w.limitsOf(p).inbound.leases.Take(w.Now):
+		f.Drop(ReasonExternalRate)
+	default:
+		w.relayTo(s, p, f, m.client())
+	}
+}
+
+// resolveOutside is like resolve, for an ARP, RARP or ND frame from outside.
+func (w *Walk) resolveOutside(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, target table.Target, owner table.Neighbor) {
+	b, l, m := f.Bytes(), &in.layout, &in.message
+	if bad := arpnd.Parse(b, l, m); bad != arpnd.OK {
+		f.Drop(MalformedReason(bad))
+		return
+	}
+	if claimsInside(s, p, m) {
+		f.Drop(ReasonExternalSource)
+		return
+	}
+	toWorkload := isInside(target) && target.Kind() != table.KindGateway && m.Unicast
+	verify := w.observeOutside(s, p, b, in, toWorkload)
+	switch {
+	case m.Op == arpnd.RARP:
+		f.Drop(ReasonRARP)
+	case toWorkload && m.Op == arpnd.RA && !in.network.DHCP.RouterInNetwork:
+		f.Drop(ReasonRogueRouter)
+	case toWorkload && !m.Probe:
+		w.deliver(s, p, f, b, in, target)
+		return
+	case arpnd.NeedsView(m):
+		// If the sender's address has a new MAC, verify that first, or the reply of the workload would go to the old
+		// one. The sender repeats its request.
+		if verify != nil && !p.Questions.Asked(m.Sender, answerWindow, w.Now) {
+			f.Drop(ReasonExternalResolving)
+		} else {
+			w.answerOutside(s, p, f, in, target, owner)
+		}
+	case m.Unicast:
+		f.Drop(ReasonExternalForeign)
+	case w.relayMessage(s, p, f, in):
+		return
+	default:
+		f.Drop(groupKind(b, l))
+	}
+	if f.Verdict == Dropped && verify != nil && verify.Take(w.Now) {
+		w.verifyClaim(p, f, in)
+	}
+}
+
+// claimed returns the address that the message m binds to its SenderMAC.
+func claimed(m *arpnd.Message) packet.IP {
+	if m.Op == arpnd.NA {
+		return m.Target
+	}
+	return m.Sender
+}
+
+func isReply(m *arpnd.Message) bool { return m.Op == arpnd.ARPReply || m.Op == arpnd.NA }
+
+// claimsInside reports whether a message from outside names a MAC or address of the inside as its sender's.
+func claimsInside(s *table.Snapshot, p *table.Port, m *arpnd.Message) bool {
+	sender, _ := s.Neighbor(p.Net, m.Sender)
+	claim, _ := s.Neighbor(p.Net, claimed(m))
+	return belongsInside(s, p, sender) || belongsInside(s, p, claim) || m.ShaMismatch && isInsideMAC(s, p, m.SenderMAC) ||
+		s.Networks[p.Net].IsServerIP(claimed(m))
+}
+
+// observeOutside reports the claim in an ARP or ND message to learning, if the message answers a request or
+// agrees with the tables. If picot should first verify the claim, it returns the token bucket for that.
+//
+// The MAC inside the message counts, not the Ethernet source, because a VRRP router may send from its physical MAC
+// (RFC 9568 section 8.1.2).
+func (w *Walk) observeOutside(s *table.Snapshot, p *table.Port, b []byte, in *ingress, toWorkload bool) (verify *arpnd.Bucket) {
+	m, limits := &in.message, &w.limitsOf(p).inbound
+	ip, mac := claimed(m), m.SenderMAC
+	if m.Probe && m.Op == arpnd.ARPRequest && s.FDB(p.Net, mac.Uint64()).External() {
+		w.report(s, p, mac.Uint64(), packet.IP{}, arpnd.Weak, observe.ARPProbe, b, &in.layout) // learning then pauses its own probes
+	}
+	if m.Op == arpnd.Redirect || m.Probe || !in.network.Contains(ip) || mac.IsGroup() || mac.IsZero() {
+		return nil
+	}
+	bound, known := s.Neighbor(p.Net, ip)
+	toPicot := isReply(m) && m.EtherDst == in.network.ServerMAC()
+	switch {
+	case !m.HasLLAO:
+		if known && m.Solicited { // the answer to a unicast solicitation need not name the MAC (RFC 4861 section 4.4)
+			w.report(s, p, bound.MAC48(), ip, arpnd.Weak, 0, b, &in.layout)
+		}
+	case known && bound.MAC() == mac,
+		(toPicot || toWorkload && isReply(m)) && p.Questions.Asked(ip, answerWindow, w.Now):
+		w.report(s, p, mac.Uint64(), ip, arpnd.Strong, outsideFlags(m), b, &in.layout)
+	case known, toPicot:
+		return &limits.changed
+	case m.Announcement, isReply(m) && !m.Unicast, m.Op == arpnd.RA:
+		return &limits.announced
+	}
+	return nil
+}
+
+func outsideFlags(m *arpnd.Message) (flags observe.Flags) {
+	if isReply(m) || m.Announcement {
+		flags = observe.Announce
+	}
+	if m.Op == arpnd.NA {
+		flags |= observe.Advert
+		if m.Router {
+			flags |= observe.AdvertRouter
+		}
+	}
+	return flags
+}
+
+// verifyClaim rewrites the dropped frame f into a request that asks the claimed MAC alone whether it has the claimed
+// address.
+func (w *Walk) verifyClaim(p *table.Port, f *Frame, in *ingress) {
+	ip := claimed(&in.message)
+	if n := arpnd.BuildRequest(f.Buf[f.Off:], &in.network.Network, ip, in.message.SenderMAC); n != 0 {
+		f.Len, f.Reply, f.Asks, f.Port = n, true, true, uint16(p.ID.Index())
+		if !w.tracing {
+			p.Questions.Note(ip, 0, w.Now)
+		}
+	}
+}
+
+// answerOutside answers an ARP request or Neighbor Solicitation from outside, if it asks for an inside address
+// that this node can reach.
+func (w *Walk) answerOutside(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, target table.Target, owner table.Neighbor) {
+	l, m, v := &in.layout, &in.message, &in.view
+	*v = arpnd.View{GatewayMAC: in.network.ServerMAC()}
+	if in.network.IsServerIP(m.Target) && !m.Target.Is4() {
+		v.Known, v.Gateway = true, true
+	} else {
+		lookUp(s, p, l, m, target, owner, v)
+	}
+	switch o := arpnd.Decide(m, v); {
+	case o == arpnd.UnansweredPortDown, o == arpnd.UnansweredNodeDown:
+		f.Drop(unansweredReasons[o])
+	case o != arpnd.Answer:
+		f.Drop(ReasonExternalForeign)
+	case !reaches(s, p, v):
+		f.Drop(ReasonUnansweredNodeDown)
+	default:
+		buckets := &w.limitsOf(p).inbound.answers
+		i := int(packet.Scramble(m.EtherSrc.Uint64()) % uint64(len(buckets)/2))
+		if s.FDB(p.Net, m.EtherSrc.Uint64()) != 0 {
+			i += len(buckets) / 2
+		}
+		w.answer(&buckets[i], f, l, m, v)
+	}
+}
+
+// reaches reports whether this node can forward to the host that v describes. An answer makes the switch send that
+// host's traffic here, so a former holder that is cut off must not answer. For the gateway, it is enough that one
+// other node answers probes, or that there is none.
+func reaches(s *table.Snapshot, p *table.Port, v *arpnd.View) bool {
+	if !v.Gateway {
+		t := s.FDB(p.Net, v.MAC.Uint64())
+		return t.Kind() == table.KindLocal || !s.Node(t).Unreachable && len(s.Node(t).NextHops) > 0
+	}
+	alone := true
+	for i := range s.Nodes {
+		if n := &s.Nodes[i]; n.Known && n.Alive && n.Locator != s.Self {
+			if !n.Unreachable && len(n.NextHops) > 0 {
+				return true
+			}
+			alone = false
+		}
+	}
+	return alone
+}
+
+// relayMessage relays a multicast Router Advertisement to the endpoints that want it, and the defence of an address
+// to the workload that has just checked whether the address is free (RFC 4862 section 5.4.4, RFC 5227 section 2.6).
+// For any other frame it returns false and sets no verdict.
+func (w *Walk) relayMessage(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) bool {
+	m := &in.message
+	if m.Op == arpnd.RA && in.network.DHCP.RouterInNetwork && f.Len <= MaxDHCPLen {
+		if !w.limitsOf(p).inbound.advertisements.Take(w.Now) {
+			f.Drop(ReasonExternalRate)
+			return true
+		}
+		// Learn a new router at once, so that no workload that reads the advertisement can take the router's address.
+		if _, known := s.Neighbor(p.Net, m.Sender); !known && m.HasLLAO && in.network.Contains(m.Sender) {
+			w.report(s, p, m.SenderMAC.Uint64(), m.Sender, arpnd.Strong, observe.Advert|observe.AdvertRouter, f.Bytes(), &in.layout)
+		}
+		w.relayToEach(s, p, f, in.network.Recipients.Autoconfigured, ReasonGroupND)
+		return true
+	}
+	if !isReply(m) || w.tracing || !p.Questions.Asked(claimed(m), answerWindow, w.Now) {
+		return false
+	}
+	prober := p.Questions.TakeProber(claimed(m))
+	if prober != 0 {
+		w.relayTo(s, p, f, packet.MACFromUint64(prober))
+	}
+	return prober != 0
+}
