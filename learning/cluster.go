@@ -32,6 +32,7 @@ func (c *Core) onStored(k model.Key, b *model.Binding, now Now) {
 		c.reconcile(e)
 		return // ignore a watch event that is older than this node's last write of the binding
 	}
+	b = c.withManager(b)
 	same := e.have && *e.b == *b
 	if e.localState != c.noState {
 		e.ownVersion, e.deletedUID = model.Version{}, ""
@@ -113,6 +114,7 @@ func (c *Core) onRestored(now Now) {
 // re-evaluates the Neighbors that depend on the binding.
 func (c *Core) setBinding(e *entry, b *model.Binding) {
 	old, had := *e.b, e.have
+	b = c.withManager(b)
 	if !had || old.FrozenUntil != b.FrozenUntil {
 		if thaw := c.freezeEnd(b.FrozenUntil); thaw != e.frozenUntil {
 			c.local(e).frozenUntil = thaw
@@ -124,7 +126,7 @@ func (c *Core) setBinding(e *entry, b *model.Binding) {
 
 	ours := b.Node == c.node && !b.Static
 	wasOurs := had && old.Node == c.node && !old.Static
-	moved := old.Node != b.Node || old.Endpoint.EndpointKey != b.Endpoint.EndpointKey
+	moved := old.Node != b.Node && !b.Endpoint.IsExternal() || old.Endpoint.EndpointKey != b.Endpoint.EndpointKey
 	if had && (moved || old.MAC != b.MAC) && e.dispute != (dispute{}) {
 		e.dispute = dispute{}
 	}
@@ -185,7 +187,7 @@ func (c *Core) onLost(e *entry, old model.Binding) {
 	}
 	p.written, p.writtenSeen, p.router, p.probed, p.asked, p.answered, p.release = 0, 0, 0, 0, 0, 0, false
 	p.dispute, p.macChanged = dispute{}, 0
-	if !e.have || e.b.Static || e.b.Node == c.node {
+	if !e.have || e.b.Static || e.b.Node == c.node || old.Endpoint.IsExternal() {
 		return
 	}
 	c.event(Event{Kind: EventLost, Key: e.key, Endpoint: old.Endpoint, Holder: *e.b})
@@ -209,9 +211,10 @@ func (c *Core) clearBinding(e *entry) {
 
 // recreate restores a learned binding of this node that someone else has deleted. For example, the elected
 // agent deletes the bindings of a node that seems dead. The binding is restored only if its host was seen
-// recently, and only if no other owner has taken the address in the meantime.
+// recently, and only if no other owner has taken the address in the meantime. An outside host is not restored: the
+// next request for it finds it again.
 func (c *Core) recreate(e *entry, old model.Binding, seen int64, tags packet.Tags) {
-	if old.Static || old.Node != c.node || e.inFlight.Op == model.OpDelete || e.want.class != arpnd.None ||
+	if old.Static || old.Node != c.node || old.Endpoint.IsExternal() || e.inFlight.Op == model.OpDelete || e.want.class != arpnd.None ||
 		seen == 0 || c.now.Mono-seen >= c.opt.Expiry.Nanoseconds() {
 		return
 	}

@@ -41,6 +41,11 @@ type Core struct {
 	// endpoint is removed too.
 	portOf map[model.EndpointKey]*port
 
+	// outside holds the external ports that are up on this node, by the name of their network. searchAt is the
+	// monotonic time of the next search for next hops behind them, or 0 if none is needed.
+	outside  map[string]*port
+	searchAt int64
+
 	entries map[model.Key]*entry
 	// staticClaims lists, for each MAC or IP address, the local endpoints that have it in their spec, in the
 	// order in which they were added.
@@ -66,8 +71,10 @@ type Core struct {
 // port is a Port together with the counters that enforce its limits.
 type port struct {
 	Port
-	macs      int                // the number of MACs that are learned on the port, or are about to be
-	addresses map[packet.MAC]int // for each MAC on the port, how many IP addresses are learned or are about to be learned
+	macs         int                // the number of MACs that are learned on the port, or are about to be
+	addresses    map[packet.MAC]int // for each MAC on the port, how many IP addresses are learned or are about to be learned
+	allAddresses int                // the sum of all values in addresses
+	searched     int                // for an external port, the index of the network's next hop that was last searched for
 	// The array "reported" prevents repeated Events about the same limit of this port. It is indexed by the
 	// kind of Event. An element is 0 until the Event is sent, and then holds the value of the limit.
 	reported [numEventKinds]int
@@ -167,7 +174,7 @@ type Stats struct {
 	Frozen         uint64 // counts observations that were ignored because the binding has moved too often and is frozen
 	Weak           uint64 // counts observations whose kind of frame is too weak as evidence to create or move a binding
 	Contested      uint64 // counts data packets whose source IP address belongs to another host
-	Isolated       uint64 // counts observations that could not move a binding, because the isolation rules forbid it
+	Isolated       uint64 // counts observations that could not move a binding, because of the isolation rules or an external port
 	ChangeLimit    uint64 // counts observations that were ignored because their port changed bindings too often
 	MACLimit       uint64
 	AddressLimit   uint64
@@ -193,7 +200,7 @@ func NewCore(node string, o Options) (*Core, error) {
 		ports: map[table.PortID]*port{}, portOf: map[model.EndpointKey]*port{},
 		entries: map[model.Key]*entry{}, staticClaims: map[model.Key][]model.EndpointKey{},
 		unbound: &model.Binding{}, noState: &localState{}, deadNodes: map[string]bool{}, held: map[model.EndpointKey]map[*entry]bool{}, bound: map[model.Key]map[packet.IP]bool{},
-		wanted: map[table.PortID]map[*entry]bool{},
+		wanted: map[table.PortID]map[*entry]bool{}, outside: map[string]*port{},
 	}
 	c.SetNodes(1)
 	return c, nil
@@ -252,6 +259,7 @@ func (c *Core) Tick(now Now) {
 		c.reconcile(e)
 	}
 	c.sendRefreshes()
+	c.searchNextHops()
 }
 
 // Next returns the monotonic time at which Tick must be called, or 0 if no timer is pending.
@@ -264,6 +272,9 @@ func (c *Core) Next() int64 {
 		if at := max(c.budget.next, 1); next == 0 || at < next {
 			next = at
 		}
+	}
+	if c.open && c.searchAt != 0 && (next == 0 || c.searchAt < next) {
+		next = c.searchAt
 	}
 	return next
 }

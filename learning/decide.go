@@ -249,7 +249,7 @@ func (c *Core) expired(e *entry, p *port) bool {
 		c.wakeAt(e.seen + c.opt.Expiry.Nanoseconds())
 		return false
 	}
-	if p == nil {
+	if p == nil || p.Endpoint.IsExternal() { // searching the large table of an external port would stall its worker
 		return true
 	}
 	timeout := c.opt.AskTimeout.Nanoseconds()
@@ -280,8 +280,12 @@ func (c *Core) probe(e *entry, p *port, n *model.Network) {
 		return
 	}
 	at := max(e.seen+c.opt.Probe.Nanoseconds(), p.earliestProbe(n, e.key.IP, e.b.MAC))
+	to := e.b.MAC
 	if e.probed > e.seen {
 		at = max(at, e.probed+c.opt.ProbeEvery.Nanoseconds())
+		if p.Endpoint.IsExternal() {
+			to = packet.MAC{} // ask all outside hosts, because another one may have taken the address silently
+		}
 	}
 	if c.now.Mono < at {
 		c.wakeAt(at)
@@ -289,7 +293,7 @@ func (c *Core) probe(e *entry, p *port, n *model.Network) {
 	}
 	c.local(e).probed = c.now.Mono
 	c.wakeAt(e.probed + c.opt.ProbeEvery.Nanoseconds())
-	c.sendProbe(p, e.key.IP, e.b.MAC, e.tags)
+	c.sendProbe(p, e.key.IP, to, e.tags)
 }
 
 // earliestProbe returns the earliest time at which picot may probe a host. In a network without an IPv4

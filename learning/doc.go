@@ -58,6 +58,8 @@
 //   - The EUI-64 link-local address of a static MAC is never learned. Its other link-local addresses
 //     are written once and never refreshed. With port security they are learned even if the
 //     network does not learn (linklocal.go).
+//   - The node that holds an external port manages the bindings of all outside hosts. A binding
+//     never moves between them and the workloads (external.go).
 //
 // At most one write per key is in flight, except that any other write may replace a refresh. Each write has
 // the UID and resourceVersion on which it was decided as its precondition, and after a conflict the core

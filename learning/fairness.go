@@ -14,8 +14,11 @@ import (
 //
 // A takeover diverts the current owner's traffic. The rules must therefore allow traffic in both directions
 // between the segments of the old and the new owner. A host may always move within its segment and namespace,
-// as a migrating VM does.
+// as a migrating VM does. The hosts behind an external port are always isolated from the workloads in this sense.
 func (c *Core) isolated(e *entry, n *model.Network, ep *model.Endpoint, mac packet.MAC) bool {
+	if changesSides(e, n, ep, mac) {
+		return true
+	}
 	if !n.Isolation.Restricts() || e == nil || !e.have || e.b.Endpoint == ep.EndpointRef {
 		return false
 	}
@@ -84,7 +87,7 @@ const (
 // port's rate limit. The limit exists because each change is a write to the API server, and a watch event for
 // every node of the network.
 func (c *Core) mayChange(p *port, n *model.Network) bool {
-	burst := changesPerMAC * max(n.Learning.MACs, c.opt.MaxMACs, defaultMaxMACs)
+	burst := changesPerMAC * max(c.macLimit(p, n), c.opt.MaxMACs, defaultMaxMACs)
 	if p.changesPaid-c.now.Mono >= int64(burst)*changeEvery {
 		c.stats.ChangeLimit++
 		return false

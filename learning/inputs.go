@@ -14,6 +14,9 @@ import (
 func (c *Core) SetNetwork(n model.Network, now Now) {
 	c.now = now
 	c.networks[n.Name] = &n
+	if c.outside[n.Name] != nil {
+		c.searchAt = now.Mono
+	}
 	c.reconcileAll(n.Name)
 }
 
@@ -86,7 +89,7 @@ func (c *Core) unclaim(k model.Key, ep model.EndpointKey) {
 }
 
 // SetPort adds a port or records that it went up or down. If the port is down, the bindings that were learned
-// on it are deleted.
+// on it are deleted. An external port needs no call of SetEndpoint, and its bindings stay for the next holder.
 func (c *Core) SetPort(p Port, now Now) {
 	c.now = now
 	q := c.ports[p.ID]
@@ -96,6 +99,7 @@ func (c *Core) SetPort(p Port, now Now) {
 	}
 	q.Port = p
 	c.portOf[p.Endpoint] = q
+	c.updateHolder(q)
 	c.reconcilePort(q)
 }
 
@@ -109,6 +113,7 @@ func (c *Core) PortGone(id table.PortID, now Now) {
 	}
 	delete(c.ports, id)
 	p.Up = false
+	c.updateHolder(p)
 	if c.portOf[p.Endpoint] == p && c.endpoints[p.Endpoint] == nil {
 		delete(c.portOf, p.Endpoint)
 	}

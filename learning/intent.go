@@ -13,7 +13,7 @@ import (
 type Probe struct {
 	Port table.PortID
 	IP   packet.IP
-	MAC  packet.MAC
+	MAC  packet.MAC // zero if the probe is for all hosts behind an external port
 	Tags packet.Tags
 }
 

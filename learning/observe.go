@@ -91,9 +91,9 @@ func (c *Core) observeMAC(p *port, ep *model.Endpoint, n *model.Network, o *obse
 		c.stats.Frozen++
 		return false
 	}
-	if (e == nil || e.charged != p.ID) && p.macs >= limit(n.Learning.MACs, c.opt.MaxMACs) {
+	if (e == nil || e.charged != p.ID) && p.macs >= c.macLimit(p, n) {
 		c.stats.MACLimit++
-		c.reportLimit(p, EventMACLimit, k, limit(n.Learning.MACs, c.opt.MaxMACs))
+		c.reportLimit(p, EventMACLimit, k, c.macLimit(p, n))
 		return false
 	}
 	if !c.mayChange(p, n) {
@@ -223,7 +223,7 @@ func (c *Core) observeIP(p *port, ep *model.Endpoint, n *model.Network, o *obser
 		return
 	case c.atAddressLimit(p, n, e, o.MAC):
 		c.stats.AddressLimit++
-		c.reportLimit(p, EventAddressLimit, model.MACKey(n.Name, o.MAC), limit(n.Learning.AddressesPerMAC, c.opt.MaxAddresses))
+		c.reportLimit(p, EventAddressLimit, model.MACKey(n.Name, o.MAC), c.addressLimit(p, n))
 		return
 	case (e == nil || e.want.class == arpnd.None || !e.wantedBy(p, o.MAC)) && !c.mayChange(p, n):
 		return
@@ -365,6 +365,7 @@ func (c *Core) charge(e *entry, n int) {
 		return
 	}
 	p.addresses[e.chargedMAC] += n
+	p.allAddresses += n
 	p.rearmEvent(EventAddressLimit, p.addresses[e.chargedMAC])
 	if p.addresses[e.chargedMAC] == 0 {
 		delete(p.addresses, e.chargedMAC)

@@ -41,9 +41,10 @@ func (c *Core) nextSeq() uint64 {
 }
 
 // queueRefresh queues a write of the lastObserved time of e's binding. It does so only if the host has sent a
-// frame since the last write, and that write is at least Options.Refresh old.
+// frame since the last write, and that write is at least Options.Refresh old. The bindings of outside hosts
+// are not refreshed, because one link can have thousands.
 func (c *Core) queueRefresh(e *entry) {
-	if e.queued || e.inFlight.Seq != 0 || e.seen <= e.writtenSeen {
+	if e.queued || e.inFlight.Seq != 0 || e.seen <= e.writtenSeen || e.b.Endpoint.IsExternal() {
 		return
 	}
 	if due := e.written + c.opt.Refresh.Nanoseconds(); c.now.Mono < due {

@@ -74,7 +74,7 @@ func (l *Learner) setNetworks(changed, listed map[string]bool) {
 }
 
 func (l *Learner) setEndpoint(key model.EndpointKey, e *model.Endpoint) {
-	if e == nil || e.Node != l.opts.Node {
+	if e == nil || e.Node != l.opts.Node || key.IsExternal() {
 		if _, ok := l.endpoints[key]; ok {
 			delete(l.endpoints, key)
 			l.core.EndpointGone(key, l.now)
@@ -129,6 +129,9 @@ func (l *Learner) onLimited(counts map[table.PortID]uint64) {
 
 // rate returns the maximum number of observations per second for a port.
 func (l *Learner) rate(p learning.Port) int {
+	if p.Endpoint.IsExternal() {
+		return outsideRate
+	}
 	e := l.endpoints[p.Endpoint]
 	if n := l.networks[e.Network].Learning.ObservationsPerSecond; n > 0 {
 		return n

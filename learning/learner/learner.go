@@ -87,9 +87,9 @@ type Learner struct {
 
 	// Only the agent's main loop uses the next three fields. They remember what the loop last told the
 	// learner about the ports.
-	gateways   map[table.PortID]model.Gateway // the gateway of each port's network
-	knownPorts map[table.PortID]learning.Port
-	knowsAll   bool
+	portNetworks map[table.PortID]*model.Network
+	knownPorts   map[table.PortID]learning.Port
+	knowsAll     bool
 
 	// Only the learner's goroutine uses the remaining fields.
 	core      *learning.Core
@@ -271,6 +271,9 @@ func (l *Learner) portKnown(id table.PortID) bool {
 	p, ok := l.ports[id]
 	if !ok || !p.Up {
 		return false
+	}
+	if p.Endpoint.IsExternal() {
+		return l.hosted[p.Endpoint.Name]
 	}
 	e, ok := l.endpoints[p.Endpoint]
 	return ok && l.hosted[e.Network]

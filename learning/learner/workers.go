@@ -70,10 +70,24 @@ func (l *Learner) lastSeen(e Workers, asks []learning.Ask) {
 // probe sends an ARP or ND probe to a host, on the host's port only. A probe that cannot be sent is dropped,
 // because the core repeats its probes.
 func (l *Learner) probe(e Workers, p learning.Probe) {
-	gateway, ok := l.gateways[p.Port]
-	if !ok {
+	n := l.portNetworks[p.Port]
+	if n == nil {
 		return
 	}
+	var frame [arpnd.ProbeLen + 2*packet.VLANLen]byte
+	var size int
+	if l.knownPorts[p.Port].Endpoint.IsExternal() {
+		size = arpnd.BuildRequest(frame[:], n, p.IP, p.MAC)
+	} else {
+		size = arpnd.BuildProbe(frame[:], prober(&n.Gateway, p), p.IP, p.MAC)
+	}
+	if err := e.Send(p.Port.Index(), frame[:size]); err != nil {
+		l.log.Debug("send probe failed", "endpoint", l.knownPorts[p.Port].Endpoint.String(), "address", p.IP.String(), "error", err)
+	}
+}
+
+// prober returns the sender of a probe to a workload.
+func prober(gateway *model.Gateway, p learning.Probe) arpnd.Prober {
 	from := arpnd.Prober{MAC: cmp.Or(gateway.MAC, arpnd.ProbeMAC()), Tags: p.Tags}
 	for _, g := range gateway.Addresses {
 		if g.Is4() == p.IP.Is4() {
@@ -81,22 +95,23 @@ func (l *Learner) probe(e Workers, p learning.Probe) {
 			break
 		}
 	}
-	var frame [arpnd.ProbeLen + 2*packet.VLANLen]byte
-	size := arpnd.BuildProbe(frame[:], from, p.IP, p.MAC)
-	if err := e.Send(p.Port.Index(), frame[:size]); err != nil {
-		l.log.Debug("send probe failed", "endpoint", l.knownPorts[p.Port].Endpoint.String(), "address", p.IP.String(), "error", err)
-	}
+	return from
 }
 
 // ObservePorts makes the workers report the source addresses seen on the given ports, and passes the ports to
 // the learner. The caller sets the flag "all" once s is the complete desired state, which means that no port
 // is missing. The agent's loop calls ObservePorts each time it has given the workers new forwarding tables.
 func (l *Learner) ObservePorts(e Workers, ports map[table.PortID]learning.Port, s *model.State, all bool) {
-	l.gateways = make(map[table.PortID]model.Gateway, len(ports))
+	l.portNetworks = make(map[table.PortID]*model.Network, len(ports))
 	for id, p := range ports {
 		n := s.Networks[s.Endpoints[p.Endpoint].Network]
-		l.gateways[id] = n.Gateway
-		if err := e.Observe(id, l.opts.Config.suppression(n.Learning.ObservationsPerSecond)); err != nil {
+		o := l.opts.Config.suppression(n.Learning.ObservationsPerSecond)
+		if p.Endpoint.IsExternal() {
+			n, o = s.Networks[p.Endpoint.Name], l.opts.Config.suppression(outsideRate)
+			o.Slots = outsideSlots
+		}
+		l.portNetworks[id] = &n
+		if err := e.Observe(id, o); err != nil {
 			l.log.Error("learning is not enabled on the port", "endpoint", p.Endpoint.String(), "error", err)
 		}
 	}
