@@ -139,7 +139,7 @@ func (k *kube) connectBindings(c *Config, took metrics.Timings, wall func() time
 	})
 	k.learner, err = learner.New(learner.Options{
 		Node: c.NodeName, Config: c.Learning, Write: k.learned.Write, Feed: feed, Migrated: k.static.Migrated, Announced: k.static.Announced,
-		Event: newLearningEvents(k.events, c.Log).report, Wall: wall, Log: c.Log,
+		Event: newLearningEvents(k.events, func(network string) string { return k.source.NetworkUID(network) }, c.Log).report, Wall: wall, Log: c.Log,
 	})
 	return err
 }

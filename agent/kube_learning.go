@@ -10,6 +10,7 @@ import (
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/retry"
+	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/events"
 	"picot.dev/picot/learning"
 )
@@ -19,13 +20,14 @@ const logEvery = 10 * time.Second
 
 // learningEvents reports the events of learning in the log and as Kubernetes Events.
 type learningEvents struct {
-	recorder *events.Recorder
-	log      *slog.Logger
-	warned   retry.Limiter[learning.EventKind]
+	recorder   *events.Recorder
+	networkUID func(name string) string
+	log        *slog.Logger
+	warned     retry.Limiter[learning.EventKind]
 }
 
-func newLearningEvents(recorder *events.Recorder, log *slog.Logger) *learningEvents {
-	return &learningEvents{recorder: recorder, log: log, warned: retry.Limiter[learning.EventKind]{Interval: logEvery}}
+func newLearningEvents(recorder *events.Recorder, networkUID func(name string) string, log *slog.Logger) *learningEvents {
+	return &learningEvents{recorder: recorder, networkUID: networkUID, log: log, warned: retry.Limiter[learning.EventKind]{Interval: logEvery}}
 }
 
 func (l *learningEvents) report(e learning.Event) {
@@ -39,6 +41,10 @@ func (l *learningEvents) report(e learning.Event) {
 		}
 	}
 	l.log.Log(context.Background(), level, "learning: "+text, "endpoint", e.Endpoint.String(), "reason", reason)
+	if name := e.Endpoint.Name; e.Endpoint.IsExternal() {
+		l.recorder.Object(model.Ref{Kind: v1alpha1.KindNetwork, Name: name}, l.networkUID(name), warning, reason, "external port: %s", text)
+		return
+	}
 	l.recorder.Endpoint(e.Endpoint, warning, reason, "%s", text)
 }
 

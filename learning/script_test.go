@@ -69,6 +69,7 @@ func (r *script) fatalf(format string, args ...any) {
 //
 //	nodes A B ...                      a cluster with default options
 //	network NAME PREFIX...             hosted on every node
+//	external [NEXTHOP...]              gives the network an external port, whose name is "outside"
 //	endpoint NODE NAME [MAC [IP...]]   with its port, up; a MAC is claimed
 //	endpoint-gone NODE NAME
 //	port NODE NAME up|down|gone
@@ -124,6 +125,13 @@ func (r *script) run(w []string) {
 		}
 		s.setEndpoint(s.node(w[1]), ep)
 		s.setPort(s.node(w[1]), w[2], true)
+	case "external":
+		n := s.nodes[0].nets[0]
+		n.External.Device = "eth1"
+		for _, a := range w[1:] {
+			n.NextHops = append(n.NextHops, netip.MustParseAddr(a))
+		}
+		s.setNetwork(n)
 	case "endpoint-gone":
 		s.endpointGone(s.node(w[1]), w[2])
 	case "segment":

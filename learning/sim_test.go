@@ -190,7 +190,11 @@ func (s *sim) setPort(n *simNode, ep string, up bool) {
 		n.supp[id] = supp
 	}
 	n.up[ep] = up
-	n.core.SetPort(Port{ID: id, Endpoint: model.EndpointKey{Namespace: "default", Name: ep}, Up: up}, s.now(n))
+	key := model.EndpointKey{Namespace: "default", Name: ep}
+	if ep == "outside" {
+		key = model.ExternalEndpoint(n.nets[0].Name).EndpointKey
+	}
+	n.core.SetPort(Port{ID: id, Endpoint: key, Up: up}, s.now(n))
 	s.pump()
 }
 
@@ -212,6 +216,10 @@ func (s *sim) observe(n *simNode, ep string, mac packet.MAC, ip packet.IP, class
 func (s *sim) frame(n *simNode, ep string, mac packet.MAC, ip packet.IP, class arpnd.Class, flags observe.Flags) {
 	id, ok := n.ports[ep]
 	if !ok {
+		return
+	}
+	if ep == "outside" {
+		s.observe(n, ep, mac, ip, class, flags)
 		return
 	}
 	net := n.core.networks[n.eps[ep].Network]
@@ -327,7 +335,7 @@ func (s *sim) carryOut(n *simNode) bool {
 	for _, p := range out.Probes {
 		s.logf("%s probes %v", n.name, p)
 		for h := range s.hosts {
-			if h.node == n.name && n.ports[h.ep] == p.Port && h.mac == p.MAC && h.ip == p.IP {
+			if h.node == n.name && n.ports[h.ep] == p.Port && (h.mac == p.MAC || p.MAC.IsZero()) && h.ip == p.IP {
 				class := arpnd.Weak // Linux: a unicast NS is answered with O=0
 				if p.IP.Is4() {
 					class = arpnd.Strong

@@ -159,6 +159,9 @@ func (x *run) explainFDB(net table.NetIndex, mac packet.MAC, t table.Target) {
 	default:
 		x.step("fdb", "%s has no entry", mac)
 	}
+	if t.External() {
+		x.step("outside", "%s is behind the external port, %s", mac, x.holder(t))
+	}
 	x.result.FDB = &e
 }
 
@@ -172,7 +175,7 @@ func (x *run) explainIsolation(net table.NetIndex, t table.Target) {
 	if x.snap.Allowed(net, x.from, t.Segment()) {
 		may = "may"
 	}
-	x.step("segments", "%d %s send to %d", x.from, may, t.Segment())
+	x.step("segments", "%d %s send to %d", x.segmentOf(net, x.from), may, t.Segment())
 }
 
 // explainPath adds steps to the trace's result that describe the destination's local port, or the next hops

@@ -141,7 +141,7 @@ func (x *run) port(w *frameSpec) error {
 	p := &x.snap.Ports[found.ID.Index()]
 	x.from = p.Segment
 	in := In{
-		Device: p.Name, Endpoint: found.Endpoint, NetworkID: uint32(p.Network), MAC: p.MAC.String(), Segment: uint32(p.Segment),
+		Device: p.Name, Endpoint: found.Endpoint, NetworkID: uint32(p.Network), MAC: p.MAC.String(), Segment: uint32(x.segmentOf(p.Net, p.Segment)),
 		Security: p.Security.String(),
 	}
 	for _, a := range p.Addresses {
@@ -153,6 +153,9 @@ func (x *run) port(w *frameSpec) error {
 	x.result.In = in
 	frame := w.frame
 	if frame == nil {
+		if p.External && w.srcMAC == nil {
+			return fmt.Errorf("%w: no --src-mac: give the MAC of a host behind the external port %s", ErrRequest, p.Name)
+		}
 		st := host{mac: p.MAC, known: true, name: "the endpoint " + found.Endpoint, addresses: p.Addresses, net: p.Net}
 		if frame, err = frameOf(w, &st, x.snap); err != nil {
 			return err
@@ -166,9 +169,10 @@ func (x *run) port(w *frameSpec) error {
 	if x.trace, err = walk.TracePort(x.snap, p, x.node.Limits, frame); err != nil {
 		return fmt.Errorf("%w: %w", ErrRequest, err)
 	}
-	x.step("port", "%s of %s, network %s, segment %d, port security %s", p.Name, found.Endpoint, in.Network, p.Segment, in.Security)
+	x.step("port", "%s of %s, network %s, segment %d, port security %s", p.Name, found.Endpoint, in.Network, in.Segment, in.Security)
 	x.explainSource(p)
 	x.explainLookups(p.Net)
+	x.explainOutside(p.Net)
 	for _, c := range x.trace.Claims {
 		claim := Claim{MAC: c.MAC.String(), Evidence: c.Class.String()}
 		// Omit the IP address of an ARP probe or a duplicate address detection, because the sender does not
@@ -193,7 +197,7 @@ func (x *run) port(w *frameSpec) error {
 		x.explainLimit(p, "egress", p.Bandwidth.Egress)
 	}
 	x.conclude()
-	if x.trace.Out != nil && (x.trace.Verdict == walk.Answered || x.trace.Verdict == walk.Dropped) {
+	if x.returnsToSender() {
 		x.result.Out = &Out{Device: p.Name, Endpoint: found.Endpoint, Frame: frameOfBytes(x.trace.Out)}
 	}
 	return nil
@@ -208,7 +212,9 @@ func (x *run) conclude() {
 	case walk.Dropped:
 		info := t.Reason.Info()
 		r.Reason, r.Meaning, r.Check = info.Name, info.Meaning, info.Check
-		if t.Out != nil {
+		if t.Asks {
+			x.explainRequest()
+		} else if t.Out != nil {
 			r.Meaning += "; picot sends an ICMP error to the sender"
 		}
 	case walk.Answered:
@@ -222,6 +228,10 @@ func (x *run) conclude() {
 		r.Out = &Out{Device: p.Name, Endpoint: x.endpoint(t.Port), Frame: frameOfBytes(t.Out), MTU: p.MTU}
 		x.explainLimit(p, "ingress", p.Bandwidth.Ingress)
 		x.checkPod(p, r.Out.Endpoint, t.Out, false)
+		if p.External {
+			x.note("picot's part ends at %s; not checked: the rate limit of requests, the switch and the outside host", p.Name)
+			break
+		}
 		x.note("picot's part ends at %s; not checked: free space in its rings, and the routes and the firewall in the pod", p.Name)
 	case walk.Remote:
 		r.Meaning = "picot sends it to another node"

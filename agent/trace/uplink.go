@@ -108,7 +108,10 @@ func (x *run) underlayPacket(w *frameSpec) ([]byte, error) {
 	if w.segment != nil {
 		segment = *w.segment
 	} else if len(inner) >= packet.EthernetLen {
-		segment = uint32(x.snap.FDB(net, packet.Ethernet(inner).Source48()).Segment())
+		from := x.snap.FDB(net, packet.Ethernet(inner).Source48())
+		if segment = uint32(from.Segment()); from.External() {
+			segment = uint32(table.ExternalSegment)
+		}
 	}
 	if len(x.node.Via) > 0 {
 		x.note("shown with the SRH, as it arrives after spec.via of %s: the last SID before this node may remove the SRH", x.node.Name)
@@ -150,7 +153,7 @@ func (x *run) explainOuter(frame []byte) {
 			return // the packet is a probe or echo request for a SID, and has no inner frame to deliver
 		}
 	case walk.ReasonInner, walk.ReasonInnerGroup, walk.ReasonNotLocal, walk.ReasonPortDown, walk.ReasonSegment,
-		walk.ReasonTooBig, walk.ReasonOuterECN:
+		walk.ReasonTooBig, walk.ReasonOuterECN, walk.ReasonExternalHolder, walk.ReasonExternalTagged:
 	default:
 		return
 	}
@@ -171,4 +174,5 @@ func (x *run) explainOuter(frame []byte) {
 	if x.trace.FDB.Kind() == table.KindLocal {
 		x.explainPath(x.trace.FDB)
 	}
+	x.explainOutside(net)
 }

@@ -47,8 +47,8 @@ spec:
         description: It keeps forwarding with what it knows. Check the API server, and the agent's rights in deploy/rbac.
     - alert: PicotDropsFrames
       # Broadcast and multicast that end at the port by design are not a fault, nor are answers to probes
-      # and frames that exceed an endpoint's rate limit.
-      expr: sum by (instance, network, reason) (rate(picot_drops_total{reason!~"not_flooded_.*|unanswered_.*|egress_rate_limit|ingress_rate_limit|outer_icmp|outer_probe"}[5m])) > 100
+      # and frames that exceed an endpoint's rate limit, or that an external port overhears.
+      expr: sum by (instance, network, reason) (rate(picot_drops_total{reason!~"not_flooded_.*|unanswered_.*|egress_rate_limit|ingress_rate_limit|outer_icmp|outer_probe|external_not_for_network|external_resolving|external_rate_limit"}[5m])) > 100
       for: 10m
       labels: {severity: warning}
       annotations:

@@ -155,6 +155,7 @@ func (w *Walk) innerTarget(s *table.Snapshot, b []byte, o *srv6.Outer, target ta
 			return target, ReasonNone
 		}
 	case n.Outside.Kind() == table.KindLocal && !isInside(target):
+		w.outside = target == 0
 		if !n.Allows(table.Segment(o.Arg), n.Outside.Segment()) {
 			return 0, ReasonSegment
 		}

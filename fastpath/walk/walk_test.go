@@ -56,6 +56,9 @@ func TestEveryDropReasonOfTheWalkIsHit(t *testing.T) {
 	delete(missing, walk.ReasonMACFlapping)  // TestWhereAMACMayEnter
 	delete(missing, walk.ReasonEgressLimit)  // TestRateLimitsHold
 	delete(missing, walk.ReasonIngressLimit) // TestRateLimitsHold
+	for r := walk.ReasonExternalForeign; r <= walk.ReasonExternalRate; r++ {
+		delete(missing, r) // external_test.go
+	}
 	for r := range missing {
 		t.Errorf("no case for %v", r)
 	}
