@@ -409,7 +409,7 @@ func (s *sim) admit(n *simNode, w model.Write, have model.Binding, ok bool) {
 	}
 	switch w.Op {
 	case model.OpDelete, model.OpRefresh, model.OpUpdate, model.OpRelease:
-		if have.Node != n.name {
+		if have.Node != n.name && !(have.Endpoint.IsExternal() && n.up["outside"]) {
 			bad("touches another node's binding")
 		}
 	}

@@ -153,6 +153,8 @@ func (w *Walk) resolveOutside(s *table.Snapshot, p *table.Port, f *Frame, in *in
 	toWorkload := isInside(target) && target.Kind() != table.KindGateway && m.Unicast
 	verify := w.observeOutside(s, p, b, in, toWorkload)
 	switch {
+	case verify == nil && w.noteNextHop(s, p, in.network, m):
+		f.Verdict, f.ToAgent = Answered, true
 	case m.Op == arpnd.RARP:
 		f.Drop(ReasonRARP)
 	case toWorkload && m.Op == arpnd.RA && !in.network.DHCP.RouterInNetwork:

@@ -22,7 +22,10 @@ var mutations = flag.Int("mutations", 10_000_000, "frames of TestMutatedFrames")
 func TestMutatedFrames(t *testing.T) {
 	n := FullNode(t)
 	snapshots := append(slices.Repeat([]*table.Snapshot{n.Snapshot()}, 7), atTheirLimits(n), relaying(t).Snapshot(), withoutServers(t).Snapshot())
-	cases := AllCases(t)
+	outside, elsewhere := newWire(t), newWire(t)
+	elsewhere.Must(elsewhere.SetHolder(Red, table.Holder{}))
+	snapshots = append(snapshots, outside.Snapshot(), elsewhere.Snapshot())
+	cases := append(AllCases(t), Case{Frame: Tagged(datagram(t, macX, MACA, IPA, ipX), 5)}, Case{Frame: datagram(t, macX, macY, ipY, ipX)})
 	seed := uint64(20261130)
 	r := rand.New(rand.NewPCG(seed, seed))
 	w := walk.New(16, walk.Limits{AnswerRate: 1000, AnswerBurst: 100, ErrorRate: 1000, ErrorBurst: 100})
@@ -41,6 +44,9 @@ func TestMutatedFrames(t *testing.T) {
 		w.Now += 1e6
 		s := snapshots[r.IntN(len(snapshots))]
 		port := s.Ports[n.PortA.Index()]
+		if p := s.PortByID(outside.port); p != nil && r.IntN(2) == 0 {
+			port = *p
+		}
 		port.Security = model.SecurityOff + model.PortSecurity(r.IntN(3))
 		if r.IntN(64) == 0 {
 			port.Net = table.NetIndex(r.IntN(8))
@@ -74,7 +80,8 @@ func TestMutatedFrames(t *testing.T) {
 		}
 	}
 	for reason := range walkReasons() {
-		if reasons[reason] == 0 && reason != walk.ReasonMACFlapping { // takes more frames of one MAC: TestWhereAMACMayEnter
+		// Two reasons take more frames: see TestWhereAMACMayEnter and TestRequestsToTheOutsideAreRateLimited.
+		if reasons[reason] == 0 && reason != walk.ReasonMACFlapping && reason != walk.ReasonExternalRate {
 			t.Errorf("drop reason %v never met", reason)
 		}
 	}
