@@ -2795,8 +2795,9 @@ spec:
       && request.subResource == ''status'' && object.metadata.name == variables.node
       && object.?status.?conditions == oldObject.?status.?conditions && object.?status.?locator
       == oldObject.?status.?locator : request.resource.resource in [''fdbentries'',
-      ''neighbors''] && has(oldObject.status) && has(oldObject.status.managingNode)
-      && oldObject.status.managingNode == variables.node'
+      ''neighbors''] && has(oldObject.status) && (has(oldObject.status.managingNode)
+      && oldObject.status.managingNode == variables.node || oldObject.spec.source
+      == ''learned'' && oldObject.status.?endpoint.?namespace.orValue('''') == ''picot.external'')'
     name: own
   - expression: variables.node != '' && params != null && has(params.spec) && has(params.spec.holderIdentity)
       && params.spec.holderIdentity == variables.node

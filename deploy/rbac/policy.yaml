@@ -184,7 +184,8 @@ spec:
 # networks and nodes, make SRv6Nodes, and clear up after a dead node: delete its
 # bindings and its Lease, and take picot's finalizer off its endpoints. A former holder
 # whose write arrives late is refused, too. Of its own SRv6Node any agent writes
-# status.underlayMTU and status.receives.
+# status.underlayMTU and status.receives. Any agent may delete the learned binding of a host
+# behind an external port, because any node may hold that port.
 #
 # Where that Lease is missing this policy is not evaluated. The API server decides
 # that before it asks who writes, so Deny would refuse the writes of all clients. Nothing
@@ -237,7 +238,8 @@ spec:
       object.metadata.name == variables.node && object.?status.?conditions == oldObject.?status.?conditions &&
       object.?status.?locator == oldObject.?status.?locator :
       request.resource.resource in ['fdbentries', 'neighbors'] && has(oldObject.status) &&
-      has(oldObject.status.managingNode) && oldObject.status.managingNode == variables.node
+      (has(oldObject.status.managingNode) && oldObject.status.managingNode == variables.node ||
+      oldObject.spec.source == 'learned' && oldObject.status.?endpoint.?namespace.orValue('') == 'picot.external')
   - name: elected
     expression: >-
       variables.node != '' && params != null && has(params.spec) && has(params.spec.holderIdentity) &&

@@ -203,7 +203,7 @@ func (c *cleaner) bindings(ctx context.Context, v reclaim.Verdict, resource stri
 	err = eachBinding(ctx, c.client, resource, ofNode, func(b listedBinding) error {
 		ending, exists := deleting[b.endpoint.UID]
 		stale := ending || v.Delete >= reclaim.Learned && !b.static || v.Delete == reclaim.All && !exists
-		if b.unowned() || !stale {
+		if b.unowned() || b.outside() || !stale {
 			return nil
 		}
 		if err := c.waitForBudget(ctx, v); err != nil {
@@ -334,7 +334,7 @@ func (n *nodes) discoverNodes(ctx context.Context) error {
 	named := map[string]bool{}
 	for _, resource := range []string{v1alpha1.ResourceFDBEntries, v1alpha1.ResourceNeighbors} {
 		err := eachBinding(ctx, n.client, resource, metav1.ListOptions{}, func(b listedBinding) error {
-			if !b.unowned() {
+			if !b.unowned() && !b.outside() {
 				named[b.node] = true
 			}
 			return nil

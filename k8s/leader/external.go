@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/retry"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/external"
 	"picot.dev/picot/k8s/source"
 )
@@ -26,6 +28,7 @@ type externalPorts struct {
 	leases     *external.Leases
 	mayForward func(node string) bool // nil if the state of the nodes is unknown
 	networks   sync.Map               // the names of the Networks whose status was computed since the last tick
+	removed    sync.Map               // the names of the Networks whose port was removed, and whose outside hosts may still have bindings
 }
 
 // run calls enqueue once a second for each Network with an external port, until ctx ends.
@@ -34,6 +37,20 @@ func (e *externalPorts) run(ctx context.Context, enqueue func(names []string)) {
 		e.networks.Range(func(name, _ any) bool {
 			e.networks.Delete(name)
 			enqueue([]string{name.(string)})
+			return true
+		})
+	}
+}
+
+// forgetRemoved deletes the bindings of the outside hosts of each Network whose port was removed, until ctx ends.
+func (e *externalPorts) forgetRemoved(ctx context.Context, c *client.Client, log *slog.Logger) {
+	for retry.Sleep(ctx, time.Second) {
+		e.removed.Range(func(name, _ any) bool {
+			if err := deleteOutsideHosts(ctx, c, name.(string)); err != nil {
+				log.Debug("the elected agent will retry", "error", err)
+			} else {
+				e.removed.Delete(name)
+			}
 			return true
 		})
 	}
@@ -49,7 +66,8 @@ func (e *externalPorts) setStatus(name string, x *source.NetworkObject, next *v1
 		set(c)
 	}
 	if !x.External.Enabled() {
-		if x.Resolved {
+		if x.Resolved && next.External != nil {
+			e.removed.Store(name, nil)
 			next.External = nil
 		}
 		if x.Resolved && i < 0 {
@@ -58,6 +76,7 @@ func (e *externalPorts) setStatus(name string, x *source.NetworkObject, next *v1
 		return
 	}
 	e.networks.Store(name, nil)
+	e.removed.Delete(name)
 	lease, listed := e.leases.Get(name)
 	if !listed {
 		return

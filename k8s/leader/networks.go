@@ -99,6 +99,7 @@ func Run(ctx context.Context, o Options) error {
 	wg.Go(func() { newPools(o.Client, o.Usage, o.Log).run(ctx) })
 	wg.Go(func() { n.external.leases.Run(ctx) })
 	wg.Go(func() { n.external.run(ctx, enqueue) })
+	wg.Go(func() { n.external.forgetRemoved(ctx, o.Client, o.Log) })
 	wg.Go(func() { n.view.Run(ctx) })
 	wg.Go(func() { w.Run(ctx, n) })
 	wg.Wait()
