@@ -13,7 +13,8 @@ import (
 
 // announcer updates the neighbour caches of local workloads when an address gets a new MAC. It sends a
 // gratuitous ARP or an unsolicited NA to every local port of the network except the owner's port. No
-// announcement leaves the node, because every node announces to its own ports.
+// announcement leaves the node, because every node announces to its own ports. The holder of an external port also
+// announces each new or changed inside address there, because the outside may know it with an earlier MAC.
 type announcer struct {
 	config *Config
 	engine Sender
@@ -74,6 +75,8 @@ func (r *announcer) onDesired(now time.Time, d model.Delta) {
 		case v != nil:
 			if known && old.mac != v.MAC {
 				r.pending[k] = nil
+			} else if port, ok := r.externalPort(k.Network, v); ok && r.isNewInside(k) {
+				r.pending[k] = map[int]bool{port: true}
 			}
 			delete(r.gone, k)
 		}
@@ -132,7 +135,23 @@ func (r *announcer) recipients(network string, nb *model.Binding) map[int]bool {
 			ports[p.entry.ID.Index()] = true
 		}
 	}
+	if port, ok := r.externalPort(network, nb); ok {
+		ports[port] = true
+	}
 	return ports
+}
+
+// externalPort returns the index of the network's external port, if this node holds it and may announce nb there.
+func (r *announcer) externalPort(network string, nb *model.Binding) (int, bool) {
+	p, ok := r.tables.ports[model.ExternalEndpoint(network).EndpointKey]
+	return p.ID.Index(), ok && !nb.Endpoint.IsExternal() && !nb.Derived && !nb.MAC.IsZero()
+}
+
+// isNewInside reports whether no workload has had the address k until now, and no announcement of it is queued.
+func (r *announcer) isNewInside(k model.Key) bool {
+	_, queued := r.pending[k]
+	old := r.tables.state.Neighbors[k]
+	return !queued && (old == nil || old.Endpoint.IsExternal())
 }
 
 func buildAnnouncement(b []byte, ip packet.IP, nb *model.Binding) int {

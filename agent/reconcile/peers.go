@@ -134,6 +134,10 @@ func (p *peers) evaluate(now time.Time) {
 		p.choose(now, name, x)
 		if x.fresh {
 			x.fresh = false
+			if down := p.liveness(name) == nodeDown; down != p.tables.transport(name).unreachable {
+				p.tables.transport(name).unreachable = down
+				p.tables.setNode(name)
+			}
 			p.updateProblem(now, name, x)
 		}
 	}

@@ -201,7 +201,8 @@ func (t *tables) setNode(name string) {
 		t.SetSelf(l, t.function, t.hashKey)
 	}
 	r := t.hops[name]
-	node := table.Node{Name: name, Locator: l, NextHops: r.hops, PathMTU: r.pathMTU, UDP: r.udpTo, Alive: t.alive(name), Used: &t.transport(name).used}
+	node := table.Node{Name: name, Locator: l, NextHops: r.hops, PathMTU: r.pathMTU, UDP: r.udpTo, Alive: t.alive(name), Unreachable: t.transport(name).unreachable,
+		Used: &t.transport(name).used}
 	if t.usesUDP(name) {
 		node.NextHops, node.PathMTU = r.udp, 0
 	}

@@ -38,7 +38,8 @@ const (
 // nodeTransport is the transport that is chosen for another node.
 type nodeTransport struct {
 	choice
-	used atomic.Bool // the flag behind [table.Node.Used]
+	used        atomic.Bool // the flag behind [table.Node.Used]
+	unreachable bool        // true while the node answers probes on no transport
 }
 
 // over returns the next hops of the UDP transport or of the native transport.
