@@ -46,6 +46,10 @@ func (Netlink) AddVLAN(parent, vlan int) (int, error) {
 	if err := errors.Join(setIPv6(attrs.Name, false), xdp.DropAll(l.Attrs().Index)); err != nil {
 		return 0, errors.Join(fmt.Errorf("close VLAN device %s to the node: %w", attrs.Name, err), netlink.LinkSetDown(l))
 	}
+	// The kernel lowers the MTU of a VLAN device with that of its parent, but does not raise it.
+	if below, err := find(parent); err == nil && below.Attrs().MTU > l.Attrs().MTU {
+		_ = netlink.LinkSetMTU(l, below.Attrs().MTU) // some parents need four bytes for the tag, and refuse this
+	}
 	if l.Attrs().RawFlags&unix.IFF_UP == 0 {
 		if err := netlink.LinkSetUp(l); err != nil {
 			return 0, fmt.Errorf("set VLAN device %s up: %w", attrs.Name, err)

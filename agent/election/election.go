@@ -121,6 +121,9 @@ func (e *Election) Inherit(h model.Holder) {
 // Holder returns the holder that this node follows.
 func (e *Election) Holder() model.Holder { return e.holder }
 
+// Serves reports whether this node has the port open, and is not cut off from the other nodes.
+func (e *Election) Serves() bool { return e.announced }
+
 // Silent reports whether another node is the holder, and has not answered as active for two seconds.
 func (e *Election) Silent() bool { return e.holder.Node != "" && e.silent >= silentAfter }
 

@@ -78,6 +78,7 @@ func (r *Reconciler) OnSource(positions map[model.Ref]manifests.Position, reject
 // lookups.
 func (r *Reconciler) OnLinks(events []linkmon.Event) {
 	r.ports.onLinks(events)
+	r.externals.onLinks(events)
 	r.ups.retrySoon()
 	matters := func(l linkmon.Link) bool {
 		return r.ups.onLink(l) || r.nodes.usesLink(l.Index)

@@ -55,6 +55,7 @@ type externalPort struct {
 	device  string    // the key of the port in ports.attached; empty while the port is closed
 	stale   bool      // true if the port was opened for another device, VLAN or network ID
 
+	guard        spareGuard
 	announcement announcement
 }
 
@@ -132,6 +133,7 @@ func (s *externals) onDesired(d model.Delta) {
 func (s *externals) end(x *externalPort) {
 	delete(s.all, x.network)
 	s.api.Hold(x.network, false)
+	s.unguard(x)
 	s.program(x, table.Holder{}, 0, 0)
 	x.wanted, x.holder = false, model.Holder{}
 	s.ending = append(s.ending, x)

@@ -32,13 +32,14 @@ func (x *externalPort) link() device.External {
 func (s *externals) checkDevice(now time.Time, x *externalPort) {
 	if !x.selected {
 		x.fault, x.checkAt = "", time.Time{}
+		s.unguard(x)
 		return
 	}
 	if now.Before(x.checkAt) {
 		return
 	}
 	x.checkAt = now.Add(checkEvery)
-	err, fault := s.ports.checkExternal(x.link()), ""
+	err, fault := s.maintainDevice(x), ""
 	if err == nil && now.Before(x.retry.due) {
 		err = x.retry.err
 	}
@@ -59,6 +60,9 @@ func (s *externals) sync(now time.Time) (next time.Time) {
 		next = now.Add(earlyRetry)
 	}
 	for _, x := range s.all {
+		if x.guard.program != nil {
+			s.checkDevice(now, x) // do not drop the node's traffic until the next round of the election
+		}
 		if a := s.ports.attached[x.device]; a != nil && (!x.wanted || x.stale || a.socketsLost || !a.closing.IsZero()) {
 			if !s.close(now, x) {
 				next = now.Add(earlyRetry)
