@@ -24,10 +24,10 @@ func cleanupCommand() *cobra.Command {
 		Short: "Remove everything that a stopped agent left behind",
 		Long: `Remove everything that the agent of this node left in this network namespace, and
 nothing else: XDP programs and their pins, routes and rules, managed neighbour entries,
-the guard of the UDP port, and the control socket. Workload devices are set down, and then
-get back the settings that they had before picot. If the agent had one of the flags below,
-pass the same value here. The flows and bindings of the OVN gateway stay: "picot gateway
-cleanup" removes them.
+the VLAN devices of external ports, the guard of the UDP port, and the control socket.
+Workload devices are set down, and then get back the settings that they had before picot.
+If the agent had one of the flags below, pass the same value here. The flows and bindings
+of the OVN gateway stay: "picot gateway cleanup" removes them.
 
 With --cluster remove instead what all agents left in the API server: bindings, picot's
 finalizers and the nodes' Leases. Run it once, from anywhere, after the DaemonSet is

@@ -1,0 +1,27 @@
+# A pod that shares a subnet with the physical hosts in VLAN 100: see docs/external-port.md. Change
+# the device, the VLAN and the addresses, and label the nodes that are connected to the VLAN:
+#
+#   kubectl label node NODE example.com/vlan100=
+#   kubectl get pnet lan -o wide
+apiVersion: picot.dev/v1alpha1
+kind: Network
+metadata: {name: lan}
+spec:
+  namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: default}}
+  prefixes: [10.30.0.0/24]
+  # No physical host and no DHCP server outside may use these addresses.
+  allocation: {ranges: [10.30.0.128/25]}
+  # The MTU of the physical hosts is usually 1500. If the underlay has jumbo frames, set it here.
+  # mtu: 1500
+  external:
+    device: bond0 # the node may use this device too, because the port is a VLAN on it
+    vlan: 100
+    nodeSelector: {matchExpressions: [{key: example.com/vlan100, operator: Exists}]}
+---
+apiVersion: v1
+kind: Pod
+metadata:
+  name: lan-a
+  annotations: {picot.dev/networks: lan}
+spec:
+  containers: [{name: sleep, image: "busybox:1.35", command: [sleep, infinity]}]
