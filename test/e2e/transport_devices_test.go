@@ -17,19 +17,11 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// requireDeviceType skips the test if the kernel cannot create devices of a type.
-func requireDeviceType(t *testing.T, kind string) {
-	t.Helper()
-	if out, _ := testnet.New(t, kind).Try("ip", "link", "add", "try", "type", kind); strings.Contains(out, "Unknown device type") {
-		t.Skipf("this kernel has no devices of type %s", kind)
-	}
-}
-
 // Agents without settings use UDP over an active-backup bond, and over a VLAN on that bond. A stream
 // continues when the bond's active link fails.
 func TestBondFailsOverDuringAStream(t *testing.T) {
 	t.Parallel()
-	requireDeviceType(t, "bond")
+	testnet.RequireDeviceType(t, "bond")
 	for _, device := range []string{"bond0", "bond0.5"} {
 		t.Run(device, func(t *testing.T) {
 			p := newPair(t, lab.Options{Transport: model.Auto, Underlay: lab.Shared, Families: lab.IPv4, Discover: true})
@@ -39,7 +31,7 @@ func TestBondFailsOverDuringAStream(t *testing.T) {
 					"ip link set up0 down", "ip link set up0 master bond0", "ip link set up1 master bond0")
 				p.on(p.Underlay(), "ip link set master br0 up dev backup-"+n.RouterIf)
 				if device != "bond0" {
-					requireDeviceType(t, "vlan")
+					testnet.RequireDeviceType(t, "vlan")
 					p.on(n, "ip link add link bond0 name "+device+" up type vlan id 5")
 				}
 				p.moveAddresses(n, lab.UplinkDevice, device)
@@ -70,7 +62,7 @@ func TestBondFailsOverDuringAStream(t *testing.T) {
 // mesh. The agents do not use native SRv6, although it works on that link.
 func TestWireGuardHidesEveryFrame(t *testing.T) {
 	t.Parallel()
-	requireDeviceType(t, "wireguard")
+	testnet.RequireDeviceType(t, "wireguard")
 	testnet.RequireTool(t, "wg")
 	const visible, hidden = "before the mesh.", "within the mesh."
 	p := newPair(t, lab.Options{Transport: model.Auto, Underlay: lab.Shared})

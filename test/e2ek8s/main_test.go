@@ -33,6 +33,10 @@ var picot, pluginDir string
 func TestMain(m *testing.M) { os.Exit(run(m)) }
 
 func run(m *testing.M) int {
+	// A virtual machine of test/lab/vm is too slow to compile. The tests that it runs need no plugin.
+	if picot = os.Getenv("PICOT_BINARY"); picot != "" {
+		return m.Run()
+	}
 	dir, err := os.MkdirTemp("", "picot-e2ek8s-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -47,6 +47,16 @@ func RequireKernelSRv6(t testing.TB) {
 	}
 }
 
+// RequireDeviceType skips the test if the kernel cannot create devices of one of the types, such as "bond".
+func RequireDeviceType(t testing.TB, kinds ...string) {
+	t.Helper()
+	for _, kind := range kinds {
+		if out, _ := New(t, kind).Try("ip", "link", "add", "try", "type", kind); strings.Contains(out, "Unknown device type") {
+			t.Skipf("this kernel has no devices of type %s", kind)
+		}
+	}
+}
+
 // Patience is the minimum time that tests wait for a condition. A busy machine can take a hundred times as
 // long as an idle one, and only a failing test waits the whole time.
 const Patience = 4 * time.Minute

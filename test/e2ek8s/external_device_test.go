@@ -1,0 +1,205 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/containernetworking/cni/pkg/types"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+)
+
+// script runs shell commands in a namespace of the lab, and returns their output.
+func (c *cluster) script(h *lab.Host, commands ...string) string {
+	c.t.Helper()
+	out, err := h.Run(testnet.Within(c.t, time.Minute), "sh", "-ec", strings.Join(commands, "\n"))
+	testnet.Must(c.t, err)
+	return out
+}
+
+// waitOutput waits until the output of a shell command contains text, or until it does not.
+func (c *cluster) waitOutput(h *lab.Host, command string, contains bool, text string) {
+	c.t.Helper()
+	c.eventually(time.Minute, fmt.Sprintf("%s prints %q: %v", command, text, contains), func() error {
+		if out := c.script(h, command+" || true"); strings.Contains(out, text) != contains {
+			return errors.New(out)
+		}
+		return nil
+	})
+}
+
+// shareRed writes the network red with an external port, which is given in YAML's flow style.
+func (c *cluster) shareRed(external string) {
+	c.t.Helper()
+	testnet.Must(c.t, c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, "allocation: {ranges: [10.0.0.0/26]}\nexternal: "+external))
+}
+
+// activeAndStandby waits until a node of two holds the external port of red.
+func (c *cluster) activeAndStandby() (active, standby *lab.Node) {
+	c.t.Helper()
+	testnet.Until(c.t, "a node holds the external port", func() bool {
+		n, err := c.api.Networks().Get(c.t.Context(), "red", metav1.GetOptions{})
+		if active, standby = c.n1, c.n2; err != nil || n.Status.External == nil {
+			return false
+		}
+		if n.Status.External.ActiveNode == c.n2.Name {
+			active, standby = c.n2, c.n1
+		}
+		return n.Status.External.ActiveNode == active.Name
+	})
+	return active, standby
+}
+
+// A spare device is closed to the node only while an agent runs and the node does not use it. No pod gets the
+// identity of a host behind it.
+func TestSpareDeviceRemainsTheNodes(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	sw, err := c.AddSwitch()
+	testnet.Must(t, err)
+	outside, err := sw.AddHost("server", "02:00:00:00:01:01", "10.0.0.200", "fd00:10::200")
+	testnet.Must(t, err)
+	c.script(outside.Host, "ip addr add 192.0.2.200/24 dev eth0")
+	ping := func(n *lab.Node) string { return "ping -c1 -W1 fe80::" + n.Name[4:] + "%eth0" }
+	const settings = "ip -d link show ext0 | grep -o '<.*>\\|promiscuity [0-9]*'; cat /proc/sys/net/ipv6/conf/ext0/disable_ipv6"
+	for _, n := range c.Nodes() {
+		c.script(n.Host, "ip addr add fe80::"+n.Name[4:]+"/64 dev ext0 nodad")
+		c.waitOutput(outside.Host, ping(n), true, "1 received")
+	}
+	before := c.script(c.n1.Host, settings)
+	c.shareRed("{device: ext0}")
+	a := c.addPod(c.n1, "a")
+	c.addPod(c.n2, "b")
+	c.start(1)
+	c.reaches(a, outside)
+	active, standby := c.activeAndStandby()
+	for _, n := range c.Nodes() {
+		c.waitOutput(outside.Host, ping(n), true, " 0 received")
+	}
+
+	c.eventually(time.Minute, "the outside host is learned", func() error {
+		_, err := c.api.FDBEntries().Get(t.Context(), name("red", outside.MAC), metav1.GetOptions{})
+		return err
+	})
+	r := c.runtime(c.n1)
+	thief := r.sandbox("thief", "")
+	_, err = r.add(r.list("1.1.0", `"network": "red", "ipam": {"type": "host-local", "subnet": "10.0.0.0/24", "rangeStart": "10.0.0.254"}`), thief)
+	wantCode(t, "an address from an IPAM plugin", err, types.ErrTryAgainLater, "10.0.0.254 is left to the hosts behind the external port")
+	thief.conf.CapabilityArgs["mac"] = outside.MAC
+	_, err = r.add(r.list("1.1.0", `"network": "red"`), thief)
+	wantCode(t, "the MAC of an outside host", err, types.ErrTryAgainLater, "belongs to a host behind the external port")
+
+	c.script(active.Host, "ip addr add 192.0.2.1/24 dev ext0")
+	c.waitOutput(outside.Host, "ping -c1 -W1 192.0.2.1", true, "1 received")
+	testnet.Until(t, "the other node takes the port", func() bool { now, _ := c.activeAndStandby(); return now == standby })
+	c.reaches(a, outside)
+	if x := c.failures(active)["device ext0/external"]; !strings.Contains(x.Found, "192.0.2.1/24") || !strings.Contains(x.Remedy, "spec.external.vlan") {
+		t.Errorf("doctor reports %+v", x)
+	}
+
+	testnet.Must(t, standby.Kill())
+	c.waitOutput(outside.Host, ping(standby), true, "1 received")
+	for _, n := range c.Nodes() {
+		c.waitOutput(n.Host, settings, true, before)
+	}
+}
+
+// The nodes have their own addresses on a bond, and the external port is a VLAN on it. This test needs a kernel
+// with bonds and VLANs: make test-kernels runs it in a virtual machine.
+func TestExternalPortOnAVLANOfABond(t *testing.T) {
+	t.Parallel()
+	testnet.RequireDeviceType(t, "bond", "vlan")
+	c := newCluster(t)
+	sw, err := c.AddSwitch()
+	testnet.Must(t, err)
+	for i, n := range c.Nodes() {
+		c.script(n.Host, fmt.Sprintf("ip link add ext1 type veth peer name backup-%s netns %s", n.Name, sw.Netns()),
+			fmt.Sprintf("ip link add bond0 address 02:00:00:00:02:0%d up type bond mode active-backup miimon 100", i+1),
+			"ip link set ext0 down", "ip link set ext0 master bond0", "ip link set ext1 master bond0",
+			fmt.Sprintf("ip addr add 192.0.2.%d/24 dev bond0", i+1), "echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter")
+		testnet.Must(t, sw.Plug("backup-"+n.Name))
+	}
+	outside, err := sw.AddHost("server", "02:00:00:00:01:01", "192.0.2.200")
+	testnet.Must(t, err)
+	c.script(outside.Host, "ip link add link eth0 name eth0.100 up type vlan id 100",
+		"ip addr add 10.0.0.200/24 dev eth0.100", "ip addr add fd00:10::200/64 dev eth0.100 nodad")
+	outside.Addresses = []netip.Addr{netip.MustParseAddr("10.0.0.200"), netip.MustParseAddr("fd00:10::200")}
+	c.shareRed("{device: bond0, vlan: 100}")
+	pods := map[*lab.Node]*lab.Pod{c.n1: c.addPod(c.n1, "a"), c.n2: c.addPod(c.n2, "b")}
+	idle := c.addPod(c.n1, "c")
+	c.start(1)
+	active, standby := c.activeAndStandby()
+	pod := pods[standby]
+	c.reaches(pod, outside)
+	for _, p := range []*lab.Pod{pod, pods[active]} {
+		for i := range 2 {
+			testnet.Must(t, lab.Upload(p, outside, outside.Addresses[i], 1<<20), lab.Upload(outside, p, p.Addresses[i], 1<<20))
+		}
+	}
+	c.wantVLANClosed(outside, active)
+	c.waitOutput(standby.Host, "ip link", false, "picot")
+
+	// The switch must learn the new place of a pod that sends nothing, although the old link stays up.
+	const fdb = "bridge fdb show br br0"
+	c.waitOutput(sw.Host, fdb, true, idle.MAC+" dev "+active.Name)
+	c.script(active.Host, "ip link set bond0 type bond active_slave ext1")
+	c.waitOutput(sw.Host, fdb, true, idle.MAC+" dev backup-"+active.Name)
+	c.logRecovery(outside, pod, "the bond's active member has failed", func() error { return sw.Unplug("backup-" + active.Name) })
+	if now, _ := c.activeAndStandby(); now != active {
+		t.Errorf("the port has moved to %s because one member of a bond has failed", now.Name)
+	}
+	c.logRecovery(outside, pod, "an upgrade of the agent", func() error { return active.TakeOver(testnet.Within(t, time.Minute)) })
+	c.logRecovery(outside, pod, "the active agent was killed", active.Kill)
+
+	c.wantVLANClosed(outside, active)
+	if out := c.script(active.Host, fmt.Sprintf("%s cleanup --node-name %s --bpffs %s --run-dir %s", picot, active.Name, c.BPFFS(), active.RunDir())); !strings.Contains(out, "VLAN device picot") {
+		t.Errorf("picot cleanup prints:\n%s", out)
+	}
+	c.server.Patch(t, redPath, `{"metadata": {"annotations": {"picot.dev/allow-disruption": "true"}}, "spec": {"external": null}}`)
+	for _, n := range c.Nodes() {
+		c.waitOutput(n.Host, "ip link", false, "@bond0")
+		c.waitOutput(n.Host, "ip -d link show bond0", true, "promiscuity 0")
+	}
+}
+
+// logRecovery causes a fault, waits until a host reaches a pod again, and logs how long that took.
+func (c *cluster) logRecovery(from, to *lab.Pod, what string, fault func() error) {
+	c.t.Helper()
+	testnet.Must(c.t, fault())
+	began := time.Now()
+	c.waitOutput(from.Host, "ping -c1 -i0.05 -w10 "+to.IP4().String(), true, "bytes from")
+	c.t.Logf("traffic is back %v after %s", time.Since(began).Round(10*time.Millisecond), what)
+}
+
+// wantVLANClosed sends a datagram to the node's address in the VLAN and then one without a tag. Only the second
+// may arrive.
+func (c *cluster) wantVLANClosed(outside *lab.Pod, n *lab.Node) {
+	c.t.Helper()
+	c.waitOutput(n.Host, "ip -o link show type vlan", true, "@bond0")
+	c.waitOutput(n.Host, "ip -o addr", false, "picot")
+	to := netip.MustParseAddrPort("192.0.2." + n.Name[4:] + ":9")
+	var in *net.UDPConn
+	testnet.Must(c.t, n.Do(func() (err error) { in, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(to)); return err }))
+	defer in.Close()
+	for _, device := range []string{"eth0.100", "eth0"} {
+		c.script(outside.Host, fmt.Sprintf("ip route replace %s dev %s", to.Addr(), device),
+			fmt.Sprintf("ip neigh replace %s lladdr 02:00:00:00:02:0%s dev %s", to.Addr(), n.Name[4:], device),
+			fmt.Sprintf("bash -c 'printf %s >/dev/udp/%s/9'", device, to.Addr()))
+	}
+	b := make([]byte, 100)
+	testnet.Must(c.t, in.SetReadDeadline(time.Now().Add(testnet.Patience)))
+	size, err := in.Read(b)
+	testnet.Must(c.t, err)
+	if got := string(b[:size]); got != "eth0" {
+		c.t.Errorf("%s has received a datagram from %s", n.Name, got)
+	}
+}
