@@ -72,7 +72,7 @@ cluster-down:
 	test/lab/cluster/cluster down
 
 # Follows docs/install.md line by line on a cluster of its own, then tests outages and underlays. Not part of make test-all: it
-# takes about fifty minutes and needs an idle machine.
+# takes about an hour and needs an idle machine.
 test-cluster: needs-cluster needs-test-cluster
 	PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 90m
 

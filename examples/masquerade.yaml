@@ -14,11 +14,11 @@ spec:
     matchExpressions:
     - {key: kubernetes.io/metadata.name, operator: In, values: [default, picot-routers]}
   routerNamespaces: [picot-routers]
-  prefixes: [10.30.0.0/24, "fd00:30::/64"]
-  gateway: {addresses: [10.30.0.1, "fd00:30::1"]}
+  prefixes: [10.30.0.0/24, "fd00:300::/64"]
+  gateway: {addresses: [10.30.0.1, "fd00:300::1"]}
   routes: # one next hop of each family for each replica
   - {to: 0.0.0.0/0, via: [10.30.0.2, 10.30.0.3]}
-  - {to: "::/0", via: ["fd00:30::2", "fd00:30::3"]}
+  - {to: "::/0", via: ["fd00:300::2", "fd00:300::3"]}
 ---
 apiVersion: apps/v1
 kind: Deployment

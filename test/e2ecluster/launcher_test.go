@@ -38,6 +38,16 @@ type kubeVirt struct {
 	running     *launcher // the pod in which the guest runs
 }
 
+// installKubeVirt installs picot with Multus, and stubs of KubeVirt's kinds. The caller must set the binding.
+func (c *cluster) installKubeVirt(t *testing.T) *kubeVirt {
+	t.Helper()
+	c.installWithMultus(t)
+	const stubs = " -f k8s/apitest/testdata/kubevirt.yaml"
+	c.run(t, "kubectl apply"+stubs+"; kubectl wait --for=condition=Established"+stubs)
+	t.Cleanup(func() { c.try("kubectl delete" + stubs) })
+	return &kubeVirt{c: c, files: buildGuest(t)}
+}
+
 // launcher is a launcher pod with its QEMU. The exported fields fill testdata/vm/pod.yaml.
 type launcher struct {
 	*qemu

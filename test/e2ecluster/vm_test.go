@@ -29,11 +29,7 @@ const machinesPatch = `{"spec": {"prefixes": ["10.20.0.0/24", "10.21.0.0/24", "f
 // KubeVirt does not run: its kinds are stubs, and the test creates the launcher pods.
 func TestVirtualMachine(t *testing.T) {
 	c := start(t)
-	c.installWithMultus(t)
-	const stubs = " -f k8s/apitest/testdata/kubevirt.yaml"
-	c.run(t, "kubectl apply"+stubs+"; kubectl wait --for=condition=Established"+stubs)
-	t.Cleanup(func() { c.try("kubectl delete" + stubs) })
-	k := &kubeVirt{c: c, files: buildGuest(t)}
+	k := c.installKubeVirt(t)
 	for _, x := range []struct{ binding, deviceType string }{{"managedTap", "veth"}, {"tap", "tap"}} {
 		t.Run(x.binding, func(t *testing.T) {
 			k.binding = x.binding

@@ -1,0 +1,346 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ecluster
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/netns"
+)
+
+const (
+	routerExample = "examples/masquerade.yaml"
+	inRouters     = "kubectl -n picot-routers "
+	echoPort      = "7"
+)
+
+// outsideAddresses are the addresses of the lab's machine "outside".
+var outsideAddresses = []string{"198.51.100.2", "2001:db8::2"}
+
+// Pods and a QEMU guest reach a Service and a server outside the cluster through the routers of the example.
+func TestRouter(t *testing.T) {
+	c := start(t)
+	serveEcho(t, "/proc/"+strings.TrimSpace(c.run(t, "cat "+c.dir()+"/outside/pid"))+"/ns/net")
+	t.Run("pods", func(t *testing.T) {
+		c.install(t)
+		s := c.startSite(t)
+		c.run(t, "kubectl apply -f "+routerExample+"; sed s/office/twin/ "+routerExample+" | kubectl apply -f -")
+		// The pod "twin" has the same addresses and the same node as "first", in a network with the same prefixes.
+		c.run(t, memberPod("first", "office", "node1", 9)+memberPod("twin", "twin", "node1", 9)+memberPod("second", "office", "node2", 10)+
+			inRouters+"rollout status deployment --timeout=4m; kubectl wait --for=condition=Ready pod/first pod/twin pod/second --timeout=4m")
+		first, twin, second := c.podMember(t, "first", "office"), c.podMember(t, "twin", "twin"), c.podMember(t, "second", "office")
+		for _, m := range []member{first, twin, second} {
+			s.checkWayOut(t, m)
+		}
+		s.checkEqualAddresses(t, first, twin)
+		s.checkFailover(t, first, second)
+	})
+	t.Run("guest", func(t *testing.T) {
+		k := c.installKubeVirt(t)
+		k.binding = "managedTap"
+		s := c.startSite(t)
+		c.run(t, `sed 's|picot.dev/networks:|k8s.v1.cni.cncf.io/networks:|' `+routerExample+` | kubectl apply -f -
+			`+inRouters+`apply -f - <<<'{"apiVersion": "k8s.cni.cncf.io/v1", "kind": "NetworkAttachmentDefinition", "metadata": {"name": "office"},
+				"spec": {"config": "{\"cniVersion\": \"1.0.0\", \"name\": \"office\", \"type\": \"picot\", \"network\": \"office\"}"}}'
+			sed 's/"network": "machines"/"network": "office"/' examples/virtual-machine.yaml | kubectl apply -f -`)
+		t.Cleanup(func() {
+			c.try("kubectl delete virtualmachineinstances --all; kubectl delete -f examples/virtual-machine.yaml")
+		})
+		k.start(t, "node1")
+		s.checkWayOut(t, s.exposeGuest(t, k))
+	})
+}
+
+// site is a cluster with the pod and the Service of testdata/router.yaml.
+type site struct {
+	*cluster
+	server     string   // the path of the pod's network namespace
+	clusterIPs []string // of the Service, one of each family
+}
+
+// startSite starts the server. At the end of the test it deletes the pods, the routers and their Networks.
+func (c *cluster) startSite(t *testing.T) *site {
+	t.Helper()
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log(c.try(inRouters + "logs --prefix -l router; kubectl get nep -A -o wide; kubectl picot status; kubectl picot show drops"))
+		}
+		c.try(`kubectl delete service/server; kubectl delete pods --all --now; kubectl delete namespace picot-routers
+			for name in office twin; do
+				kubectl annotate network $name picot.dev/allow-disruption=true && kubectl delete network $name
+			done`)
+	})
+	c.explainFailure(t)
+	c.run(t, `kubectl wait --for=create serviceaccount/default
+		kubectl apply -f test/e2ecluster/testdata/router.yaml; kubectl wait --for=condition=Ready pod/server --timeout=4m`)
+	s := &site{cluster: c, server: c.podNamespace(t, "server")}
+	s.clusterIPs = strings.Fields(c.run(t, "kubectl get service server -o jsonpath='{.spec.clusterIPs[*]}'"))
+	if len(s.clusterIPs) != 2 {
+		t.Fatalf("the Service has the addresses %q, want one of each family", s.clusterIPs)
+	}
+	serveEcho(t, s.server)
+	return s
+}
+
+// podNamespace returns the path of the network namespace of a pod that has busybox.
+func (c *cluster) podNamespace(t *testing.T, pod string) string {
+	t.Helper()
+	inode := strings.Trim(c.run(t, "kubectl exec "+pod+" -- readlink /proc/1/ns/net"), "net:[]\n")
+	return "/proc/" + strings.TrimSpace(c.run(t, "lsns --type net --noheadings --output NS,PID | awk '$1 == "+inode+" {print $2}'")) + "/ns/net"
+}
+
+// serveEcho serves echoPort in a network namespace until the test ends. It answers each UDP packet with the sender's
+// address and port. On a TCP connection it writes them as a line, and then returns its input.
+func serveEcho(t *testing.T, namespace string) {
+	t.Helper()
+	var tcp net.Listener
+	var udp net.PacketConn
+	testnet.Must(t, netns.DoAt(namespace, func() (err error) {
+		if tcp, err = net.Listen("tcp", ":"+echoPort); err == nil {
+			udp, err = net.ListenPacket("udp", ":"+echoPort)
+		}
+		return err
+	}))
+	var workers sync.WaitGroup
+	t.Cleanup(func() {
+		tcp.Close()
+		udp.Close()
+		workers.Wait()
+	})
+	workers.Go(func() {
+		for {
+			_, from, err := udp.ReadFrom(make([]byte, 1))
+			if err != nil {
+				return
+			}
+			_, _ = udp.WriteTo([]byte(from.String()), from) // the client reports a missing answer
+		}
+	})
+	workers.Go(func() {
+		for {
+			conn, err := tcp.Accept()
+			if err != nil {
+				return
+			}
+			workers.Go(func() {
+				defer conn.Close()
+				defer context.AfterFunc(t.Context(), func() { conn.Close() })()
+				fmt.Fprintln(conn, conn.RemoteAddr())
+				_, _ = io.Copy(conn, conn) // the client compares the echo
+			})
+		}
+	})
+}
+
+// member is a pod or a guest in a network with routers.
+type member struct {
+	name, network string
+	namespace     string // the path of a pod's network namespace
+	// dial opens a TCP connection from the member to echoPort of an address.
+	dial func(address string) (net.Conn, error)
+	// shell runs a command in the member, and returns its output.
+	shell func(command string) string
+}
+
+// memberPod returns a script that creates a pod whose default routes lead into a network. Its addresses end in host.
+func memberPod(name, network, node string, host int) string {
+	return fmt.Sprintf(`kubectl run %s --image=busybox:1.35 --overrides='{"spec": {"nodeName": %q, "terminationGracePeriodSeconds": 0}}' \
+		--annotations='picot.dev/networks=[{"name": %q, "ips": ["10.30.0.%[4]d", "fd00:300::%[4]d"], "default-route": []}]' -- sleep 3600
+		`, name, node, network, host)
+}
+
+// podMember returns the member for a pod of memberPod. Its connections fail if the pod's routes choose eth0 for them.
+func (c *cluster) podMember(t *testing.T, name, network string) member {
+	t.Helper()
+	m := member{name: name, network: network, namespace: c.podNamespace(t, name)}
+	own := strings.Fields(c.run(t, "kubectl get nep "+name+".net1 -o jsonpath='{.spec.addresses[*]}'"))
+	m.shell = func(command string) string { return c.try("kubectl exec " + name + " -- " + command) }
+	m.dial = func(address string) (net.Conn, error) {
+		conn, err := dialFrom(m.namespace, "tcp", net.JoinHostPort(address, echoPort))
+		if err == nil && !slices.Contains(own, hostOf(conn.LocalAddr().String())) {
+			return nil, errors.Join(fmt.Errorf("the pod connected from %s, want one of %s", conn.LocalAddr(), own), conn.Close())
+		}
+		return conn, err
+	}
+	return m
+}
+
+// exposeGuest lets the routers forward a port to the guest's shell, and gives that port a Service. It checks that a pod
+// without picot reaches the guest through each router in both families. The returned member uses that Service.
+func (s *site) exposeGuest(t *testing.T, k *kubeVirt) member {
+	t.Helper()
+	vm := k.endpoint(t).Addresses
+	s.run(t, fmt.Sprintf(`%[1]s patch deployment office -p '{"spec": {"template": {"spec": {"containers":
+			[{"name": "router", "args": ["router", "--forward=2222=%[2]s:9", "--forward=2222=[%[3]s]:9"]}]}}}}'
+		%[1]s expose deployment office --port=22 --target-port=2222 --overrides='{"spec": {"ipFamilyPolicy": "RequireDualStack"}}'
+		%[1]s rollout status deployment --timeout=4m`, inRouters, vm[0], vm[1]))
+	clusterIPs := strings.Fields(s.run(t, inRouters+"get service office -o jsonpath='{.spec.clusterIPs[*]}'"))
+	execute := func(address, command string) (conn net.Conn, err error) {
+		if conn, err = dialFrom(s.server, "tcp", address); err == nil {
+			_ = conn.SetDeadline(time.Now().Add(time.Minute))
+			_, _ = fmt.Fprintln(conn, "exec", command) // the caller's read reports a broken connection
+		}
+		return conn, err
+	}
+	output := func(address, command string) string {
+		conn, err := execute(address, command)
+		if err != nil {
+			return err.Error()
+		}
+		defer conn.Close()
+		out, _ := io.ReadAll(conn) // the caller checks the output
+		return string(out)
+	}
+	service := net.JoinHostPort(clusterIPs[0], "22")
+	targets := []string{service, net.JoinHostPort(clusterIPs[1], "22")}
+	for address := range s.routers(t, "office") {
+		targets = append(targets, net.JoinHostPort(address, "2222"))
+	}
+	for _, target := range targets {
+		testnet.Eventually(t, 3*time.Minute, "the guest to answer at "+target, func() error {
+			if out := output(target, "hostname"); out != "fedora\n" {
+				return fmt.Errorf("got %q", out)
+			}
+			return nil
+		})
+	}
+	return member{
+		name: "the guest", network: "office",
+		dial:  func(address string) (net.Conn, error) { return execute(service, "nc "+address+" "+echoPort) },
+		shell: func(command string) string { return output(service, command) },
+	}
+}
+
+// routers returns the names of a network's router pods, by their addresses in the cluster's network. It leaves out pods
+// that are terminating.
+func (c *cluster) routers(t *testing.T, network string) map[string]string {
+	t.Helper()
+	var pods corev1.PodList
+	c.get(t, "-n picot-routers pods -l router="+network, &pods)
+	names := map[string]string{}
+	for _, pod := range pods.Items {
+		for _, address := range pod.Status.PodIPs {
+			if pod.DeletionTimestamp == nil {
+				names[address.IP] = pod.Name
+			}
+		}
+	}
+	return names
+}
+
+// checkWayOut checks that a member reaches the Service through both of its routers, and the outside, in both families
+// and with packets of full size.
+func (s *site) checkWayOut(t *testing.T, m member) {
+	t.Helper()
+	routers := s.routers(t, m.network)
+	connect := func(address string) (source string, err error) {
+		conn, err := m.dial(address)
+		if err != nil {
+			return "", err
+		}
+		defer conn.Close()
+		return echo(conn)
+	}
+	for _, address := range s.clusterIPs {
+		used := map[string]bool{}
+		testnet.Eventually(t, time.Minute, m.name+" to reach "+address+" through both routers", func() error {
+			source, err := connect(address)
+			if err != nil {
+				return err
+			}
+			if routers[source] == "" {
+				t.Fatalf("the Service saw %s as %s, want one of its routers: %v", m.name, source, routers)
+			}
+			if used[source] = true; len(used) < 2 {
+				return fmt.Errorf("all connections came from %s", source)
+			}
+			return nil
+		})
+	}
+	mtu, err := strconv.Atoi(s.run(t, "kubectl get network "+m.network+" -o jsonpath={.status.mtu}"))
+	testnet.Must(t, err)
+	// The outside has no route to the network, and the nodes masquerade only the cluster's pods. So only a router can
+	// have carried a connection from the member's address.
+	for i, address := range outsideAddresses {
+		if _, err := connect(address); err != nil {
+			t.Errorf("connect from %s to %s: %v", m.name, address, err)
+		}
+		// A reply of 1500 bytes exceeds the network's MTU. The first one may be lost while the outside learns that.
+		headers := []int{20 + 8, 40 + 8}[i]
+		for _, size := range []int{mtu, 1500} {
+			if out := m.shell(fmt.Sprintf("ping -c 3 -i 0.3 -W 5 -s %d %s", size-headers, address)); !strings.Contains(out, " bytes from ") {
+				t.Errorf("%s got no answer to packets of %d bytes:\n%s", m.name, size, out)
+			}
+		}
+	}
+}
+
+// echo sends 256 KiB over a connection to serveEcho, and compares them with their echo. It returns the source address that
+// the server saw.
+func echo(conn net.Conn) (source string, err error) {
+	_ = conn.SetDeadline(time.Now().Add(time.Minute))
+	input := bufio.NewReader(conn)
+	line, err := input.ReadString('\n')
+	if source = hostOf(strings.TrimSpace(line)); source == "" {
+		return "", errors.Join(fmt.Errorf("the server's first line is %q", line), err)
+	}
+	sent, got := make([]byte, 16<<10), make([]byte, 16<<10)
+	for range 16 {
+		rand.Read(sent)
+		if _, err = conn.Write(sent); err == nil {
+			_, err = io.ReadFull(input, got)
+		}
+		if err != nil || !bytes.Equal(sent, got) {
+			return "", errors.Join(errors.New("the server did not return the bytes that it was sent"), err)
+		}
+	}
+	return source, nil
+}
+
+// hostOf returns the address of "ADDRESS:PORT", or "" for any other text.
+func hostOf(text string) string {
+	host, _, _ := net.SplitHostPort(text)
+	return host
+}
+
+// checkEqualAddresses checks that pods of different networks can have connections with the same addresses and ports at
+// the same time, each through a router of its own network.
+func (s *site) checkEqualAddresses(t *testing.T, pods ...member) {
+	t.Helper()
+	for n, address := range slices.Concat(s.clusterIPs, outsideAddresses) {
+		conns := make([]net.Conn, len(pods))
+		for i, m := range pods {
+			testnet.Must(t, netns.DoAt(m.namespace, func() (err error) {
+				d := net.Dialer{Timeout: time.Minute, LocalAddr: &net.TCPAddr{Port: 20000 + n}}
+				conns[i], err = d.Dial("tcp", net.JoinHostPort(address, echoPort))
+				return err
+			}))
+			defer conns[i].Close()
+			if a, b := conns[0].LocalAddr().String(), conns[i].LocalAddr().String(); a != b {
+				t.Fatalf("the pods connected from %s and %s, want the same source", a, b)
+			}
+		}
+		for i, m := range pods {
+			source, err := echo(conns[i])
+			if err != nil || slices.Contains(s.clusterIPs, address) && s.routers(t, m.network)[source] == "" {
+				t.Errorf("%s saw %s as %q, want a router of the network %s: %v", address, m.name, source, m.network, err)
+			}
+		}
+	}
+}
