@@ -1,0 +1,382 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"picot.dev/picot/arpnd"
+	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/apitest"
+)
+
+// outsideLab is a cluster in which node1 holds the external port of red, because only node1 is plugged into the
+// switch. Pod near is on node1, and pod far on node2.
+type outsideLab struct {
+	*cluster
+	sw        *lab.Switch
+	near, far *lab.Pod
+}
+
+// newOutsideLab adds red with further lines of its spec. The caller must call begin.
+func newOutsideLab(c *cluster, spec string) *outsideLab {
+	c.t.Helper()
+	sw, err := c.AddSwitch()
+	testnet.Must(c.t, err)
+	testnet.Must(c.t, sw.Unplug(c.n2.Name), c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"},
+		"allocation: {ranges: [10.0.0.0/26]}\nexternal: {device: "+lab.ExternalDevice+"}\n"+spec))
+	return &outsideLab{cluster: c, sw: sw, near: c.addPod(c.n1, "a"), far: c.addPod(c.n2, "b")}
+}
+
+// begin starts the agents, and waits until the external port is open and the pods reach each other.
+func (l *outsideLab) begin() {
+	l.t.Helper()
+	l.start(1)
+	testnet.Until(l.t, "the external port is open", func() bool { return l.port().Device != "" })
+	l.reaches(l.near, l.far)
+}
+
+// port returns the status of the external port, which is empty while the port is closed.
+func (l *outsideLab) port() status.Port {
+	l.t.Helper()
+	s, err := l.n1.Status(testnet.Within(l.t, time.Minute))
+	testnet.Must(l.t, err)
+	if i := slices.IndexFunc(s.Ports, func(p status.Port) bool { return p.Device == lab.ExternalDevice }); i >= 0 {
+		return s.Ports[i]
+	}
+	return status.Port{}
+}
+
+// host adds a silent physical host with the addresses 10.0.0.N and fd00:10::N, an MTU of 1500 and offloads.
+func (l *outsideLab) host(n int) *lab.Pod {
+	l.t.Helper()
+	h, err := l.sw.AddHost(fmt.Sprint("host", n), fmt.Sprintf("02:00:00:00:09:%02x", n), fmt.Sprint("10.0.0.", n), fmt.Sprint("fd00:10::", n))
+	testnet.Must(l.t, err)
+	l.sh(l.sw.Host, "ip link set "+h.Name+" mtu 1500")
+	l.sh(h.Host, "ip link set eth0 mtu 1500; ethtool -K eth0 tx on sg on tso on gro on")
+	return h
+}
+
+func (l *outsideLab) sh(h *lab.Host, script string) {
+	l.t.Helper()
+	_, err := h.Run(testnet.Within(l.t, time.Minute), "sh", "-ec", script)
+	testnet.Must(l.t, err)
+}
+
+// succeeds repeats a shell command until it succeeds.
+func (l *outsideLab) succeeds(p *lab.Pod, script string) {
+	l.t.Helper()
+	l.eventually(time.Minute, p.Name+": "+script, func() error {
+		_, err := p.Run(testnet.Within(l.t, time.Minute), "sh", "-ec", script)
+		return err
+	})
+}
+
+// bindingWrites returns the number of the agents' writes of FDBEntries and Neighbors so far.
+func (l *outsideLab) bindingWrites() int {
+	return len(slices.DeleteFunc(l.writes(), func(w write) bool { return w.Resource != "fdbentries" && w.Resource != "neighbors" }))
+}
+
+func (l *outsideLab) wantLearned(ip netip.Addr, mac string) {
+	l.t.Helper()
+	testnet.Until(l.t, ip.String()+" is learned outside", func() bool {
+		n := l.neighbor(ip)
+		return n != nil && string(n.Status.MAC) == mac && n.Status.Endpoint.Namespace == model.ExternalEndpoint("red").Namespace
+	})
+}
+
+func TestPodsAndSilentPhysicalHostsShareASubnet(t *testing.T) {
+	t.Parallel()
+	for _, underlay := range []lab.Options{{Transport: model.Native}, {Transport: model.UDP, ExtraMTU: model.UDPOverhead6}} {
+		t.Run(string(underlay.Transport), func(t *testing.T) {
+			t.Parallel()
+			l := newOutsideLab(newClusterOn(t, underlay, apitest.Options{}), `gateway: {addresses: [10.0.0.1, "fd00:10::1"]}
+routes: [{to: 192.0.2.0/24, via: [10.0.0.254]}, {to: "2001:db8:77::/48", via: ["fd00:10::254"]}]`)
+			server, client, routed, router := l.host(201), l.host(202), l.host(203), l.host(254)
+			l.sh(router.Host, "ip link set lo up; ip addr add 192.0.2.1/32 dev lo; ip addr add 2001:db8:77::1/128 dev lo")
+			l.begin()
+
+			for i := range 2 {
+				began := time.Now()
+				testnet.Must(t, lab.Upload(l.far, server, server.Addresses[i], 1))
+				t.Logf("the first connection to the silent host %s took %v", server.Addresses[i], time.Since(began).Round(time.Millisecond))
+				l.wantLearned(server.Addresses[i], server.MAC)
+				for _, pod := range []*lab.Pod{l.far, l.near} {
+					testnet.Must(t, lab.Upload(client, pod, pod.Addresses[i], 4<<20), lab.Upload(pod, server, server.Addresses[i], 4<<20))
+					// The first packet is too long for the pod. The ICMP error makes the host fragment the next one.
+					l.succeeds(client, "ping -c1 -W1 -s1452 "+pod.Addresses[i].String())
+				}
+			}
+
+			// The gateway of node2 needs a silent host, and a silent next hop.
+			l.sh(l.far.Host, `ip route add 10.0.0.203 via 10.0.0.1; ip route add fd00:10::203 via fd00:10::1
+				ip route add 192.0.2.0/24 via 10.0.0.1; ip route add 2001:db8:77::/48 via fd00:10::1`)
+			l.reaches(l.far, routed)
+			l.succeeds(l.far, "ping -c1 -W1 192.0.2.1; ping -c1 -W1 2001:db8:77::1")
+			_, err := l.n2.WaitStatus(testnet.Within(t, time.Minute), func(s status.Status) error {
+				if len(s.NextHops) != 2 || slices.ContainsFunc(s.NextHops, func(h status.NextHop) bool { return !strings.HasPrefix(h.Reason, "it answers") }) {
+					return fmt.Errorf("the next hops are %+v", s.NextHops)
+				}
+				return nil
+			})
+			testnet.Must(t, err)
+
+			// A physical host finds that a pod's addresses are taken.
+			l.succeeds(client, "! arping -D -c1 -w1 -I eth0 "+l.far.IP4().String())
+			l.sh(client.Host, "sysctl -w net.ipv6.conf.eth0.accept_dad=1; ip addr add "+l.far.IP6().String()+"/128 dev eth0")
+			l.succeeds(client, "ip addr show dev eth0 | grep dadfailed || { ip addr del "+l.far.IP6().String()+"/128 dev eth0; ip addr add "+
+				l.far.IP6().String()+"/128 dev eth0; sleep 1; ip addr show dev eth0 | grep dadfailed; }")
+
+			// A new pod is announced, so a physical host replaces the MAC that it has cached for the address.
+			l.sh(client.Host, "ip neigh replace 10.0.0.12 lladdr 02:00:00:00:09:99 dev eth0 nud stale")
+			l.succeeds(client, "ip neigh show 10.0.0.12 | grep "+l.addPod(l.n2, "c").MAC)
+
+			// First contact needs no API server.
+			late := l.host(204)
+			l.way.Cut()
+			l.reaches(l.far, late)
+			l.way.Restore()
+			l.server.Patch(t, redPath, `{"metadata": {"annotations": {"picot.dev/allow-disruption": "true"}}, "spec": {"external": null}}`)
+			testnet.Until(t, "the outside hosts are deleted with the port", func() bool { return l.neighbor(server.IP4()) == nil })
+		})
+	}
+}
+
+// storm returns broadcasts from random MACs, which claim random addresses of red, also those of real hosts.
+func storm(t *testing.T, asked *lab.Pod) (frames [][]byte) {
+	r := rand.New(rand.NewPCG(1, 2))
+	for range 1000 {
+		h := host{
+			mac: net.HardwareAddr{2, 0xba, 0xd0, byte(r.Uint32()), byte(r.Uint32()), byte(r.Uint32())},
+			v4:  netip.AddrFrom4([4]byte{10, 0, 0, byte(1 + r.IntN(254))}), v6: netip.MustParseAddr(fmt.Sprint("fd00:10::", 1+r.IntN(254))),
+		}
+		if h.v4 == asked.IP4() {
+			continue // this claim would poison the caches of the physical hosts, which picot cannot prevent
+		}
+		frames = append(append(frames, h.chatter(t)...), h.garp(t), h.rarp(t), h.na(t, 0x20), h.arp(t, h.v4, asked.IP4()), h.ns(t, asked.IP6()),
+			h.udp(t, broadcastMAC.String(), netip.MustParseAddr("10.0.0.255")))
+	}
+	return frames
+}
+
+func TestStormOutsideEndsAtTheExternalPort(t *testing.T) {
+	t.Parallel()
+	l := newOutsideLab(newCluster(t), "")
+	known, silent, noisy := l.host(201), l.host(202), l.host(203)
+	l.begin()
+	l.succeeds(l.far, "arping -c1 -w1 -I eth0 "+known.IP4().String())
+	l.wantLearned(known.IP4(), known.MAC)
+	l.wantFDBEntry(known)
+	var heard atomic.Int64
+	for _, p := range []*lab.Pod{l.near, l.far} {
+		l.newWire(p).onFrame(func(frame []byte) {
+			if frame[7] == 0xba {
+				heard.Add(1)
+			}
+		})
+	}
+
+	writes, before, began := l.bindingWrites(), l.port(), time.Now()
+	w, frames := l.newWire(noisy), storm(t, l.far)
+	testnet.Until(t, "the port has received the storm", func() bool {
+		for i, frame := range frames {
+			if w.send(frame); i%100 == 0 {
+				time.Sleep(time.Millisecond) // limits the rate, so that the port's socket loses few frames
+			}
+		}
+		return l.port().RX-before.RX >= 50_000
+	})
+	after := l.port()
+	t.Logf("%d frames in %v caused %d writes", after.RX-before.RX, time.Since(began).Round(time.Millisecond), l.bindingWrites()-writes)
+	if after.Local != before.Local || after.Remote != before.Remote || heard.Load() != 0 {
+		t.Errorf("the pods heard %d frames; the port was %+v and is %+v", heard.Load(), before, after)
+	}
+	// The storm makes the three real hosts defend their addresses, so picot may learn their MACs and three addresses each.
+	if got := l.bindingWrites() - writes; got > 3*4 {
+		t.Errorf("the storm caused %d writes", got)
+	}
+	if _, fdb, _ := l.lists(); slices.ContainsFunc(fdb, func(e v1alpha1.FDBEntry) bool { return strings.HasPrefix(string(e.Spec.MAC), "02:ba") }) {
+		t.Errorf("picot has learned a forged MAC: %+v", fdb)
+	}
+	l.eventually(time.Minute, "every frame is accounted for", func() error {
+		p := l.port()
+		sum := p.Local + p.Remote + p.Answered
+		for _, n := range p.Drops {
+			sum += n
+		}
+		if sum != p.RX {
+			return fmt.Errorf("%+v", p)
+		}
+		return nil
+	})
+
+	defer w.repeat(time.Millisecond, frames...)()
+	for _, h := range []*lab.Pod{known, silent} {
+		l.reaches(l.far, h)
+		l.wantLearned(h.IP4(), h.MAC)
+	}
+}
+
+// wantFDBEntry waits until the API server has the FDBEntry of an outside host.
+func (l *outsideLab) wantFDBEntry(h *lab.Pod) {
+	l.t.Helper()
+	mac, err := net.ParseMAC(h.MAC)
+	testnet.Must(l.t, err)
+	testnet.Until(l.t, h.MAC+" is learned", func() bool { return l.fdbEntry(mac) != nil })
+}
+
+// A guest on another node gets usable leases and a default route from dnsmasq outside.
+func TestServersBehindTheExternalPort(t *testing.T) {
+	t.Parallel()
+	testnet.RequireRoot(t)
+	testnet.RequireTool(t, "dnsmasq", "dhclient")
+	l := newOutsideLab(newCluster(t), "portSecurity: mac\ndhcp: {server: network, routerAdvertisements: network}")
+	server, other := l.host(201), l.host(202)
+	guest := l.addPod(l.n2, "c", func(o *lab.PodOptions) { o.Addresses, o.Spec = nil, "autoconfigureIPv6: true" })
+	l.begin()
+	heard := overhear(l.newWire(l.near))
+	l.serve(server, "dnsmasq", strings.Fields("--no-daemon --conf-file=/dev/null --port=0 --leasefile-ro --log-dhcp --interface=eth0 --no-ping"+
+		" --dhcp-broadcast --dhcp-range=10.0.0.100,10.0.0.100 --dhcp-range=fd00:10::100,fd00:10::100 --enable-ra --ra-param=*,4,1800")...)
+	dir := t.TempDir()
+	script, config := filepath.Join(dir, "script"), filepath.Join(dir, "config")
+	testnet.WriteProgram(t, script, []byte(leaseScript))
+	testnet.Must(t, os.WriteFile(config, []byte("initial-interval 1; backoff-cutoff 2; retry 1;\n"), 0o600))
+	for _, family := range []string{"-4", "-6"} {
+		l.serve(guest, "dhclient", family, "-d", "--no-pid", "-sf", script, "-cf", config, "-lf", filepath.Join(dir, "leases"+family), lab.PodDevice)
+	}
+	l.succeeds(guest, "ping -c1 -W1 -I 10.0.0.100 10.0.0.201; ping -c1 -W1 -I fd00:10::100 fd00:10::201")
+	l.succeeds(guest, "ip -6 route show default | grep 'via fe80::ff:fe00:9c9'")
+	guest.Addresses = []netip.Addr{netip.MustParseAddr("10.0.0.100"), netip.MustParseAddr("fd00:10::100")}
+	l.reaches(other, guest)
+	if all := heard(); all != "" {
+		t.Errorf("another pod got:\n%s", all)
+	}
+}
+
+// vrrpInstance configures one address of keepalived. Its arguments are an ID, the address and an option.
+const vrrpInstance = `vrrp_instance i%[1]d {
+  interface eth0
+  virtual_router_id %[1]d
+  version 3
+  advert_int 0.1
+  nopreempt
+  %[3]s
+  virtual_ipaddress {
+    %[2]s
+  }
+}
+`
+
+// A pod on another node follows more failovers of keepalived than would freeze the address of a workload.
+func TestVRRPFailoverOutsideIsFollowed(t *testing.T) {
+	t.Parallel()
+	testnet.RequireRoot(t)
+	testnet.RequireTool(t, "keepalived")
+	l := newOutsideLab(newCluster(t), "")
+	routers := []*lab.Pod{l.host(201), l.host(202)}
+	l.begin()
+	virtual := []netip.Addr{netip.MustParseAddr("10.0.0.250"), netip.MustParseAddr("fd00:10::250"), netip.MustParseAddr("10.0.0.251")}
+	dir, instances := t.TempDir(), ""
+	for i, option := range []string{"", "", "use_vmac"} {
+		instances += fmt.Sprintf(vrrpInstance, i+1, virtual[i], option)
+	}
+	config := filepath.Join(dir, "config")
+	testnet.Must(t, os.WriteFile(config, []byte(instances), 0o600))
+	for _, r := range routers {
+		testnet.Must(t, l.sw.Unplug(r.Name))
+		pid := filepath.Join(dir, r.Name)
+		l.serve(r, "keepalived", "--dont-fork", "--log-console", "--no-syslog", "--vrrp", "-f", config, "-p", pid, "-r", pid+"-vrrp")
+	}
+	f := &failover{addresses: virtual}
+	l.newWireAt(l.sw.Do, "br0").onFrame(f.onLink)
+	l.newWire(l.far).onFrame(f.inPod)
+	for _, a := range virtual {
+		l.serve(l.far, "ping", "-q", "-n", "-i", "0.01", a.String())
+	}
+	for round := range 8 {
+		failed, active := routers[round%2], routers[1-round%2]
+		testnet.Must(t, l.sw.Unplug(failed.Name))
+		f.reset()
+		testnet.Must(t, l.sw.Plug(active.Name))
+		for _, a := range virtual[:2] {
+			l.wantLearned(a, active.MAC)
+		}
+		l.wantLearned(virtual[2], "00:00:5e:00:01:03")
+		l.eventually(time.Minute, "the pod gets answers from "+active.Name, f.followed)
+		t.Logf("failover %d: the pod got answers from %v %v after their announcements", round, virtual, f.delays())
+	}
+	if n := l.neighbor(virtual[0]); n.Status.Moves != 0 || n.Status.FrozenUntil != nil {
+		t.Errorf("the failovers count as moves: %+v", n.Status)
+	}
+}
+
+// failover records when each of three addresses is announced on the link, and when it next answers a pod's ping.
+type failover struct {
+	addresses           []netip.Addr
+	announced, answered [3]atomic.Int64 // Unix nanoseconds, or 0
+}
+
+func (f *failover) reset() {
+	for i := range f.addresses {
+		f.announced[i].Store(0)
+		f.answered[i].Store(0)
+	}
+}
+
+// message returns the index of the address that a frame announces, or from which it answers a ping.
+func (f *failover) message(frame []byte) (i int, announces bool) {
+	var l packet.Layout
+	var m arpnd.Message
+	switch {
+	case !packet.Parse(frame, &l) || arpnd.Parse(frame, &l, &m) != arpnd.OK:
+	case m.Announcement:
+		return slices.Index(f.addresses, m.Target.Addr()), true
+	case m.Op == arpnd.OpNone && (l.Proto == packet.ProtoICMP || l.Proto == packet.ProtoICMPv6):
+		return slices.Index(f.addresses, l.Source.Addr()), false
+	}
+	return -1, false
+}
+
+func (f *failover) onLink(frame []byte) {
+	if i, announces := f.message(frame); i >= 0 && announces {
+		f.announced[i].CompareAndSwap(0, time.Now().UnixNano())
+	}
+}
+
+func (f *failover) inPod(frame []byte) {
+	if i, announces := f.message(frame); i >= 0 && !announces && f.announced[i].Load() != 0 {
+		f.answered[i].CompareAndSwap(0, time.Now().UnixNano())
+	}
+}
+
+func (f *failover) followed() (err error) {
+	for i, a := range f.addresses {
+		if f.answered[i].Load() == 0 {
+			err = errors.Join(err, fmt.Errorf("no answer from %s (announced: %v)", a, f.announced[i].Load() != 0))
+		}
+	}
+	return err
+}
+
+func (f *failover) delays() (all []time.Duration) {
+	for i := range f.addresses {
+		all = append(all, time.Duration(f.answered[i].Load()-f.announced[i].Load()).Round(time.Millisecond))
+	}
+	return all
+}
