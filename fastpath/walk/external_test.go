@@ -331,6 +331,9 @@ func TestOnlyAnAnswerCreatesOrChangesAnOutsideBinding(t *testing.T) {
 		x.fromPort(request(t, MACA, f.a, f.y))
 		x.fromOutside(withMACs(reply(t, MACA, MACVM, f.y), MACA, macX))
 		wantLearned(fmt.Sprint(f.y, " ", MACVM))
+		x.w.Now += int64(4 * time.Second)
+		x.Must(x.SetNeighbor(Red, table.NeighborEntry{IP: f.y, MAC: packet.MAC{0, 0, 0x5e, 0, 1, 7}}))
+		x.expect(x.fromOutside(request(t, macX, f.y, f.a)), "answered")
 	})
 }
 

@@ -224,6 +224,8 @@ func (w *Walk) observeOutside(s *table.Snapshot, p *table.Port, b []byte, in *in
 	case known && bound.MAC() == mac,
 		(toPicot || toWorkload && isReply(m)) && p.Questions.Asked(ip, answerWindow, w.Now):
 		w.report(s, p, mac.Uint64(), ip, arpnd.Strong, outsideFlags(m), b, &in.layout)
+	case known && isVRRPMAC(bound.MAC48()) && arpnd.NeedsView(m):
+		// Linux sends requests from a virtual address with its physical MAC. Verifying that would delay the answer.
 	case known, toPicot:
 		return &limits.changed
 	case m.Announcement, isReply(m) && !m.Unicast, m.Op == arpnd.RA:
@@ -231,6 +233,9 @@ func (w *Walk) observeOutside(s *table.Snapshot, p *table.Port, b []byte, in *in
 	}
 	return nil
 }
+
+// isVRRPMAC reports whether mac is the MAC of a virtual router for IPv4 or IPv6 (RFC 9568 section 7.3).
+func isVRRPMAC(mac uint64) bool { return mac>>8 == 0x00005e0001 || mac>>8 == 0x00005e0002 }
 
 func outsideFlags(m *arpnd.Message) (flags observe.Flags) {
 	if isReply(m) || m.Announcement {
