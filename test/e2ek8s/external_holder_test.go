@@ -1,0 +1,263 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"bytes"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/k8s/api/v1alpha1"
+)
+
+// holderLab has three nodes and a server behind a switch. node1 and node2 may hold the external port of red. The
+// only pod is on node3, so a holder watches the bindings only because of the port.
+type holderLab struct {
+	*cluster
+	sw          *lab.Switch
+	pod, server *lab.Pod
+}
+
+func newHolderLab(t *testing.T) *holderLab {
+	t.Helper()
+	l := &holderLab{cluster: newCluster(t)}
+	n3 := l.addNode(lab.NodeOptions{})
+	var err error
+	l.sw, err = l.AddSwitch()
+	testnet.Must(t, err)
+	l.server, err = l.sw.AddHost("server", "02:00:00:00:01:01", "10.0.0.200", "fd00:10::200")
+	testnet.Must(t, err, l.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"},
+		"allocation: {ranges: [10.0.0.0/26]}\nexternal: {device: ext0, nodeSelector: {matchLabels: {edge: 'yes'}}}"))
+	l.pod = l.addPod(n3, "a")
+	// node3 starts first and so is the elected agent, which keeps the status current while other nodes fail.
+	testnet.Must(t, n3.Start(testnet.Within(t, time.Minute)))
+	l.wantCondition("NoNodeSelected", "spec.external.nodeSelector")
+	for _, n := range []*lab.Node{l.n1, l.n2} {
+		l.label(n, `"yes"`)
+		testnet.Must(t, n.Start(testnet.Within(t, time.Minute)))
+	}
+	l.holder(l.Nodes()...)
+	l.reaches(l.pod, l.server)
+	return l
+}
+
+func (l *holderLab) label(n *lab.Node, value string) {
+	l.t.Helper()
+	l.cluster.server.Patch(l.t, "/api/v1/nodes/"+n.Name, `{"metadata":{"labels":{"edge":`+value+`}}}`)
+}
+
+func (l *holderLab) wantCondition(reason, text string) {
+	l.t.Helper()
+	l.eventually(time.Minute, "the condition ExternalPort to be "+reason, func() error {
+		n, err := l.api.Networks().Get(l.t.Context(), "red", metav1.GetOptions{})
+		if err != nil {
+			return err
+		}
+		if c := meta.FindStatusCondition(n.Status.Conditions, v1alpha1.ConditionExternalPort); c == nil || c.Reason != reason || !strings.Contains(c.Message, text) {
+			return fmt.Errorf("the condition is %+v", c)
+		}
+		return nil
+	})
+}
+
+// holder waits until exactly one of the given nodes is active and all of them follow it. It returns that node, and
+// the other one of node1 and node2.
+func (l *holderLab) holder(among ...*lab.Node) (active, standby *lab.Node) {
+	l.t.Helper()
+	l.eventually(time.Minute, "the nodes to agree on one holder", func() error {
+		var actives, followed []string
+		for _, n := range among {
+			s, err := n.Status(testnet.Within(l.t, 10*time.Second))
+			if err != nil || len(s.External) != 1 {
+				return fmt.Errorf("%s: %+v: %w", n.Name, s.External, err)
+			}
+			if followed = append(followed, s.External[0].Holder); s.External[0].Active {
+				actives, active = append(actives, n.Name), n
+			}
+		}
+		if len(actives) != 1 || !slices.Equal(actives, slices.Compact(followed)) {
+			return fmt.Errorf("active are %v, and followed are %v", actives, followed)
+		}
+		return nil
+	})
+	if active == l.n1 {
+		return l.n1, l.n2
+	}
+	return l.n2, l.n1
+}
+
+// wantSwitchPort waits until the switch has the pod's MAC on the port of a node.
+func (l *holderLab) wantSwitchPort(n *lab.Node) {
+	l.t.Helper()
+	l.eventually(time.Minute, "the switch to have the pod's MAC at "+n.Name, func() error {
+		out, err := l.sw.Run(testnet.Within(l.t, 10*time.Second), "bridge", "fdb", "show", "dev", n.Name)
+		if err == nil && !strings.Contains(out, l.pod.MAC) {
+			err = fmt.Errorf("it has %s", out)
+		}
+		return err
+	})
+}
+
+// outage causes a fault while the server pings the pod, and logs how long the pings were lost. The server keeps
+// the pod's MAC for good and the pod only replies, so only an announcement can redirect the switch. The election's
+// own tests limit the time, because here it depends on the machine's load.
+func (l *holderLab) outage(name string, fault func(), back func()) {
+	l.t.Helper()
+	_, err := l.server.Run(l.t.Context(), "ip", "neigh", "replace", l.pod.IP4().String(), "lladdr", l.pod.MAC, "dev", lab.PodDevice)
+	testnet.Must(l.t, err)
+	f := l.flood(l.server, l.pod.IP4().String())
+	answered := func() {
+		_, before, _ := f.replies(l.t)
+		testnet.Until(l.t, "the pings to be answered", func() bool { _, now, _ := f.replies(l.t); return now > before })
+	}
+	answered()
+	began := time.Now()
+	fault()
+	back()
+	answered()
+	l.t.Logf("%s: traffic is back after %v", name, time.Since(began).Round(100*time.Millisecond))
+	testnet.Must(l.t, f.cmd.Process.Kill())
+	_ = f.cmd.Wait() // the error only reports the signal
+	if _, _, out := f.replies(l.t); strings.Contains(out, "DUP!") {
+		l.t.Errorf("%s: a ping was answered twice:\n%s", name, lastLines(out, 10))
+	}
+}
+
+func TestExternalPortFailsOver(t *testing.T) {
+	t.Parallel()
+	l := newHolderLab(t)
+	n3 := l.pod.Node
+	active, standby := l.holder(l.Nodes()...)
+	moves := func(name string, fault func()) {
+		t.Helper()
+		l.outage(name, fault, func() { l.holder(standby, n3) })
+		l.wantCondition("Active", standby.Name)
+		active, standby = standby, active
+	}
+
+	floods := l.floods(l.server, l.pod)
+	testnet.Must(t, active.TakeOver(testnet.Within(t, time.Minute)))
+	active, standby = l.holder(l.Nodes()...)
+	for _, f := range floods {
+		f.end(t)
+	}
+
+	// The link to the switch stays up, so the switch keeps the pod's MAC at the dead node.
+	moves("power loss", func() { testnet.Must(t, active.Kill()) })
+	testnet.Must(t, standby.Start(testnet.Within(t, time.Minute)))
+	l.holder(l.Nodes()...)
+	moves("lost carrier", func() { testnet.Must(t, l.sw.Unplug(active.Name)) })
+
+	l.label(active, "null")
+	testnet.Must(t, active.Stop(testnet.Within(t, time.Minute)))
+	l.wantCondition("NoUsableNode", "node ")
+	testnet.Must(t, l.sw.Plug(standby.Name))
+	l.wantCondition("Active", standby.Name)
+	l.reaches(l.server, l.pod)
+
+	l.cluster.server.Patch(t, "/apis/picot.dev/v1alpha1/networks/red", `{"spec":{"external":null}}`)
+	testnet.Until(t, "the port and its status to be gone", func() bool {
+		s, err := standby.Status(testnet.Within(t, 10*time.Second))
+		n, failed := l.api.Networks().Get(t.Context(), "red", metav1.GetOptions{})
+		return err == nil && failed == nil && len(s.Ports)+len(s.External) == 0 && n.Status.External == nil
+	})
+}
+
+func TestExternalPortOutlastsTheAPIServerAndASecondHolder(t *testing.T) {
+	t.Parallel()
+	l := newHolderLab(t)
+	n3 := l.pod.Node
+	first, second := l.holder(l.Nodes()...)
+
+	l.way.Cut()
+	l.reaches(l.server, l.pod)
+	testnet.Must(t, first.Stop(testnet.Within(t, time.Minute)), first.Start(testnet.Within(t, time.Minute)))
+	if active, _ := l.holder(l.Nodes()...); active != first {
+		t.Fatalf("%s holds the port after a restart of %s without the API server", active.Name, first.Name)
+	}
+	l.reaches(l.pod, l.server)
+	l.reaches(l.server, l.pod)
+
+	// The first holder loses the underlay and the API server, and so cannot learn that it was replaced. Then only
+	// the other nodes' packets to it stay blocked: its frames reach them, but no answer reaches it.
+	underlay := func(verb string, rule ...string) {
+		t.Helper()
+		_, err := l.Underlay().Run(t.Context(), "ip", slices.Concat([]string{"-6", "rule", verb, "pref", "1"}, rule, []string{"blackhole"})...)
+		testnet.Must(t, err)
+	}
+	towards := [][]string{{"to", first.Locator.String()}, {"to", first.Address.String(), "ipproto", "udp"}}
+	for _, rule := range towards {
+		underlay("add", rule...)
+	}
+	for i, n := range l.Nodes() {
+		if n != first {
+			l.way[1+i].Restore()
+		}
+	}
+	l.holder(second, n3)
+	l.holder(first)
+	l.reaches(l.pod, l.server)
+	l.wantEachFrameOnce(first)
+
+	// The switch has the pod's MAC at the first holder, as if that node had announced it. Only the second holder's
+	// announcement can move it, because the pod is silent.
+	_, err := l.sw.Run(t.Context(), "bridge", "fdb", "replace", l.pod.MAC, "dev", first.Name, "master", "dynamic")
+	testnet.Must(t, err)
+	for _, rule := range towards {
+		underlay("del", rule...)
+	}
+	if active, _ := l.holder(l.Nodes()...); active != second {
+		t.Fatalf("the lower term of %s has won", active.Name)
+	}
+	l.wantSwitchPort(second)
+	l.reaches(l.server, l.pod)
+}
+
+// wantEachFrameOnce makes the switch flood the server's frames to all nodes. It checks that the stale holder
+// forwards them too, that the pod gets each once, and that none returns to the switch.
+func (l *holderLab) wantEachFrameOnce(stale *lab.Node) {
+	l.t.Helper()
+	flood := func(learning string) {
+		for _, n := range []*lab.Node{l.n1, l.n2} {
+			_, err := l.sw.Run(l.t.Context(), "sh", "-ec", fmt.Sprintf(
+				"bridge link set dev %s learning %s; ip link set dev %[1]s type bridge_slave fdb_flush", n.Name, learning))
+			testnet.Must(l.t, err)
+		}
+	}
+	forwarded := func() uint64 {
+		s, err := stale.Status(testnet.Within(l.t, 10*time.Second))
+		testnet.Must(l.t, err)
+		return s.Ports[0].Remote
+	}
+	flood("off")
+	defer flood("on")
+	mac, err := net.ParseMAC(l.server.MAC)
+	testnet.Must(l.t, err)
+	var returned atomic.Int64
+	l.newWire(l.server).onFrame(func(b []byte) {
+		if bytes.Equal(b[6:12], mac) {
+			returned.Add(1)
+		}
+	})
+	before := forwarded()
+	f := l.flood(l.server, l.pod.IP4().String())
+	testnet.Until(l.t, "both holders to forward 100 pings", func() bool {
+		count, _, _ := f.replies(l.t)
+		return count >= 100 && forwarded() >= before+100
+	})
+	testnet.Must(l.t, f.cmd.Process.Kill())
+	_ = f.cmd.Wait() // the error only reports the signal
+	if _, _, out := f.replies(l.t); strings.Contains(out, "DUP!") || returned.Load() > 0 {
+		l.t.Errorf("%d frames of the server came back to it, and its ping printed:\n%s", returned.Load(), lastLines(out, 10))
+	}
+}
