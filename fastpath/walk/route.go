@@ -67,12 +67,12 @@ func (x *fragments) flowOf(key, own uint64) uint64 {
 	return own
 }
 
-// fromRoutedPrefix reports whether port p is a next hop of the route back to the packet's source, which is
+// routedTo reports whether port p is a next hop of the route to ip. Checking a source address in this way is
 // strict reverse path forwarding (RFC 3704 section 2.2).
-func fromRoutedPrefix(s *table.Snapshot, p *table.Port, l *packet.Layout) bool {
+func routedTo(s *table.Snapshot, p *table.Port, ip packet.IP) bool {
 	network := &s.Networks[p.Net]
-	route, ok := network.Route(l.Source)
-	if !ok || l.Source.Is4() != l.IsIPv4() || !network.LeadsTo(route, p.MAC) {
+	route, ok := network.Route(ip)
+	if !ok || !network.LeadsTo(route, p.MAC) {
 		return false
 	}
 	// Any endpoint can name the MAC of a next hop, but only one is bound to it. The other port of a live migration

@@ -115,7 +115,7 @@ func (w *Walk) checkMessage(s *table.Snapshot, p *table.Port, m *arpnd.Message) 
 	if m.Op == arpnd.RARP {
 		return ReasonNone
 	}
-	if r := checkAddress(p, m.Sender); r != ReasonNone && !w.mayUseLinkLocal(s, p, m.Sender) {
+	if r := checkAddress(p, m.Sender); r != ReasonNone && !w.mayUseLinkLocal(s, p, m.Sender) && !asksFromRoutedPrefix(s, p, m) {
 		return r
 	}
 	if m.Sender.IsUnspecified() && (m.Op == arpnd.ARPReply || m.Op == arpnd.ARPOther) {
@@ -130,10 +130,16 @@ func (w *Walk) checkMessage(s *table.Snapshot, p *table.Port, m *arpnd.Message) 
 	return ReasonNone
 }
 
+// asksFromRoutedPrefix reports whether m is an ARP request or a Neighbor Solicitation from an address that is routed
+// to port p. A next hop that has such an address itself sends these (arp_solicit in net/ipv4/arp.c).
+func asksFromRoutedPrefix(s *table.Snapshot, p *table.Port, m *arpnd.Message) bool {
+	return (m.Op == arpnd.ARPRequest || m.Op == arpnd.NS) && !m.Announcement && routedTo(s, p, m.Sender)
+}
+
 // fromUnlistedAddress reports whether port p may send the IP packet b although its endpoint does not list the
 // source address.
 func (w *Walk) fromUnlistedAddress(s *table.Snapshot, p *table.Port, b []byte, l *packet.Layout) bool {
-	return fromRoutedPrefix(s, p, l) || w.fromOwnLinkLocal(s, p, b, l)
+	return l.Source.Is4() == l.IsIPv4() && routedTo(s, p, l.Source) || w.fromOwnLinkLocal(s, p, b, l)
 }
 
 func checkAddress(p *table.Port, ip packet.IP) DropReason {
