@@ -406,6 +406,86 @@ spec:
   policyName: picot-in-use
   validationActions: [Deny]
 ---
+# picot-routes refuses routes that contradict the rest of their Network. The CRD cannot hold
+# these rules: the API server would estimate their cost for 10,000 routes, and refuse the CRD.
+# A long list would cost the API server seconds, so only the agents check it.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: picot-routes
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [picot.dev]
+      apiVersions: ["*"]
+      resources: [networks]
+      operations: [CREATE, UPDATE]
+  matchConditions:
+  - name: few-routes
+    expression: has(object.spec.routes) && size(object.spec.routes) <= 256 && (oldObject == null || object.spec != oldObject.spec)
+  variables:
+  - name: routes
+    expression: object.spec.routes
+  - name: prefixes
+    expression: object.spec.?prefixes.orValue([]).map(p, cidr(p))
+  - name: gateways
+    expression: object.spec.?gateway.?addresses.orValue([]).map(a, ip(a))
+  # onLink holds the ranges in which a next hop can be.
+  - name: onLink
+    expression: >-
+      variables.prefixes + (object.spec.linkLocal && variables.prefixes.exists(p, p.ip().family() == 6) ? [cidr('fe80::/10')] : [])
+  # reserved holds the addresses that no host can have: the gateway's, and the first of each prefix.
+  - name: reserved
+    expression: >-
+      variables.gateways + variables.prefixes.filter(p, p.prefixLength() < (p.ip().family() == 4 ? 31 : 127)).map(p, p.ip())
+  - name: noGateway
+    expression: variables.routes.filter(r, !variables.gateways.exists(a, a.family() == cidr(r.to).ip().family()))
+  - name: notRoutable
+    expression: >-
+      variables.routes.filter(r, cidr(r.to).ip().isLinkLocalUnicast() ||
+      [cidr('0.0.0.0/8'), cidr('::/128')].exists(p, p.containsCIDR(string(r.to))))
+  - name: inside
+    expression: variables.routes.filter(r, variables.prefixes.exists(p, p.containsCIDR(string(r.to))))
+  - name: viaOutside
+    expression: variables.routes.filter(r, r.via.exists(a, !variables.onLink.exists(p, p.containsIP(string(a)))))
+  - name: viaReserved
+    expression: variables.routes.filter(r, r.via.exists(a, ip(a) in variables.reserved))
+  - name: twice
+    expression: variables.routes.filter(r, !variables.routes.exists_one(q, q.to == r.to))
+  validations:
+  - expression: size(variables.noGateway) == 0
+    messageExpression: >-
+      'spec.routes: the route to ' + variables.noGateway[0].to + ' needs a gateway address of its family: ' +
+      'add one to spec.gateway.addresses'
+  - expression: size(variables.notRoutable) == 0
+    messageExpression: >-
+      'spec.routes: routers do not forward packets to ' + variables.notRoutable[0].to + ': ' +
+      'remove the route, or write 0.0.0.0/0 or ::/0 for a default route'
+  - expression: size(variables.inside) == 0
+    messageExpression: >-
+      'spec.routes: ' + variables.inside[0].to + ' is inside a prefix of the network: ' +
+      'remove the route; the gateway reaches the hosts of the network directly'
+  - expression: size(variables.viaOutside) == 0
+    messageExpression: >-
+      'spec.routes: a next hop to ' + variables.viaOutside[0].to + ' is outside spec.prefixes: ' +
+      'give the address that the router has in this network'
+  - expression: size(variables.viaReserved) == 0
+    messageExpression: >-
+      'spec.routes: a next hop to ' + variables.viaReserved[0].to + ' is the gateway itself or the first address of a prefix: ' +
+      'give the address that the router has in this network'
+  - expression: size(variables.twice) == 0
+    messageExpression: >-
+      'spec.routes: ' + variables.twice[0].to + ' is the destination of two routes: list all its next hops in one route'
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: picot-routes
+spec:
+  policyName: picot-routes
+  validationActions: [Deny]
+---
 # picot-interface: spec.interface makes a device of a node a port, so it is not for
 # everyone who may create a NetworkEndpoint in a namespace. It takes the verb
 # "setinterface" on networkendpoints in the whole cluster, which a Role in one

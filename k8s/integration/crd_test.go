@@ -23,6 +23,7 @@ func TestAPI(t *testing.T) {
 	t.Run("creation", func(t *testing.T) { testCreation(t, s) })
 	t.Run("changes", func(t *testing.T) { testChanges(t, s) })
 	t.Run("agreement", func(t *testing.T) { testAgreement(t, s) })
+	t.Run("routes", func(t *testing.T) { testRoutes(t, s) })
 	t.Run("status", func(t *testing.T) { testStatus(t, s) })
 	t.Run("selectors", func(t *testing.T) { testSelectors(t, s) })
 	t.Run("access", func(t *testing.T) { testAccess(t, s) })

@@ -37,6 +37,9 @@ func TestBadEditKeepsTheLastValidState(t *testing.T) {
 	}{
 		{"gateway outside the prefixes", 0, gateway("10.9.0.1")},
 		{"gateway with the address of an endpoint", 0, gateway("10.0.0.1")},
+		{"route without a gateway", 0, edited(red(), func(o *v1alpha1.Network) {
+			o.Spec.Routes = []v1alpha1.NetworkRoute{{To: "0.0.0.0/0", Via: []v1alpha1.IPAddress{"10.0.0.2"}}}
+		})},
 		{"port security of a newer version", 0, edited(red(), func(o *v1alpha1.Network) { o.Spec.PortSecurity = "strict" })},
 		{"role of a newer version", 1, edited(a(), func(o *v1alpha1.NetworkEndpoint) { o.Spec.Roles = []v1alpha1.Role{"relay"} })},
 		{"multicast next hop", 2, edited(old(), func(o *v1alpha1.SRv6Node) { o.Spec.NextHop = "ff02::1" })},
