@@ -50,7 +50,7 @@ func List() []Benchmark {
 		{"overload", "rate at three times the peak load; latency at 10, 50 and 90 % of it, against a bridge", benchOverload},
 		{"veth", "veth to veth on one core: bare AF_XDP, kernel bridge and XDP redirect, asavie/xdp, OVS netdev-afxdp", benchVeth},
 		{"srv6", "SRv6 encapsulation on one core, against the kernel's seg6 l2encap", benchSRv6},
-		{"walk", "decision and encapsulation in memory, 1 k and 1 M FDB entries", benchWalk},
+		{"walk", "decision and encapsulation in memory, 1 k and 1 M FDB entries, 10 k routes", benchWalk},
 		{"arp", "ARP and ND answers: rate, latency, in memory", benchAnswers},
 		{"cost", "CPU time of all cores per delivered frame, against a bare AF_XDP forwarder", benchCost},
 		{"burst", "frames at once from idle ports while the agent gets no CPU", benchBurst},

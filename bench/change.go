@@ -31,7 +31,7 @@ func benchScale(ctx context.Context, s *session) error {
 		if err != nil {
 			return err
 		}
-		times, allocs, err := s.walkSlices(ctx, b.Snapshot(), entries)
+		times, allocs, err := s.walkSlices(ctx, b.Snapshot(), toRandomMAC(entries))
 		if err != nil {
 			return err
 		}

@@ -56,7 +56,7 @@ func smoke(t *testing.T, name, binary string, rows int) *Report {
 
 func TestVeth(t *testing.T)     { smoke(t, "veth", "", 7) }
 func TestSRv6(t *testing.T)     { smoke(t, "srv6", "", 2) }
-func TestWalk(t *testing.T)     { smoke(t, "walk", "", 2) }
+func TestWalk(t *testing.T)     { smoke(t, "walk", "", 3) }
 func TestAnswers(t *testing.T)  { smoke(t, "arp", "", 5) }
 func TestCost(t *testing.T)     { smoke(t, "cost", "", 2) }
 func TestPorts(t *testing.T)    { smoke(t, "ports", "", 2) }

@@ -6,11 +6,13 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"net/netip"
 	"runtime"
 	"time"
 
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/xsk"
 )
@@ -127,16 +129,57 @@ func benchWalk(ctx context.Context, s *session) error {
 		if err != nil {
 			return err
 		}
-		slices, allocs, err := s.walkSlices(ctx, b.Snapshot(), entries)
+		slices, allocs, err := s.walkSlices(ctx, b.Snapshot(), toRandomMAC(entries))
 		if err != nil {
 			return err
 		}
 		s.add(slicesRow(fmt.Sprintf("decision + encapsulation, %d FDB entries", entries), slices, allocs, clock))
 	}
+	return benchRoutes(ctx, s, clock)
+}
+
+// benchRoutes measures frames that the gateway routes, with as many routes as a Network can have.
+func benchRoutes(ctx context.Context, s *session, clock float64) error {
+	const routes = 10_000
+	s.setup("walk: %d IPv4 routes of 16 to 32 bits, each with two next hops on another node; every frame goes to a random route", routes)
+	b, err := bigTables(1000)
+	if err != nil {
+		return err
+	}
+	n := b.Snapshot().Networks[onlyPort(b.Snapshot()).Net].Network
+	gateway := netip.MustParseAddr("10.0.255.1")
+	via := []netip.Addr{gateway.Next(), gateway.Next().Next()}
+	n.Gateway = model.Gateway{Addresses: []netip.Addr{gateway}, MAC: model.ReservedMAC()}
+	list := make([]model.NetworkRoute, routes)
+	for i := range list {
+		list[i] = model.NetworkRoute{To: netip.PrefixFrom(routedIP(i).Addr(), 16+i%17), Via: via}
+	}
+	n.SetRoutes(list)
+	if err := b.SetNetwork(n); err != nil {
+		return err
+	}
+	b.SetRouters(benchNetwork, []table.Router{{Address: via[0], MAC: bigMAC(0), Alive: true}, {Address: via[1], MAC: bigMAC(1), Alive: true}})
+	slices, allocs, err := s.walkSlices(ctx, b.Snapshot(), func(frame []byte, rng *rand.Rand) {
+		*(*packet.MAC)(frame) = n.Gateway.MAC
+		packet.IPv4(frame[packet.EthernetLen:]).SetDestination(routedIP(rng.IntN(routes)))
+	})
+	if err != nil {
+		return err
+	}
+	s.add(slicesRow(fmt.Sprintf("routing + encapsulation, %d routes", routes), slices, allocs, clock))
 	return nil
 }
 
-func (s *session) walkSlices(ctx context.Context, snap *table.Snapshot, entries int) (slices []float64, allocs float64, err error) {
+// toRandomMAC returns a function that addresses a frame to one of the first FDB entries of bigTables.
+func toRandomMAC(entries int) func(frame []byte, rng *rand.Rand) {
+	return func(frame []byte, rng *rand.Rand) { *(*packet.MAC)(frame) = bigMAC(rng.IntN(entries)) }
+}
+
+// routedIP returns the first address of route i.
+func routedIP(i int) packet.IP { return packet.IPFrom4(11<<24 + uint32(i)<<16) }
+
+// walkSlices measures frames from the only port of snap. The function "address" sets the destination of each frame.
+func (s *session) walkSlices(ctx context.Context, snap *table.Snapshot, address func(frame []byte, rng *rand.Rand)) (slices []float64, allocs float64, err error) {
 	o, err := load64()
 	if err != nil {
 		return nil, 0, err
@@ -155,8 +198,7 @@ func (s *session) walkSlices(ctx context.Context, snap *table.Snapshot, entries 
 			chunk := mem[next*xsk.ChunkSize : (next+1)*xsk.ChunkSize]
 			frame := chunk[xsk.KernelHeadroom:]
 			copy(frame, o.Frame)
-			mac := bigMAC(rng.IntN(entries))
-			copy(frame, mac[:])
+			address(frame, rng)
 			frames[i] = walk.Frame{Buf: chunk, Off: xsk.KernelHeadroom, Len: len(o.Frame)}
 		}
 	}

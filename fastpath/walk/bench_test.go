@@ -46,6 +46,32 @@ func BenchmarkDeliverLocally(b *testing.B) {
 	}
 }
 
+// BenchmarkRoute is the decision about 64-byte UDP frames that the gateway sends to one of two next hops, by a
+// random one of its routes. It includes restoring the frame.
+func BenchmarkRoute(b *testing.B) {
+	for _, size := range []int{1, 10_000} {
+		for _, family := range Families {
+			b.Run(fmt.Sprintf("routes=%d/%s", size, family.Name), func(b *testing.B) {
+				routes := make([]model.NetworkRoute, size)
+				for i := range routes {
+					to := Route(fmt.Sprintf("%d.%d.0.0/%d", 11+i/256, i%256, 16+i%17), family.D, family.B)
+					if family.D.Is6() {
+						to = Route(fmt.Sprintf("2001:db8:%x::/%d", i, 48+i%81), family.D, family.B)
+					}
+					routes[i] = to
+				}
+				n := routedNode(b, routes...)
+				n.DeleteFDB(Red, MACB)
+				n.Must(n.SetFDB(Red, table.FDBEntry{MAC: MACB, Node: "node2", Static: true}))
+				r := rand.New(rand.NewPCG(1, 2))
+				benchmarkWalk(b, n, walk.Remote, func(i int) []byte {
+					return routedUDP(b, MACA, family.A, routes[r.IntN(size)].To.Addr(), uint16(i))
+				})
+			})
+		}
+	}
+}
+
 // BenchmarkAnswer is an ARP or ND answer, the walk included. The question is
 // written again each time, as 8 words.
 func BenchmarkAnswer(b *testing.B) {
@@ -66,9 +92,14 @@ func benchmarkWalk(b *testing.B, n *Node, want walk.Verdict, frame func(i int) [
 	port.Security = model.SecurityMACIP
 	w := walk.New(16, optiontest.Override(walk.DefaultLimits(), walk.Limits{AnswerRate: 1 << 31, AnswerBurst: 1 << 31}))
 	const ring = 4 * table.Batch
-	frames, fresh := make([]walk.Frame, ring), make([][]byte, ring)
-	for i := range frames {
+	// An answer and a routed frame are rewritten, so they must be restored. That allows more different frames than
+	// the ring holds.
+	rewritten := want == walk.Answered || packet.MAC(frame(0)) == GatewayMAC
+	frames, fresh := make([]walk.Frame, ring), make([][]byte, 16*ring)
+	for i := range fresh {
 		fresh[i] = frame(i)
+	}
+	for i := range frames {
 		frames[i].Buf = make([]byte, 512)
 		copy(frames[i].Buf[walk.Headroom:], fresh[i])
 	}
@@ -78,8 +109,8 @@ func benchmarkWalk(b *testing.B, n *Node, want walk.Verdict, frame func(i int) [
 		next := frames[i%ring:][:table.Batch]
 		for j := range next {
 			next[j].Off, next[j].Len = walk.Headroom, len(fresh[j])
-			if want == walk.Answered {
-				copy(next[j].Buf[walk.Headroom:], fresh[j])
+			if rewritten {
+				copy(next[j].Buf[walk.Headroom:], fresh[(i+j)%len(fresh)])
 			}
 		}
 		w.FromPort(s, &port, next)

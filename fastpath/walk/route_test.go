@@ -44,7 +44,7 @@ func udpOf(sport, dport uint16) []byte {
 	return append([]byte{byte(sport >> 8), byte(sport), byte(dport >> 8), byte(dport), 0, 24, 0x12, 0x34}, make([]byte, 16)...)
 }
 
-func datagram(t testing.TB, src packet.MAC, from, to netip.Addr, sport uint16) []byte {
+func routedUDP(t testing.TB, src packet.MAC, from, to netip.Addr, sport uint16) []byte {
 	return gatewayFrame(t, src, from, to, layers.IPProtocolUDP, udpOf(sport, 9))
 }
 
@@ -114,7 +114,7 @@ func TestLongestPrefixChoosesTheNextHop(t *testing.T) {
 func TestGatewayReportsWhatItCannotRoute(t *testing.T) {
 	n := routedNode(t, Route("0.0.0.0/1", IPD), Route("128.0.0.0/2", IPD), Route("224.0.0.0/3", IPD), Route("10.1.0.0/16", Addr("10.0.0.99")),
 		Route("10.2.0.0/16", IPA, IPB), Route("::/1", IP6D), Route("fd00::/12", IP6D), Route("fd00:1::/32", Addr("fd00:10::99")), Route("fd00:2::/32", IP6A, IP6B))
-	udp := func(from netip.Addr, to string) []byte { return datagram(t, MACA, from, Addr(to), 1) }
+	udp := func(from netip.Addr, to string) []byte { return routedUDP(t, MACA, from, Addr(to), 1) }
 	long := func(from netip.Addr, to string) []byte {
 		return gatewayFrame(t, MACA, from, Addr(to), 253, make([]byte, 1440))
 	}
@@ -181,7 +181,7 @@ func TestFragmentsAndErrorsFollowTheirFlow(t *testing.T) {
 	for _, family := range Families {
 		from, to, flows := family.A, outsideOf(family.A), map[packet.MAC]int{}
 		for port := uint16(1000); port < 1200; port += 2 {
-			want, other := hop(datagram(t, MACA, from, to, port)), hop(datagram(t, MACA, from, to, port+1))
+			want, other := hop(routedUDP(t, MACA, from, to, port)), hop(routedUDP(t, MACA, from, to, port+1))
 			flows[want]++
 			got := []packet.MAC{ // the fragments of two datagrams alternate
 				hop(fragment(t, from, to, port, true)), hop(fragment(t, from, to, port+1, true)),
