@@ -28,6 +28,7 @@ func TestWithAFPacket(t *testing.T) {
 		"port security":  TestUnicastProbeTakesNoAddress,
 		"offloaded tags": TestVLANOffloadedTagsSurvive,
 		"tags and MTU":   TestVLANTagsAtFullMTU,
+		"routes":         TestRoutesCarryTrafficOutOfTheNetwork,
 		"upgrades":       TestUpgradesUnderNumberedFrames,
 	} {
 		t.Run(name, test)

@@ -1,0 +1,182 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+)
+
+// Pods b and c are the next hops, on different nodes. Each has the routed addresses on its loopback device,
+// so an answer shows which of them a flow reached.
+const routesSpec = `portSecurity: mac+ip
+gateway: {addresses: [10.0.0.1, "fd00:10::1"]}
+routes:
+- {to: 192.0.2.0/24, via: [10.0.0.11, 10.0.0.12]}
+- {to: 192.0.2.2/32, via: [10.0.0.11]}
+- {to: 192.0.2.3/32, via: [10.0.0.12]}
+- {to: 192.0.2.128/25, via: [10.0.0.99]}
+- {to: "2001:db8:9::/48", via: ["fd00:10::b", "fd00:10::c"]}
+- {to: "2001:db8:9::2/128", via: ["fd00:10::b"]}
+- {to: "2001:db8:9::3/128", via: ["fd00:10::c"]}
+`
+
+// routedAddresses returns the addresses outside the network that end in the given number.
+func routedAddresses(n int) []string {
+	return []string{fmt.Sprint("192.0.2.", n), fmt.Sprint("2001:db8:9::", n)}
+}
+
+func newRoutedToOutside(t *testing.T) *duo {
+	t.Helper()
+	d := &duo{Lab: newLab(t, lab.Routed), t: t}
+	testnet.Must(t, d.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, routesSpec))
+	var err error
+	for i, n := range []**lab.Node{&d.n1, &d.n2} {
+		*n, err = d.AddNode(lab.NodeOptions{Name: fmt.Sprintf("node%d", i+1)})
+		testnet.Must(t, err)
+	}
+	for i, p := range []**lab.Pod{&d.a, &d.b, &d.c, &d.d} {
+		name := string(rune('a' + i))
+		*p, err = d.AddPod(lab.PodOptions{
+			Name: name, Node: d.Nodes()[i/2], Network: "red", MAC: "02:00:00:00:00:0" + name,
+			Addresses: []string{fmt.Sprint("10.0.0.", 10+i), "fd00:10::" + name},
+		})
+		testnet.Must(t, err)
+	}
+	for _, n := range d.Nodes() {
+		testnet.Must(t, n.Start(testnet.Within(t, patience)))
+	}
+	for _, n := range d.Nodes() {
+		testnet.Must(t, n.WaitReady(testnet.Within(t, patience), 2))
+	}
+	d.run(d.a, "sh", "-ec", "ip route add default via 10.0.0.1; ip -6 route add default via fd00:10::1")
+	for _, p := range []*lab.Pod{d.b, d.c, d.d} {
+		d.run(p, "sh", "-ec", "ip link set lo up; for n in 1 2 3; do ip addr add 192.0.2.$n dev lo; ip addr add 2001:db8:9::$n dev lo; done")
+	}
+	return d
+}
+
+// waitAlive waits until "picot show routes" on the first node lists this number of next hops as alive.
+func (d *duo) waitAlive(want int) {
+	d.t.Helper()
+	testnet.Eventually(d.t, patience, fmt.Sprint(want, " next hops are alive"), func() error {
+		out, err := d.n1.Run(testnet.Within(d.t, patience), picot, "show", "routes", "--run-dir", d.n1.RunDir())
+		if err != nil || strings.Count(out, " alive ") != want {
+			return fmt.Errorf("%v\n%s", err, out)
+		}
+		return nil
+	})
+}
+
+// answerWithName answers each UDP datagram to port 7 of the address with the pod's name.
+func answerWithName(t *testing.T, p *lab.Pod, address string) {
+	var c *net.UDPConn
+	testnet.Must(t, p.Do(func() (err error) {
+		c, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(address), 7)))
+		return err
+	}))
+	t.Cleanup(func() { _ = c.Close() })
+	go func() {
+		for b := make([]byte, 1); ; {
+			_, from, err := c.ReadFromUDPAddrPort(b)
+			if err != nil {
+				return
+			}
+			_, _ = c.WriteToUDPAddrPort([]byte(p.Name), from)
+		}
+	}()
+}
+
+// whoAnswers sends a datagram of the given size from a UDP port of pod a, and returns the name in the answer.
+func (d *duo) whoAnswers(address string, port, size int) string {
+	d.t.Helper()
+	var c *net.UDPConn
+	testnet.Must(d.t, d.a.Do(func() (err error) {
+		c, err = net.DialUDP("udp", &net.UDPAddr{Port: port}, net.UDPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(address), 7)))
+		return err
+	}))
+	defer c.Close()
+	name := make([]byte, 1)
+	testnet.Eventually(d.t, patience, fmt.Sprintf("%s answers %d bytes from port %d", address, size, port), func() error {
+		_ = c.SetDeadline(time.Now().Add(2 * time.Second))
+		if _, err := c.Write(make([]byte, size)); err != nil {
+			return err
+		}
+		_, err := io.ReadFull(c, name)
+		return err
+	})
+	return string(name)
+}
+
+func TestRoutesCarryTrafficOutOfTheNetwork(t *testing.T) {
+	t.Parallel()
+	d := newRoutedToOutside(t)
+	d.waitAlive(8)
+
+	// The longest prefix leads to a next hop on the same node, and to one on another. Wrong checksums in routed
+	// segments would stop these transfers.
+	for n, hop := range map[int]*lab.Pod{2: d.b, 3: d.c} {
+		for _, to := range routedAddresses(n) {
+			d.iperf(d.a, hop, "-c", to, "-n", "2M", "--bidir")
+		}
+	}
+	for to, want := range map[string]string{"198.51.100.1": "Net Unreachable", "2001:db8:8::1": "No route", "192.0.2.200": "Host Unreachable"} {
+		if out := d.fails(d.a, "ping", "-c", "1", "-W", pingPatience, to); !strings.Contains(out, want) {
+			t.Errorf("ping %s: want %q:\n%s", to, want, out)
+		}
+	}
+
+	// Pod d has the same addresses, but is not a next hop.
+	d.run(d.d, "ip", "neigh", "replace", "10.0.0.10", "lladdr", d.a.MAC, "dev", lab.PodDevice)
+	d.fails(d.d, "ping", "-c", "1", "-W", "0.1", "-I", "192.0.2.1", "10.0.0.10")
+	d.waitDrops(d.n2, d.d, "spoofed_ip", 1)
+
+	// Flows are spread, and a datagram in fragments stays with its flow.
+	const firstPort, flows = 20000, 16
+	for _, to := range routedAddresses(1) {
+		answerWithName(t, d.b, to)
+		answerWithName(t, d.c, to)
+		// On a busy machine a next hop can count as down for a moment, which moves its flows.
+		testnet.Eventually(t, patience, "both next hops have flows to "+to, func() error {
+			var short, long string
+			for port := firstPort; port < firstPort+flows; port++ {
+				short += d.whoAnswers(to, port, 1)
+				long += d.whoAnswers(to, port, 5000)
+			}
+			if short != long || !strings.Contains(short, "b") || !strings.Contains(short, "c") {
+				return fmt.Errorf("short datagrams reach %s, long ones %s", short, long)
+			}
+			return nil
+		})
+	}
+
+	// A wrong route leaves the others in effect. Then one next hop goes, and the other gets all flows.
+	testnet.Must(t, d.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, routesSpec+"- {to: 0.0.0.0/0, via: [10.9.0.1]}"))
+	_, err := d.n1.WaitStatus(testnet.Within(t, patience), func(s status.Status) error {
+		if all := strings.Join(s.Problems, "\n"); !strings.Contains(all, "spec.routes[7].via[0]: 10.9.0.1 is outside") {
+			return fmt.Errorf("the problems are: %s", all)
+		}
+		return nil
+	})
+	testnet.Must(t, err)
+	d.waitAlive(8)
+	testnet.Must(t, d.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, routesSpec))
+	testnet.Must(t, d.c.RemoveEndpoint())
+	d.waitAlive(4)
+	for _, to := range routedAddresses(1) {
+		for port := firstPort; port < firstPort+flows; port++ {
+			if got := d.whoAnswers(to, port, 1); got != "b" {
+				t.Errorf("port %d to %s reaches pod %s", port, to, got)
+			}
+		}
+	}
+}
