@@ -1,0 +1,37 @@
+# The gateway sends packets for a company's prefixes to two VPN gateways in the network, and spreads
+# the flows over those that are alive (docs/routing.md). Pods and guests get the routes from picot.
+# Even with port security mac+ip, the VPN gateways may send from the routed prefixes.
+apiVersion: picot.dev/v1alpha1
+kind: Network
+metadata: {name: branch}
+spec:
+  namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: default}}
+  prefixes: [10.31.0.0/24, "fd00:31::/64"]
+  portSecurity: mac+ip
+  gateway: {addresses: [10.31.0.1, "fd00:31::1"]}
+  routes:
+  - {to: 172.20.0.0/14, via: [10.31.0.2, 10.31.0.3]}
+  - {to: 172.20.7.0/24, via: [10.31.0.3]} # the longest prefix wins
+  - {to: "fd00:c0::/32", via: ["fd00:31::2", "fd00:31::3"]}
+---
+apiVersion: picot.dev/v1alpha1
+kind: NetworkEndpoint
+metadata: {name: vpn-1, namespace: default}
+spec:
+  network: branch
+  nodeName: node1
+  interface: tap-vpn-1
+  mac: "02:00:00:00:31:02"
+  addresses: [10.31.0.2, "fd00:31::2"]
+  roles: [router]
+---
+apiVersion: picot.dev/v1alpha1
+kind: NetworkEndpoint
+metadata: {name: vpn-2, namespace: default}
+spec:
+  network: branch
+  nodeName: node2
+  interface: tap-vpn-2
+  mac: "02:00:00:00:31:03"
+  addresses: [10.31.0.3, "fd00:31::3"]
+  roles: [router]
