@@ -80,6 +80,16 @@ func routedTo(s *table.Snapshot, p *table.Port, ip packet.IP) bool {
 	return p.Standby || boundToPort(s, p, p.MAC.Uint64(), packet.IP{})
 }
 
+// isErrorFromRoute reports whether b is an ICMP error for the sender of a packet whose route leads to port p. The
+// routers behind a next hop need not have addresses in the routed prefix, and path MTU discovery fails without their
+// errors. The source must still be outside the network.
+func isErrorFromRoute(s *table.Snapshot, p *table.Port, b []byte, l *packet.Layout) bool {
+	var quoted packet.Layout
+	quote, ok := packet.Quote(b, l, &quoted)
+	return ok && l.Source.IsRoutable() && l.Source.Is4() == l.IsIPv4() && !s.Networks[p.Net].Contains(l.Source) &&
+		quoted.Source == packet.Destination(b, l) && routedTo(s, p, packet.Destination(quote, &quoted))
+}
+
 // macOfSource returns the MAC through which the source of the IP packet b is reached: that of the host itself, or
 // that of the next hop which carries the packet's flow. It returns 0 if there is none.
 func macOfSource(s *table.Snapshot, net table.NetIndex, b []byte, l *packet.Layout) uint64 {

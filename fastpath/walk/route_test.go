@@ -239,6 +239,35 @@ func TestNextHopMaySendOnlyFromThePrefixesRoutedToIt(t *testing.T) {
 	}
 }
 
+// A router on the way to a routed prefix reports a smaller MTU from an address that is not in that prefix.
+func TestNextHopMayPassOnErrorsAboutItsOwnRoutes(t *testing.T) {
+	n := routedNode(t, Route("10.1.0.0/16", IPA), Route("10.2.0.0/16", IPB), Route("fd00:1::/32", IP6A), Route("fd00:2::/32", IP6B))
+	s := n.Snapshot()
+	p := s.Ports[n.PortA.Index()]
+	p.Security = model.SecurityMACIP
+	for _, f := range []struct{ member, other, own, foreign netip.Addr }{
+		{IPD, IPB, Addr("10.1.0.1"), Addr("10.2.0.1")}, {IP6D, IP6B, Addr("fd00:1::1"), Addr("fd00:2::1")},
+	} {
+		far, about := outsideOf(f.member), routedUDP(t, MACD, f.member, f.own, 1)
+		for _, c := range []struct {
+			name  string
+			frame []byte
+			want  walk.DropReason
+		}{
+			{"about its route", icmpError(t, far, f.member, about), walk.ReasonNone},
+			{"about another route", icmpError(t, far, f.member, routedUDP(t, MACD, f.member, f.foreign, 1)), walk.ReasonSpoofedIP},
+			{"about a packet between members", icmpError(t, far, f.member, routedUDP(t, MACD, f.member, f.other, 1)), walk.ReasonSpoofedIP},
+			{"to another host than the sender", icmpError(t, far, f.other, about), walk.ReasonSpoofedIP},
+			{"from a member's address", icmpError(t, f.other, f.member, about), walk.ReasonSpoofedIP},
+			{"no error", routedUDP(t, MACA, far, f.member, 1), walk.ReasonSpoofedIP},
+		} {
+			if got := Run(t, s, p, walk.New(16, walk.DefaultLimits()), Case{Frame: c.frame}); got.Reason != c.want {
+				t.Errorf("%s, to %s: %v, want %v", c.name, f.member, got.Reason, c.want)
+			}
+		}
+	}
+}
+
 func TestSegmentRulesApplyToTheNextHop(t *testing.T) {
 	n := FullNode(t)
 	for _, mac := range []packet.MAC{MACDenied, MACDeniedHere} {

@@ -139,7 +139,7 @@ func asksFromRoutedPrefix(s *table.Snapshot, p *table.Port, m *arpnd.Message) bo
 // fromUnlistedAddress reports whether port p may send the IP packet b although its endpoint does not list the
 // source address.
 func (w *Walk) fromUnlistedAddress(s *table.Snapshot, p *table.Port, b []byte, l *packet.Layout) bool {
-	return l.Source.Is4() == l.IsIPv4() && routedTo(s, p, l.Source) || w.fromOwnLinkLocal(s, p, b, l)
+	return l.Source.Is4() == l.IsIPv4() && routedTo(s, p, l.Source) || w.fromOwnLinkLocal(s, p, b, l) || isErrorFromRoute(s, p, b, l)
 }
 
 func checkAddress(p *table.Port, ip packet.IP) DropReason {

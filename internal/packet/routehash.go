@@ -14,15 +14,21 @@ import "encoding/binary"
 // It covers the addresses, and the ports if the packet shows them. A fragment other than the first does not, so
 // the caller must keep the fragments of a packet together (see [FragmentKey]). l must describe an IP packet.
 func RouteHash(frame []byte, l *Layout) uint64 {
-	frame = frame[:l.End()]
-	if !isICMPError(frame, l) {
-		return hashEnds(frame, l)
-	}
-	quote, quoted := frame[l.L4+icmpLen:], Layout{EtherType: l.EtherType}
-	if l.IsIPv4() && parseIPv4(quote, &quoted, true) || l.IsIPv6() && parseIPv6(quote, &quoted, true) {
+	var quoted Layout
+	if quote, ok := Quote(frame, l, &quoted); ok {
 		return hashEnds(quote, &quoted)
 	}
-	return hashEnds(frame, l)
+	return hashEnds(frame[:l.End()], l)
+}
+
+// Quote returns the part of an IP packet that an ICMP error quotes, and stores its layout in "quoted". It returns
+// false if the frame holds no ICMP error, or if the quote is unreadable. l must describe an IP packet.
+func Quote(frame []byte, l, quoted *Layout) (quote []byte, ok bool) {
+	if frame = frame[:l.End()]; !isICMPError(frame, l) {
+		return nil, false
+	}
+	quote, *quoted = frame[l.L4+icmpLen:], Layout{EtherType: l.EtherType}
+	return quote, l.IsIPv4() && parseIPv4(quote, quoted, true) || l.IsIPv6() && parseIPv6(quote, quoted, true)
 }
 
 // icmpLen is the length of the header of an ICMP or ICMPv6 error.
