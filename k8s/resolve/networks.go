@@ -48,6 +48,8 @@ func (r *Resolver) SetNetwork(name string, o *v1alpha1.Network) {
 	}
 	if last, ok := r.lastNetwork(o, v.ID); ok && !n.valid {
 		n.Network, list, n.valid = last, markKept(list), true
+	} else if !n.valid && apimeta.IsStatusConditionTrue(o.Status.Conditions, v1alpha1.ConditionInUse) {
+		n.valid = keepWithoutRoutes(list)
 	}
 	// A Network without an ID is not reported as a problem, because the elected agent is about to allocate an
 	// ID for it.

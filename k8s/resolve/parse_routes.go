@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -35,6 +36,17 @@ func (p *problems) routes(in []v1alpha1.NetworkRoute, n *model.Network) (out []m
 		return nil
 	}
 	return out
+}
+
+// keepWithoutRoutes reports whether the only problem of a Network is a wrong route, and then marks it as not fatal. A
+// node that has no valid state of a network in use, as after a reboot, can so still connect the network's members.
+func keepWithoutRoutes(list []model.Problem) bool {
+	if len(list) != 1 || !strings.HasPrefix(list[0].Field, "spec.routes") {
+		return false
+	}
+	list[0].Kept = true
+	list[0].Reason += ", so a node without earlier routes uses none"
+	return true
 }
 
 // destination parses the destination of a route in the network n.

@@ -7,6 +7,8 @@ import (
 	"reflect"
 	"testing"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
@@ -85,6 +87,28 @@ func TestInvalidNetworkWithoutAValidState(t *testing.T) {
 	put(p, network("twin", 1, 9), false)
 	if len(p.State().Networks) != 0 || len(p.allProblems()) != 2 {
 		t.Errorf("carried %v with %v", p.State().Networks, p.allProblems())
+	}
+}
+
+// The API server does not see every wrong route, and a node that has rebooted has no last valid state.
+func TestWrongRouteTakesNoNetworkInUseAway(t *testing.T) {
+	for _, c := range []struct {
+		inUse    metav1.ConditionStatus
+		security v1alpha1.PortSecurity
+		want     bool
+	}{{metav1.ConditionTrue, "", true}, {metav1.ConditionFalse, "", false}, {metav1.ConditionTrue, "strict", false}} {
+		p := newProjection("n1")
+		put(p, edited(network("red", 1, 1, "10.0.0.0/24"), func(o *v1alpha1.Network) {
+			o.Spec.Gateway, o.Spec.PortSecurity = &v1alpha1.Gateway{Addresses: []v1alpha1.IPAddress{"10.0.0.1"}}, c.security
+			o.Spec.Routes = []v1alpha1.NetworkRoute{
+				{To: "0.0.0.0/0", Via: []v1alpha1.IPAddress{"10.0.0.2"}}, {To: "10.9.0.0/16", Via: []v1alpha1.IPAddress{"10.0.0.255"}},
+			}
+			o.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionInUse, Status: c.inUse}}
+		}), false)
+		// The default route must not take the packets of the wrong one.
+		if n, ok := p.State().Networks["red"]; ok != c.want || len(n.Routes) > 0 || len(p.allProblems()) != 1 {
+			t.Errorf("%+v: carried %v with %v", c, p.State().Networks, p.allProblems())
+		}
 	}
 }
 
