@@ -13,7 +13,6 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 	cniapi "picot.dev/picot/k8s/cni/api"
-	"picot.dev/picot/router"
 )
 
 // mirrorAnnotation marks the mirror Pod of a static pod. Its value is the pod UID that the container runtime
@@ -71,8 +70,10 @@ func (s *Server) plan(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachme
 		if _, err := virtualAddresses(pod, w.Network, s.o.Source.Network); err != nil {
 			return nil, err
 		}
-		all[i].Router = pod.Annotations[router.Annotation] == "true"
 		network, _ := s.o.Source.Network(w.Network)
+		if all[i].Router, err = isRouter(pod, &network); err != nil {
+			return nil, err
+		}
 		if err := grant(&all[i], &w, &network); err != nil {
 			return nil, err
 		}

@@ -44,6 +44,19 @@ func TestPodGetsOnlySegmentsThatTheNetworkAllows(t *testing.T) {
 	}
 }
 
+func TestOnlyPodsOfRouterNamespacesGetForwarding(t *testing.T) {
+	n := &model.Network{Name: "red", RouterNamespaces: []string{"routers"}}
+	for _, c := range []struct {
+		namespace, annotation string
+		want, refused         bool
+	}{{"routers", "true", true, false}, {"routers", "", false, false}, {"tenant", "false", false, false}, {"tenant", "true", false, true}} {
+		got, err := isRouter(&metav1.ObjectMeta{Namespace: c.namespace, Annotations: map[string]string{"picot.dev/router": c.annotation}}, n)
+		if got != c.want || (err != nil) != c.refused || err != nil && !strings.Contains(err.Error(), "spec.routerNamespaces") {
+			t.Errorf("%+v: %t, %v", c, got, err)
+		}
+	}
+}
+
 func TestWantedAddressTakesTheNetworksPrefixLength(t *testing.T) {
 	n := &model.Network{Name: "red", Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/16"), netip.MustParsePrefix("fd00::/64")}}
 	for text, want := range map[string]string{

@@ -6,11 +6,25 @@ import (
 	"net/netip"
 	"slices"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"picot.dev/picot/internal/hostroutes"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/router"
 )
+
+// isRouter reports whether a pod asks to be prepared for picot router. The plugin then sets sysctls and nftables
+// rules that Kubernetes does not let a tenant set, so the network must trust the pod's namespace.
+func isRouter(pod *metav1.ObjectMeta, n *model.Network) (bool, error) {
+	asks := pod.Annotations[router.Annotation] == "true"
+	if asks && !slices.Contains(n.RouterNamespaces, pod.Namespace) {
+		return false, refuse("annotation %s of Pod %s/%s: Network %s does not let the pods of this namespace be routers: ask an administrator to add %s to the Network's spec.routerNamespaces",
+			router.Annotation, pod.Namespace, pod.Name, n.Name, pod.Namespace)
+	}
+	return asks, nil
+}
 
 // networkRoutes returns the routes of a Network for the pod of an endpoint, in the address families that it has.
 func networkRoutes(n *model.Network, spec *v1alpha1.NetworkEndpointSpec) (routes []cniapi.Route) {
