@@ -24,7 +24,7 @@ func Destinations(n *model.Network, addresses []netip.Addr) iter.Seq[netip.Prefi
 		seen := map[netip.Prefix]bool{}
 		var visit func(netip.Prefix) bool
 		visit = func(p netip.Prefix) bool {
-			i, isOwn := slices.BinarySearchFunc(own, p, compare)
+			i, isOwn := slices.BinarySearchFunc(own, p, netip.Prefix.Compare)
 			if isOwn || seen[p] {
 				return true
 			}
@@ -61,16 +61,8 @@ func served(n *model.Network, addresses []netip.Addr) (own []netip.Prefix) {
 			own = append(own, r.To)
 		}
 	}
-	slices.SortFunc(own, compare)
+	slices.SortFunc(own, netip.Prefix.Compare) // the prefixes inside a prefix follow it directly
 	return own
-}
-
-// compare orders prefixes so that those inside a prefix follow it directly.
-func compare(a, b netip.Prefix) int {
-	if c := a.Addr().Compare(b.Addr()); c != 0 {
-		return c
-	}
-	return a.Bits() - b.Bits()
 }
 
 // Halves splits a prefix of more than one address into two. The host bits of p must be zero.

@@ -30,7 +30,7 @@ func TestHostSendsToTheGatewayWhatOtherNextHopsCarry(t *testing.T) {
 		var n model.Network
 		n.SetRoutes(routes)
 		got := slices.Collect(Destinations(&n, []netip.Addr{self}))
-		if len(slices.Compact(slices.SortedFunc(slices.Values(got), compare))) != len(got) {
+		if len(slices.Compact(slices.SortedFunc(slices.Values(got), netip.Prefix.Compare))) != len(got) {
 			t.Fatalf("routes %v: %v repeats a prefix", routes, got)
 		}
 		for i := range 256 {
