@@ -200,6 +200,10 @@ func (v *NetworkView) Allows(from, to Segment) bool {
 	return v.isolation == nil || v.isolationAllows(from, to)
 }
 
+// isolationAllows must stay a call. Otherwise Allows is too large to be inlined, and each frame of a network
+// without isolation rules pays for a call.
+//
+//go:noinline
 func (v *NetworkView) isolationAllows(from, to Segment) bool {
 	if from == ExternalSegment {
 		from = v.Outside.Segment()
