@@ -727,6 +727,13 @@ spec:
               rule: '!has(self.external) || !has(self.prefixes) || self.prefixes.size()
                 == 0 || self.?allocation.?ranges.orValue([]).size() > 0 || self.?dhcp.?server.orValue(''picot'')
                 == ''network'''
+            - fieldPath: .gateway.addresses
+              message: 'picot answers for its gateway on the physical link too, so
+                each address must be inside allocation.ranges: to use a physical router,
+                name it in routes[].via'
+              rule: '!has(self.external) || !has(self.gateway) || self.gateway.addresses.all(a,
+                !isIP(a) || has(self.allocation) && has(self.allocation.ranges) &&
+                self.allocation.ranges.exists(r, !isCIDR(r) || cidr(r).containsIP(a)))'
           status:
             description: NetworkStatus is the state of a Network. The elected agent
               writes it.

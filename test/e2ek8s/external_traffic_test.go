@@ -40,7 +40,7 @@ func newOutsideLab(c *cluster, spec string) *outsideLab {
 	sw, err := c.AddSwitch()
 	testnet.Must(c.t, err)
 	testnet.Must(c.t, sw.Unplug(c.n2.Name), c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"},
-		"allocation: {ranges: [10.0.0.0/26]}\nexternal: {device: "+lab.ExternalDevice+"}\n"+spec))
+		"allocation: {ranges: [10.0.0.0/26, 'fd00:10::/122']}\nexternal: {device: "+lab.ExternalDevice+"}\n"+spec))
 	return &outsideLab{cluster: c, sw: sw, near: c.addPod(c.n1, "a"), far: c.addPod(c.n2, "b")}
 }
 
