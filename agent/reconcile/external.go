@@ -10,7 +10,6 @@ import (
 	"slices"
 	"time"
 
-	"picot.dev/picot/agent/checkpoint"
 	"picot.dev/picot/agent/election"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
@@ -64,7 +63,7 @@ type externals struct {
 	*Reconciler
 	api   ExternalAPI
 	all   map[string]*externalPort // by the name of the network
-	saved map[string]checkpoint.Holder
+	saved map[string]savedHolder
 	// others has the sorted names of the other nodes. It is nil after they have changed.
 	others []string
 	next   time.Time // the time of the next round of the elections
@@ -86,7 +85,7 @@ func (r *Reconciler) SetExternalAPI(api ExternalAPI) {
 
 func (s *externals) load() {
 	var err error
-	if s.saved, err = checkpoint.LoadHolders(s.config.RunDir); err != nil {
+	if s.saved, err = loadHolders(s.config.RunDir); err != nil {
 		s.log.Warn("external ports stay closed until the API server or another node names their holder", "error", err)
 	}
 }
@@ -201,9 +200,9 @@ func (s *externals) follow(x *externalPort) {
 
 func (s *externals) save(x *externalPort) {
 	if delete(s.saved, x.network); x.holder != (model.Holder{}) {
-		s.saved[x.network] = checkpoint.Holder{NetworkID: uint32(x.id), Holder: x.holder}
+		s.saved[x.network] = savedHolder{NetworkID: uint32(x.id), Holder: x.holder}
 	}
-	if err := checkpoint.SaveHolders(s.config.RunDir, s.saved); err != nil {
+	if err := saveHolders(s.config.RunDir, s.saved); err != nil {
 		s.log.Error("if the agent restarts while the API server is down, an external port may stay closed", "error", err)
 	}
 }
