@@ -3,7 +3,7 @@
 # addresses that are in use twice.
 apiVersion: picot.dev/v1alpha1
 kind: Network
-metadata: {name: office}
+metadata: {name: mixed}
 spec:
   namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: default}}
   prefixes: [10.12.0.0/24]

@@ -8,7 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/yaml"
 
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -34,7 +36,8 @@ func TestAPI(t *testing.T) {
 }
 
 // testExamples holds that the API server accepts every object of the examples. It skips the objects of
-// KubeVirt and Multus, whose schemas this server does not have.
+// KubeVirt and Multus, whose schemas this server does not have. The server has no Deployments either, so the test
+// only checks their fields.
 func testExamples(t *testing.T, s *apitest.Server) {
 	files, err := filepath.Glob(filepath.Join(apitest.Root(), "examples", "*.yaml"))
 	testnet.Must(t, err)
@@ -48,7 +51,12 @@ func testExamples(t *testing.T, s *apitest.Server) {
 			if strings.Contains(object, "apiVersion: kubevirt.io/") || strings.Contains(object, "apiVersion: k8s.cni.cncf.io/") {
 				continue
 			}
-			if err := s.TryApply(t, object); err != nil {
+			if strings.Contains(object, "\nkind: Deployment\n") {
+				err = yaml.UnmarshalStrict([]byte(object), &appsv1.Deployment{})
+			} else {
+				err = s.TryApply(t, object)
+			}
+			if err != nil {
 				t.Errorf("%s: %v", filepath.Base(f), err)
 			}
 		}
