@@ -69,7 +69,7 @@ func Cleanup(c Config, dryRun bool, report func(string)) error {
 	errs = append(errs, cleanRoutes(&c, do), cleanPortGuards(do), cleanVLANs(do))
 	for what, path := range map[string]string{
 		"control socket ": c.ControlPath(), "takeover socket ": c.ownership().SocketPath(), "checkpoint ": checkpoint.Path(c.RunDir),
-		"holders of external ports ": checkpoint.HoldersPath(c.RunDir),
+		"holders of external ports ": reconcile.HoldersPath(c.RunDir),
 	} {
 		if _, err := os.Lstat(path); err == nil {
 			do(what+path, func() error { return os.Remove(path) })

@@ -22,19 +22,19 @@ type savedHolder struct {
 	model.Holder
 }
 
-// holdersPath returns the path of the file of holders in a run directory.
-func holdersPath(dir string) string { return filepath.Join(dir, "external-ports.json") }
+// HoldersPath returns the path of the file of holders in a run directory.
+func HoldersPath(dir string) string { return filepath.Join(dir, "external-ports.json") }
 
 // loadHolders returns the saved holders by the name of their network. The map is never nil, and is empty if the
 // file is missing or invalid.
 func loadHolders(dir string) (map[string]savedHolder, error) {
 	var holders map[string]savedHolder
-	b, err := os.ReadFile(holdersPath(dir))
+	b, err := os.ReadFile(HoldersPath(dir))
 	if err == nil {
 		err = json.Unmarshal(b, &holders)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return map[string]savedHolder{}, fmt.Errorf("read %s: %w", holdersPath(dir), err)
+		return map[string]savedHolder{}, fmt.Errorf("read %s: %w", HoldersPath(dir), err)
 	}
 	if holders == nil {
 		holders = map[string]savedHolder{}
@@ -49,9 +49,9 @@ func saveHolders(dir string, holders map[string]savedHolder) error {
 		return err
 	}
 	// This name does not match checkpoint.TempPattern, because a write of the checkpoint removes all files that do.
-	next := holdersPath(dir) + ".new"
+	next := HoldersPath(dir) + ".new"
 	if err = os.WriteFile(next, b, 0o600); err == nil {
-		err = os.Rename(next, holdersPath(dir))
+		err = os.Rename(next, HoldersPath(dir))
 	}
 	if err != nil {
 		return fmt.Errorf("save the holders of external ports: %w", errors.Join(err, os.RemoveAll(next)))
