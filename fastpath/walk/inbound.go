@@ -92,6 +92,8 @@ func checkOutside(s *table.Snapshot, p *table.Port, b []byte, in *ingress) DropR
 		return ReasonMalformed
 	case l.Tags > 1 || l.Tags == 1 && binary.BigEndian.Uint16(b[packet.EthernetLen:])&vlanID != 0:
 		return ReasonExternalForeign // the frame belongs to another VLAN of the link
+	case unsupportedEncap(p, b, l):
+		return ReasonExternalForeign // a SNAP header would hide the frame's addresses from the checks
 	case b[6]&1 != 0 || mac48(b[6:]) == 0:
 		return ReasonSourceMAC
 	case in.network == nil:

@@ -43,10 +43,11 @@ const (
 )
 
 // checkSourcePort detects forwarding loops and stolen MACs. It is called for a frame b whose source MAC is
-// not that of port p's endpoint, and returns the reason to drop the frame, or ReasonNone. It accepts all
-// broadcast and multicast frames, which are never forwarded and so cannot loop.
+// not that of port p's endpoint, and returns the reason to drop the frame, or ReasonNone. Broadcast and multicast
+// frames cannot loop. They are checked only if an external port can pass them to a switch, which learns their source.
 func (w *Walk) checkSourcePort(s *table.Snapshot, p *table.Port, b []byte, src uint64) DropReason {
-	if b[0]&1 != 0 {
+	group := b[0]&1 != 0
+	if group && s.Networks[p.Net].Outside == 0 {
 		return ReasonNone
 	}
 	t := s.FDB(p.Net, src)
@@ -56,6 +57,9 @@ func (w *Walk) checkSourcePort(s *table.Snapshot, p *table.Port, b []byte, src u
 	}
 	if !here && (t.Static() || t.External()) {
 		return ReasonStaticMACConflict
+	}
+	if group {
+		return ReasonNone
 	}
 	l := w.limitsOf(p)
 	if !here && !l.moving.Take(w.Now) {

@@ -11,14 +11,10 @@ import (
 // request or Neighbor Solicitation. If so, it sets the flag from which the agent learns that the next hop is
 // alive. Only the port that has the next hop's MAC can set that flag.
 func (w *Walk) noteNextHop(s *table.Snapshot, p *table.Port, v *table.NetworkView, m *arpnd.Message) bool {
-	if len(v.NextHops) == 0 || m.EtherDst != v.Gateway.MAC || m.Op != arpnd.ARPReply && m.Op != arpnd.NA {
+	if len(v.NextHops) == 0 || m.EtherDst != v.Gateway.MAC || !isReply(m) {
 		return false
 	}
-	ip := m.Sender
-	if m.Op == arpnd.NA {
-		ip = m.Target
-	}
-	r := v.Router(ip.Addr())
+	r := v.Router(claimed(m).Addr())
 	if t := s.FDB(p.Net, r.MAC.Uint64()); r.Heard == nil || t.Kind() != table.KindLocal || t.Index() != p.ID.Index() {
 		return false
 	}

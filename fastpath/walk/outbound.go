@@ -47,6 +47,13 @@ func mayAskOutside(p *table.Port, n *table.NetworkView) bool {
 	return n.Outside != 0 && n.Allows(p.Segment, n.Outside.Segment())
 }
 
+// claimsOutside reports whether a workload's ARP or ND message claims the address of a learned outside host. The
+// physical hosts would believe it, so no mode of port security allows that.
+func claimsOutside(s *table.Snapshot, p *table.Port, m *arpnd.Message) bool {
+	n, known := s.Neighbor(p.Net, claimed(m))
+	return known && s.FDB(p.Net, n.MAC48()).External()
+}
+
 // askOutside sends an ARP or ND request for an unknown address to the external port. It returns false and sets no
 // verdict if the request cannot go there.
 func (w *Walk) askOutside(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) bool {

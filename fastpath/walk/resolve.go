@@ -51,6 +51,10 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 			return
 		}
 	}
+	if in.network.Outside != 0 && claimsOutside(s, p, m) {
+		f.Drop(ReasonSpoofedIP)
+		return
+	}
 	if in.network.Learning.Enabled && p.Security != model.SecurityMACIP || p.Standby || w.claimsLinkLocal(s, p, m) || announcesVirtual(p, m) {
 		w.observeMessage(s, p, b, l, m)
 	}

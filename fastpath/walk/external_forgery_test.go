@@ -1,0 +1,57 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package walk_test
+
+import (
+	"encoding/binary"
+	"net/netip"
+	"slices"
+	"testing"
+
+	"picot.dev/picot/fastpath/table"
+	. "picot.dev/picot/fastpath/walk/walktest"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+)
+
+// The switch would send the traffic for such a MAC to the external port.
+func TestAWorkloadCannotBroadcastOutsideFromTheMACOfAnotherHost(t *testing.T) {
+	for mac, want := range map[packet.MAC]string{
+		macX: "static_mac_conflict", MACD: "static_mac_conflict", GatewayMAC: "static_mac_conflict", MACA: "eth1", macY: "eth1",
+	} {
+		x := newWire(t)
+		x.addServers()
+		x.changePort(x.PortA, func(p *table.Port) { p.Security = model.SecurityOff })
+		for name, frame := range map[string][]byte{
+			"ARP":  request(t, mac, IPA, ipY),
+			"ND":   request(t, mac, IP6A, ip6Y),
+			"DHCP": DHCPFrame(t, packet.Broadcast, mac, mac, Addr("0.0.0.0"), AllHosts, 67),
+		} {
+			if got := x.where(x.fromPort(frame)); got != want {
+				t.Errorf("%s from %s: got %q, want %q", name, mac, got, want)
+			}
+		}
+	}
+}
+
+// One broadcast request from the router's address would redirect all physical hosts to the workload.
+func TestAWorkloadCannotClaimTheAddressOfALearnedOutsideHost(t *testing.T) {
+	inBothFamilies(t, func(t *testing.T, f outsideFamily) {
+		for _, mode := range []model.PortSecurity{model.SecurityOff, model.SecurityMAC, model.SecurityMACIP} {
+			x := newWire(t)
+			x.changePort(x.PortA, func(p *table.Port) { p.Security = mode })
+			x.expect(x.fromPort(request(t, MACA, f.x, f.y)), "spoofed_ip")
+			x.expect(x.fromPort(reply(t, macY, MACA, f.x)), "spoofed_ip")
+			x.expect(x.fromPort(request(t, MACA, netip.Addr{}, f.x)), "answered")
+		}
+	})
+}
+
+// Some guests accept ARP and IP behind a SNAP header (RFC 1042), which the walk does not read.
+func TestAnOutsideHostCannotHideAClaimBehindASNAPHeader(t *testing.T) {
+	x := newWire(t)
+	claim := reply(t, MACA, macY, GatewayIP)
+	body := slices.Concat([]byte{0xaa, 0xaa, 3, 0, 0, 0}, claim[12:])
+	frame := slices.Concat(claim[:12], binary.BigEndian.AppendUint16(nil, uint16(len(body))), body)
+	x.expect(x.fromOutside(frame), "external_not_for_network")
+}
