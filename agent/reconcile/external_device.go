@@ -8,6 +8,8 @@ import (
 	"io"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/linkmon"
 	"picot.dev/picot/fastpath"
@@ -45,6 +47,9 @@ type spareGuard struct {
 // maintainDevice checks the device of a port for which this node is selected, and restores picot's state on it.
 func (s *externals) maintainDevice(x *externalPort) error {
 	err := s.ports.checkExternal(x.link())
+	if errors.Is(err, unix.EINTR) {
+		return err
+	}
 	ifindex := s.ports.links[x.spec.Device].Index
 	if x.spec.VLAN == 0 && (err == nil || errors.Is(err, device.ErrNoCarrier)) {
 		s.guard(x, ifindex)

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/linkmon"
 	"picot.dev/picot/fastpath"
@@ -40,6 +42,9 @@ func (s *externals) checkDevice(now time.Time, x *externalPort) {
 	}
 	x.checkAt = now.Add(checkEvery)
 	err, fault := s.maintainDevice(x), ""
+	if errors.Is(err, unix.EINTR) {
+		return // some device changed while the kernel listed the addresses, which happens whenever pods start
+	}
 	if err == nil && now.Before(x.retry.due) {
 		err = x.retry.err
 	}
