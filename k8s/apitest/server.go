@@ -49,15 +49,22 @@ type Options struct {
 
 // Start starts an API server for a test, or skips the test with -short. If the binary is not cached, Start
 // builds it first, which takes minutes.
+//
+// If PICOT_TEST_KUBECONFIG is set, Start uses the new, empty server that this file names instead, and ignores
+// Args and Quota. Only one test can use that server, and cannot stop it. See test/lab/vm/with-apiserver.
 func Start(t testing.TB, o Options) *Server {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("a real kube-apiserver is not for -short")
 	}
 	s := &Server{dir: t.TempDir(), args: o.Args, quota: o.Quota}
-	s.Kubeconfig = filepath.Join(s.dir, "admin.kubeconfig")
-	s.start(t, Binary(t), freePort)
-	t.Cleanup(func() { s.Stop(t) })
+	if s.Kubeconfig = os.Getenv("PICOT_TEST_KUBECONFIG"); s.Kubeconfig != "" {
+		s.loadKubeconfig(t)
+	} else {
+		s.Kubeconfig = filepath.Join(s.dir, "admin.kubeconfig")
+		s.start(t, Binary(t), freePort)
+		t.Cleanup(func() { s.Stop(t) })
+	}
 	if !o.Bare {
 		s.install(t)
 	}
@@ -127,6 +134,12 @@ func (s *Server) start(t testing.TB, binary string, port int) {
 		_ = s.cmd.Process.Kill()
 		t.Fatal("the API server was not ready after 5 minutes")
 	}
+	s.loadKubeconfig(t)
+}
+
+func (s *Server) loadKubeconfig(t testing.TB) {
+	t.Helper()
+	var err error
 	s.admin, err = clientcmd.BuildConfigFromFlags("", s.Kubeconfig)
 	testnet.Must(t, err)
 	s.admin.QPS = -1
