@@ -136,6 +136,7 @@ func TestExternalPortOnAVLANOfABond(t *testing.T) {
 	c.shareRed("{device: bond0, vlan: 100}")
 	pods := map[*lab.Node]*lab.Pod{c.n1: c.addPod(c.n1, "a"), c.n2: c.addPod(c.n2, "b")}
 	idle := c.addPod(c.n1, "c")
+	c.script(idle.Host, "echo 1 >/proc/sys/net/ipv6/conf/all/disable_ipv6") // so that it sends no Router Solicitations
 	c.start(1)
 	active, standby := c.activeAndStandby()
 	pod := pods[standby]
@@ -146,18 +147,23 @@ func TestExternalPortOnAVLANOfABond(t *testing.T) {
 		}
 	}
 	c.wantVLANClosed(outside, active)
-	c.waitOutput(standby.Host, "ip link", false, "picot")
+	c.waitOutput(standby.Host, "ip link", false, "@bond0")
 
-	// The switch must learn the new place of a pod that sends nothing, although the old link stays up.
+	// The switch must learn the new place of a pod that sends nothing, although the old link stays up. The bond
+	// changes its member three times, because the announcements of the newly opened port can explain two moves.
 	const fdb = "bridge fdb show br br0"
 	c.waitOutput(sw.Host, fdb, true, idle.MAC+" dev "+active.Name)
-	c.script(active.Host, "ip link set bond0 type bond active_slave ext1")
-	c.waitOutput(sw.Host, fdb, true, idle.MAC+" dev backup-"+active.Name)
+	for _, to := range []struct{ member, prefix string }{{"ext1", "backup-"}, {"ext0", ""}, {"ext1", "backup-"}} {
+		c.script(active.Host, "ip link set bond0 type bond active_slave "+to.member)
+		c.waitOutput(sw.Host, fdb, true, idle.MAC+" dev "+to.prefix+active.Name)
+	}
 	c.logRecovery(outside, pod, "the bond's active member has failed", func() error { return sw.Unplug("backup-" + active.Name) })
 	if now, _ := c.activeAndStandby(); now != active {
 		t.Errorf("the port has moved to %s because one member of a bond has failed", now.Name)
 	}
-	c.logRecovery(outside, pod, "an upgrade of the agent", func() error { return active.TakeOver(testnet.Within(t, time.Minute)) })
+	pings := c.flood(outside, pod.IP4().String())
+	testnet.Must(t, active.TakeOver(testnet.Within(t, time.Minute)))
+	pings.end(t)
 	c.logRecovery(outside, pod, "the active agent was killed", active.Kill)
 
 	c.wantVLANClosed(outside, active)
