@@ -23,6 +23,7 @@ import (
 //     has no next hop that is alive. So the restart of an agent moves no flow.
 //   - A route without such a next hop uses those that fail their checks, because the check may be at fault. It
 //     never uses one whose port is down.
+//   - A next hop that returns takes no flow that began while it was away; see [table.Displaced].
 
 // hopState is the state of a next hop.
 type hopState uint8
@@ -69,6 +70,8 @@ type networkHops struct {
 	// next hops.
 	watched  bool
 	problems []string
+	// displaced is nil unless the network is watched and has several next hops, because it takes 128 KiB.
+	displaced *table.Displaced
 }
 
 // find returns the next hop with the given address, or nil.
@@ -105,10 +108,13 @@ func (t *tables) applyNextHops(d *model.Delta) {
 func (t *tables) resolveNextHops(network string) {
 	n, old := t.state.Networks[network], cmp.Or(t.nextHops[network], &networkHops{})
 	if len(n.NextHops) == 0 {
+		if old.displaced != nil {
+			t.SetDisplaced(t.ids[network], nil)
+		}
 		delete(t.nextHops, network)
 		return
 	}
-	x := &networkHops{macs: map[packet.MAC]bool{}, watched: old.watched}
+	x := &networkHops{macs: map[packet.MAC]bool{}, watched: old.watched, displaced: old.displaced}
 	for _, a := range n.NextHops {
 		h := old.find(a)
 		if h == nil {
@@ -157,6 +163,12 @@ func (t *tables) setNextHops(n *model.Network, x *networkHops) {
 		}
 	}
 	t.dirty = t.SetRouters(t.ids[n.Name], routers) || t.dirty
+	if !x.watched || len(x.all) < 2 {
+		x.displaced = nil
+	} else if x.displaced == nil {
+		x.displaced = new(table.Displaced)
+	}
+	t.dirty = t.SetDisplaced(t.ids[n.Name], x.displaced) || t.dirty
 	x.setProblems(n.Name, dead)
 }
 

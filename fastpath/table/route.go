@@ -38,6 +38,9 @@ func (r *Router) State() string {
 	return "down"
 }
 
+// score returns a number below 2^63. A flow prefers the next hop with the highest one.
+func (r *Router) score(flow uint64) uint64 { return packet.Scramble(flow^r.seed) >> 1 }
+
 // routeTable is the compiled form of a network's routes. It does not hold the state of the next hops, so it is
 // rebuilt only when the routes change.
 type routeTable struct {
@@ -89,7 +92,7 @@ func (v *NetworkView) Choose(r Route, flow uint64) *Router {
 	var highest uint64
 	for _, i := range v.via(r) {
 		h := &v.routers[i]
-		score := packet.Scramble(flow^h.seed) >> 1
+		score := h.score(flow)
 		if h.Alive {
 			score |= 1 << 63
 		}

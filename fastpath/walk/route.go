@@ -35,13 +35,23 @@ func (w *Walk) routeOut(s *table.Snapshot, p *table.Port, f *Frame, in *ingress,
 	if l.Fragment {
 		flow = w.limitsOf(p).fragments.flowOf(packet.FragmentKey(b, l), flow)
 	}
-	router := network.Choose(route, flow)
+	router := network.Steer(route, flow, !w.tracing && opensFlow(b, l))
 	if w.tracing {
 		w.router = router
 	}
 	if router == nil || !w.forward(s, p, f, in, router.MAC) {
 		w.reject(s, p, f, l, ReasonGatewayNextHopDown, icmperr.HostUnreachable)
 	}
+}
+
+// opensFlow reports whether the packet b can begin a connection through a router that does NAT. Other TCP segments
+// cannot, so their connection returns to its own next hop after that has been away. An ICMP error belongs to the flow
+// that it quotes, and an echo request works through any router.
+func opensFlow(b []byte, l *packet.Layout) bool {
+	if l.Proto == packet.ProtoTCP {
+		return l.L4 != 0 && l.L4+tcpFlags < l.End() && b[l.L4+tcpFlags]&tcpSYN != 0
+	}
+	return l.Proto != packet.ProtoICMP && l.Proto != packet.ProtoICMPv6
 }
 
 // fragments remembers the flows of the last fragmented packets from one port.
@@ -94,7 +104,7 @@ func isErrorFromRoute(s *table.Snapshot, p *table.Port, b []byte, l *packet.Layo
 // that of the next hop which carries the packet's flow. It returns 0 if there is none.
 func macOfSource(s *table.Snapshot, net table.NetIndex, b []byte, l *packet.Layout) uint64 {
 	if route, ok := s.Networks[net].Route(l.Source); ok {
-		if router := s.Networks[net].Choose(route, packet.RouteHash(b, l)); router != nil {
+		if router := s.Networks[net].Steer(route, packet.RouteHash(b, l), false); router != nil {
 			return router.MAC.Uint64()
 		}
 	}
