@@ -1,0 +1,327 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/containernetworking/cni/pkg/types"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/apitest"
+	"picot.dev/picot/k8s/client"
+)
+
+// In these tests each next hop has the routed addresses itself. A connection that moves to another next hop is
+// therefore reset, as it would be behind NAT.
+
+const hopGateway = `gateway: {addresses: [10.0.0.1, "fd00:10::1"]}` + "\n"
+
+var (
+	hopPrefixes = []string{"10.0.0.0/24", "fd00:10::/64"}
+	hopServers  = []string{"192.0.2.1:7", "[2001:db8:9::1]:7"}
+)
+
+// serveRouted gives a host the routed addresses, and answers each byte that it gets there with the host's letter.
+func (c *cluster) serveRouted(p *lab.Pod, letter byte) {
+	c.t.Helper()
+	_, err := p.Run(c.t.Context(), "sh", "-ec", "ip link set lo up; ip addr add 192.0.2.1 dev lo; ip addr add 2001:db8:9::1 dev lo")
+	var l net.Listener
+	testnet.Must(c.t, err, p.Do(func() (err error) { l, err = net.Listen("tcp", ":7"); return err }))
+	c.t.Cleanup(func() { l.Close() })
+	go func() {
+		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+			context.AfterFunc(c.t.Context(), func() { conn.Close() })
+			go func() {
+				for _, err := conn.Read([]byte{0}); err == nil; _, err = conn.Read([]byte{0}) {
+					_, _ = conn.Write([]byte{letter}) // the next Read reports the error
+				}
+			}()
+		}
+	}()
+}
+
+func (c *cluster) routeByGateway(p *lab.Pod) {
+	c.t.Helper()
+	_, err := p.Run(c.t.Context(), "sh", "-ec", "ip route add default via 10.0.0.1; ip -6 route add default via fd00:10::1")
+	testnet.Must(c.t, err)
+}
+
+// hopOf returns the letter of the next hop that has the connection.
+func hopOf(conn net.Conn, limit time.Duration) (byte, error) {
+	b := []byte{0}
+	err := conn.SetDeadline(time.Now().Add(limit))
+	if err == nil {
+		_, err = conn.Write(b)
+	}
+	if err == nil {
+		_, err = io.ReadFull(conn, b)
+	}
+	return b[0], err
+}
+
+// connectRouted opens 24 connections in a row, and returns them by the letter of their next hop. It starts again
+// when one fails, or unless exactly the given next hops get connections in each address family.
+func (c *cluster) connectRouted(from *lab.Pod, letters string) (byHop map[byte][]net.Conn) {
+	c.t.Helper()
+	limit := 200 * time.Millisecond // it grows with each attempt, so that a slow machine also succeeds
+	c.eventually(time.Minute, "new connections to take the next hops "+letters, func() error {
+		byHop, limit = map[byte][]net.Conn{}, min(limit+10*time.Millisecond, 5*time.Second)
+		for _, server := range hopServers {
+			var got []byte
+			for range 12 {
+				var conn net.Conn
+				if err := from.Do(func() (err error) { conn, err = net.DialTimeout("tcp", server, limit); return err }); err != nil {
+					return err
+				}
+				c.t.Cleanup(func() { conn.Close() })
+				hop, err := hopOf(conn, 4*limit)
+				if err != nil {
+					return err
+				}
+				byHop[hop], got = append(byHop[hop], conn), append(got, hop)
+			}
+			if slices.Sort(got); string(slices.Compact(got)) != letters {
+				return fmt.Errorf("connections to %s reach %q", server, got)
+			}
+		}
+		return nil
+	})
+	return byHop
+}
+
+// wantNextHop waits until a node reports a next hop with this reason.
+func (c *cluster) wantNextHop(n *lab.Node, address, reason string) {
+	c.t.Helper()
+	_, err := n.WaitStatus(testnet.Within(c.t, time.Minute), func(s status.Status) error {
+		if !slices.ContainsFunc(s.NextHops, func(h status.NextHop) bool { return h.Address == address && strings.Contains(h.Reason, reason) }) {
+			return fmt.Errorf("the next hops are %+v, want %s with %q", s.NextHops, address, reason)
+		}
+		return nil
+	})
+	testnet.Must(c.t, err)
+}
+
+// Next hop c fails and returns in several ways. Connections through b continue, also those that began while c was
+// away. The test only logs the times, because they depend on the machine's load; package reconcile limits them.
+func TestConnectionsSurviveTheFailureAndReturnOfAnotherNextHop(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	testnet.Must(t, c.AddNetwork("red", 100, hopPrefixes, hopGateway+
+		`routes: [{to: 0.0.0.0/0, via: [10.0.0.11, 10.0.0.12]}, {to: "::/0", via: ["fd00:10::b", "fd00:10::c"]}]`))
+	sender, survivor, victim := c.addPod(c.n1, "a"), c.addPod(c.n1, "b"), c.addPod(c.n2, "c")
+	c.routeByGateway(sender)
+	c.serveRouted(survivor, 'b')
+	c.serveRouted(victim, 'c')
+	testnet.Must(t, c.n1.Start(testnet.Within(t, time.Minute)), c.n2.Start(testnet.Within(t, time.Minute)))
+	link := func(state string) {
+		_, err := victim.Run(t.Context(), "sh", "-ec", "echo 1 >/proc/sys/net/ipv6/conf/all/keep_addr_on_down; ip link set "+lab.PodDevice+" "+state)
+		testnet.Must(t, err)
+	}
+	var reconnect func()
+	for _, fault := range []struct {
+		name         string
+		fail, repair func()
+	}{
+		{"link down", func() { link("down") }, func() { link("up") }},
+		{"pod deleted", func() { testnet.Must(t, c.DeletePod(t.Context(), victim)); c.wantGone("c") }, func() {
+			victim = c.addPod(c.n2, "c", func(o *lab.PodOptions) { o.Name, o.MAC = "c2", "02:00:00:00:01:0c" })
+			c.serveRouted(victim, 'c')
+		}},
+		{"node cut off", func() { reconnect = c.cutOff(c.n2) }, func() { reconnect() }},
+	} {
+		for _, a := range survivor.Addresses {
+			c.wantNextHop(c.n1, a.String(), "it answers")
+		}
+		downs := func() int { return len(survivorDown.FindAllString(c.n1.Log(), -1)) }
+		downsBefore, kept := downs(), c.connectRouted(sender, "bc")['b']
+		began := time.Now()
+		fault.fail()
+		kept = append(kept, c.connectRouted(sender, "b")['b']...)
+		t.Logf("%s: new connections work after %v", fault.name, time.Since(began).Round(10*time.Millisecond))
+		fault.repair()
+		c.connectRouted(sender, "bc")
+		if downs() != downsBefore {
+			t.Logf("%s: the machine stalled, so that b missed its checks and rightly lost its connections", fault.name)
+			continue
+		}
+		for i, conn := range kept {
+			if hop, err := hopOf(conn, testnet.Patience); err != nil || hop != 'b' {
+				t.Fatalf("%s: connection %d of %d reaches %q: %v", fault.name, i, len(kept), hop, err)
+			}
+		}
+	}
+}
+
+var survivorDown = regexp.MustCompile(`a next hop is down.*(10\.0\.0\.11|fd00:10::b)\b`)
+
+// The pods of the namespace default are tenants, until the Network makes that a router namespace.
+func TestOnlyChosenPodsBecomeNextHops(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	testnet.Must(t, c.AddNetwork("red", 100, hopPrefixes, hopGateway+"allocation: {ranges: [10.0.0.0/29, 'fd00:10::/64']}\nlearning: {enabled: true}"))
+	c.server.InstallKubeVirt(t)
+	c.server.CreateVM(t, "vm")
+	sender := c.addPod(c.n1, "a")
+	thief := c.addPod(c.n2, "b", func(o *lab.PodOptions) { o.Spec = `portSecurity: "off"` })
+	c.start(1)
+	pod := func(n *lab.Node, name, annotations string) *member {
+		r := c.runtime(n)
+		return &member{cri: r, list: r.list("1.1.0", `"network": "red"`), sandbox: r.sandbox(name, annotations)}
+	}
+
+	// Tenants have addresses before these become next hops: by request, as a virtual address and by learning.
+	early := pod(c.n2, "early", `picot.dev/virtual-addresses: "red=10.0.0.21"`).asking("", "10.0.0.20")
+	c.attachAll([]*member{early})
+	wire := c.newWire(thief)
+	claim := func(address string) host {
+		h := host{mac: c.deviceMAC(thief), v4: netip.MustParseAddr(address)}
+		wire.send(h.garp(t))
+		return h
+	}
+	learned := func(address string) {
+		testnet.Until(t, address+" to be learned", func() bool { return c.neighbor(claim(address).v4) != nil })
+	}
+	learned("10.0.0.22")
+	c.server.Patch(t, redPath, `{"spec": {"routerNamespaces": ["routers"], "routes": [{"to": "0.0.0.0/0", "via": ["10.0.0.2", "10.0.0.3"]},
+		{"to": "::/0", "via": ["fd00:10::2", "fd00:10::3"]}, {"to": "192.0.2.0/24", "via": ["10.0.0.20", "10.0.0.21", "10.0.0.22"]}]}}`)
+	for _, n := range c.Nodes() {
+		c.wantNextHop(n, "10.0.0.20", "default/early.net1 has the address, and may not be a next hop")
+		c.wantNextHop(n, "10.0.0.21", "default/early.net1 has the address, and may not be a next hop")
+		c.wantNextHop(n, "10.0.0.22", "no host has the address")
+	}
+	c.routeByGateway(sender)
+	c.eventually(0, "the gateway to refuse routed packets", func() error {
+		if out, err := sender.Run(t.Context(), "ping", "-c1", "-W2", "192.0.2.1"); !strings.Contains(fmt.Sprint(out, err), "Host Unreachable") {
+			return errors.New(out)
+		}
+		return nil
+	})
+
+	// Tenants ask for a next hop's address.
+	const both, remedy = `picot.dev/next-hop-for: "0.0.0.0/0,::/0"`, "spec.routerNamespaces"
+	c.wantRefused(pod(c.n1, "annotation", both), types.ErrInvalidNetworkConfig, remedy)
+	delegating := pod(c.n1, "delegating", "")
+	delegating.list = delegating.cri.list("1.1.0", `"network": "red", "ipam": {"type": "host-local", "subnet": "10.0.0.0/24", "gateway": "10.0.0.1", "rangeStart": "10.0.0.2", "rangeEnd": "10.0.0.2"}`)
+	for _, m := range []*member{
+		pod(c.n1, "ips", "").asking("", "fd00:10::2"), pod(c.n1, "virtual", `picot.dev/virtual-addresses: "red=10.0.0.2"`), delegating,
+		c.ownedPod(c.n1, "launcher", c.server.StartVM(t, "vm")).asking("", "10.0.0.2"),
+	} {
+		c.wantRefused(m, types.ErrTryAgainLater, remedy)
+		c.detachAll([]*member{m})
+	}
+	c.wantCreatorRefused(v1alpha1.NetworkEndpointSpec{Addresses: []v1alpha1.IPAddress{"10.0.0.2"}},
+		v1alpha1.NetworkEndpointSpec{VirtualAddresses: []v1alpha1.IPAddress{"10.0.0.2"}}, v1alpha1.NetworkEndpointSpec{Roles: []v1alpha1.Role{v1alpha1.RoleRouter}})
+	claim("10.0.0.2")
+	learned("10.0.0.23") // the agent has now also seen the claim before this one
+	if got := c.identityOf(pod(c.n1, "plain", "")).v4; got == "10.0.0.2" || got == "10.0.0.3" {
+		t.Errorf("an ordinary pod has got %s", got)
+	}
+	if n := c.neighbor(netip.MustParseAddr("10.0.0.2")); n != nil {
+		t.Fatalf("a tenant has got a binding: %+v", n.Status)
+	}
+
+	// Two replicas get one address of each route, a third has to wait, and it gets those of the one that it replaces.
+	c.server.Patch(t, redPath, `{"spec": {"routerNamespaces": ["default"]}}`)
+	for _, n := range c.Nodes() {
+		c.wantNextHop(n, "10.0.0.20", "it answers")
+	}
+	one, two, three := pod(c.n1, "one", both), pod(c.n2, "two", both), pod(c.n2, "three", both+", picot.dev/networks: red")
+	c.attachAll([]*member{one, two})
+	addresses := func(pods ...*member) (all []v1alpha1.IPAddress) {
+		for _, m := range pods {
+			e, err := c.endpoint(m.name + ".net1")
+			testnet.Must(t, err)
+			all = append(all, e.Spec.Addresses...)
+		}
+		return slices.Sorted(slices.Values(all))
+	}
+	testnet.Must(t, differ(addresses(one, two), []v1alpha1.IPAddress{"10.0.0.2", "10.0.0.3", "fd00:10::2", "fd00:10::3"}))
+	c.wantRefused(three, types.ErrTryAgainLater, "add an address to its via")
+	c.detachAll([]*member{three})
+	freed := addresses(one)
+	c.stopPod(one)
+	ready := func(state string) {
+		c.server.Patch(t, podsPath+"three/status", `{"status": {"conditions": [{"type": "ContainersReady", "status": "`+state+`"}]}}`)
+	}
+	ready("False")
+	three.Sysctl(t, "net.ipv4.conf.all.arp_ignore", "8") // it answers no request until the agent has seen the Pod
+	c.attachAll([]*member{three})
+	testnet.Must(t, differ(addresses(three), freed))
+
+	// The replacement is a next hop only when it is ready.
+	c.setRunning("three")
+	testnet.Until(t, "the agent to check the Pod", func() bool { return c.podObject("three").Annotations[networkStatus] != "" })
+	c.wantNextHop(c.n1, string(freed[0]), "does not answer ARP")
+	three.Sysctl(t, "net.ipv4.conf.all.arp_ignore", "0")
+	c.wantNextHop(c.n1, string(freed[0]), "its pod is not ready")
+	ready("True")
+	for _, a := range addresses(two, three) {
+		c.wantNextHop(c.n1, string(a), "it answers")
+	}
+}
+
+// wantCreatorRefused fails if an account that may only create endpoints can create one with any of these specs.
+func (c *cluster) wantCreatorRefused(specs ...v1alpha1.NetworkEndpointSpec) {
+	c.t.Helper()
+	c.server.Apply(c.t, apitest.CreatorAccount)
+	creator, err := client.New(c.server.TokenConfig(c.t, "creator", ""))
+	testnet.Must(c.t, err)
+	for _, spec := range specs {
+		if spec.Network, spec.NodeName = "red", c.n1.Name; spec.Roles == nil {
+			spec.MAC = "02:00:00:00:00:66" // addresses need a MAC
+		}
+		c.eventually(0, fmt.Sprintf("the refusal of %+v", spec), func() error {
+			err := creator.Create(c.t.Context(), client.Resource{Name: v1alpha1.ResourceNetworkEndpoints, Namespace: "default"}, &v1alpha1.NetworkEndpoint{
+				TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetworkEndpoint}, ObjectMeta: objectMeta("by-hand"), Spec: spec,
+			})
+			if !strings.Contains(fmt.Sprint(err), "setidentity") {
+				return errors.Join(errors.New("no refusal names setidentity"), err)
+			}
+			return nil
+		})
+	}
+}
+
+// Two routers outside have never sent a frame. One fails, and later a third host takes over its addresses with
+// another MAC, as a VRRP backup does.
+func TestNextHopsBehindTheExternalPort(t *testing.T) {
+	t.Parallel()
+	l := newOutsideLab(newCluster(t), hopGateway+
+		`routes: [{to: 0.0.0.0/0, via: [10.0.0.201, 10.0.0.202]}, {to: "::/0", via: ["fd00:10::201", "fd00:10::202"]}]`)
+	master, backup := l.host(202), l.host(203)
+	l.serveRouted(l.host(201), 'x')
+	l.serveRouted(master, 'y')
+	l.serveRouted(backup, 'z')
+	l.routeByGateway(l.far)
+	l.begin()
+	for _, address := range []string{"10.0.0.201", "10.0.0.202", "fd00:10::201", "fd00:10::202"} {
+		l.wantNextHop(l.n2, address, "it answers")
+	}
+	l.connectRouted(l.far, "xy")
+
+	began := time.Now()
+	testnet.Must(t, l.sw.Unplug(master.Name))
+	l.connectRouted(l.far, "x")
+	t.Logf("new connections work after %v", time.Since(began).Round(10*time.Millisecond))
+
+	l.sh(backup.Host, "ip addr add 10.0.0.202/24 dev eth0; ip addr add fd00:10::202/64 dev eth0 nodad")
+	successor, wire := host{l.deviceMAC(backup), master.IP4(), master.IP6()}, l.newWire(backup)
+	const override = 0x20
+	defer wire.repeat(time.Second, successor.garp(t), successor.na(t, override))()
+	l.connectRouted(l.far, "xz")
+}
