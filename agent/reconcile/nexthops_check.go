@@ -186,17 +186,7 @@ func (h *nextHop) observe(up, heard, unready bool) {
 // when the host answers.
 func (c *hopChecker) solicit(n *model.Network, port *table.Port, h *nextHop) {
 	var frame [arpnd.ProbeLen]byte
-	size := arpnd.BuildProbe(frame[:], proberFor(n, h), packet.IPFromAddr(h.address), h.mac)
+	size := arpnd.BuildRequest(frame[:], n, packet.IPFromAddr(h.address), h.mac)
 	// A frame that cannot be sent counts as unanswered, because the queue to a frozen guest fills up.
 	_ = c.engine.Send(port.ID.Index(), frame[:size])
-}
-
-// proberFor returns the source addresses for a request to a next hop. It takes only a gateway address in the next
-// hop's own prefix, because the host may have no route to any other.
-func proberFor(n *model.Network, h *nextHop) arpnd.Prober {
-	p := arpnd.Prober{MAC: n.Gateway.MAC}
-	if i := slices.IndexFunc(n.Gateway.Addresses, n.PrefixOf(h.address).Contains); i >= 0 {
-		p.IP = packet.IPFromAddr(n.Gateway.Addresses[i])
-	}
-	return p
 }
