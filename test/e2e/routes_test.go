@@ -100,10 +100,13 @@ func answerWithName(t *testing.T, p *lab.Pod, address string) {
 func (d *duo) whoAnswers(address string, port, size int) string {
 	d.t.Helper()
 	var c *net.UDPConn
-	testnet.Must(d.t, d.a.Do(func() (err error) {
-		c, err = net.DialUDP("udp", &net.UDPAddr{Port: port}, net.UDPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(address), 7)))
-		return err
-	}))
+	// A child process that another test is just starting can still hold the previous socket of this port.
+	testnet.Eventually(d.t, patience, fmt.Sprint("port ", port, " is free"), func() error {
+		return d.a.Do(func() (err error) {
+			c, err = net.DialUDP("udp", &net.UDPAddr{Port: port}, net.UDPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(address), 7)))
+			return err
+		})
+	})
 	defer c.Close()
 	name := make([]byte, 1)
 	testnet.Eventually(d.t, patience, fmt.Sprintf("%s answers %d bytes from port %d", address, size, port), func() error {

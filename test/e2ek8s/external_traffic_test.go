@@ -44,11 +44,18 @@ func newOutsideLab(c *cluster, spec string) *outsideLab {
 	return &outsideLab{cluster: c, sw: sw, near: c.addPod(c.n1, "a"), far: c.addPod(c.n2, "b")}
 }
 
-// begin starts the agents, and waits until the external port is open and the pods reach each other.
+// begin starts the agents, and waits until the external port is open, node2 knows that, and the pods reach each other.
 func (l *outsideLab) begin() {
 	l.t.Helper()
 	l.start(1)
 	testnet.Until(l.t, "the external port is open", func() bool { return l.port().Device != "" })
+	_, err := l.n2.WaitStatus(testnet.Within(l.t, time.Minute), func(s status.Status) error {
+		if len(s.External) != 1 || s.External[0].Holder != l.n1.Name {
+			return fmt.Errorf("the external ports are %+v", s.External)
+		}
+		return nil
+	})
+	testnet.Must(l.t, err)
 	l.reaches(l.near, l.far)
 }
 
@@ -257,6 +264,7 @@ func TestServersBehindTheExternalPort(t *testing.T) {
 	script, config := filepath.Join(dir, "script"), filepath.Join(dir, "config")
 	testnet.WriteProgram(t, script, []byte(leaseScript))
 	testnet.Must(t, os.WriteFile(config, []byte("initial-interval 1; backoff-cutoff 2; retry 1;\n"), 0o600))
+	l.succeeds(guest, "ip -6 addr show dev eth0 -tentative | grep fe80::") // dhclient -6 exits without a link-local address
 	for _, family := range []string{"-4", "-6"} {
 		l.serve(guest, "dhclient", family, "-d", "--no-pid", "-sf", script, "-cf", config, "-lf", filepath.Join(dir, "leases"+family), lab.PodDevice)
 	}

@@ -133,38 +133,54 @@ func TestConnectionsSurviveTheFailureAndReturnOfAnotherNextHop(t *testing.T) {
 		testnet.Must(t, err)
 	}
 	var reconnect func()
+	replacements := 0
 	for _, fault := range []struct {
 		name         string
 		fail, repair func()
 	}{
 		{"link down", func() { link("down") }, func() { link("up") }},
-		{"pod deleted", func() { testnet.Must(t, c.DeletePod(t.Context(), victim)); c.wantGone("c") }, func() {
-			victim = c.addPod(c.n2, "c", func(o *lab.PodOptions) { o.Name, o.MAC = "c2", "02:00:00:00:01:0c" })
+		{"pod deleted", func() { testnet.Must(t, c.DeletePod(t.Context(), victim)); c.wantGone(victim.Name) }, func() {
+			replacements++
+			victim = c.addPod(c.n2, "c", func(o *lab.PodOptions) {
+				o.Name, o.MAC = fmt.Sprint("c", replacements), fmt.Sprintf("02:00:00:00:%02x:0c", replacements)
+			})
 			c.serveRouted(victim, 'c')
 		}},
 		{"node cut off", func() { reconnect = c.cutOff(c.n2) }, func() { reconnect() }},
 	} {
-		for _, a := range survivor.Addresses {
-			c.wantNextHop(c.n1, a.String(), "it answers")
-		}
 		downs := func() int { return len(survivorDown.FindAllString(c.n1.Log(), -1)) }
-		downsBefore, kept := downs(), c.connectRouted(sender, "bc")['b']
-		began := time.Now()
-		fault.fail()
-		kept = append(kept, c.connectRouted(sender, "b")['b']...)
-		t.Logf("%s: new connections work after %v", fault.name, time.Since(began).Round(10*time.Millisecond))
-		fault.repair()
-		c.connectRouted(sender, "bc")
-		if downs() != downsBefore {
-			t.Logf("%s: the machine stalled, so that b missed its checks and rightly lost its connections", fault.name)
-			continue
-		}
-		for i, conn := range kept {
-			if hop, err := hopOf(conn, testnet.Patience); err != nil || hop != 'b' {
-				t.Fatalf("%s: connection %d of %d reaches %q: %v", fault.name, i, len(kept), hop, err)
+		for attempt := 1; ; attempt++ {
+			downsBefore := downs()
+			for _, a := range survivor.Addresses {
+				c.wantNextHop(c.n1, a.String(), "it answers")
 			}
+			kept, began := c.connectRouted(sender, "bc")['b'], time.Now()
+			fault.fail()
+			kept = append(kept, c.connectRouted(sender, "b")['b']...)
+			t.Logf("%s: new connections work after %v", fault.name, time.Since(began).Round(10*time.Millisecond))
+			fault.repair()
+			c.connectRouted(sender, "bc")
+			err := allReach(kept, 'b')
+			if err == nil {
+				break
+			}
+			// If the machine stalls, b misses its checks and rightly loses its connections.
+			if downs() == downsBefore || attempt == 5 {
+				t.Fatalf("%s, attempt %d: %v", fault.name, attempt, err)
+			}
+			t.Logf("%s: b has missed its checks, so the test repeats this fault: %v", fault.name, err)
 		}
 	}
+}
+
+// allReach returns an error unless the next hop with this letter answers on each connection.
+func allReach(conns []net.Conn, letter byte) error {
+	for i, conn := range conns {
+		if hop, err := hopOf(conn, testnet.Patience); err != nil || hop != letter {
+			return errors.Join(fmt.Errorf("connection %d of %d reaches %q", i, len(conns), hop), err)
+		}
+	}
+	return nil
 }
 
 var survivorDown = regexp.MustCompile(`a next hop is down.*(10\.0\.0\.11|fd00:10::b)\b`)

@@ -3,6 +3,7 @@
 package e2ek8s
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -46,29 +47,48 @@ exec setpriv --no-new-privs --bounding-set=-all,+net_admin "$0" router "$@"`, pi
 // stream is a TCP connection of which the test has both ends.
 type stream struct{ client, server net.Conn }
 
-// openStream listens at an address in the namespace "to", and dials until a connection is made.
+// openStream listens at an address in the namespace "to", and dials until a connection has carried a byte. It repeats
+// every step: a flow can move to another router after its handshake, and a child process that another test is just
+// starting can still hold the previous listener.
 func openStream(t *testing.T, from, to *testnet.NS, dialled, listening string) (s stream) {
 	t.Helper()
-	var l net.Listener
-	testnet.Must(t, to.Do(func() (err error) { l, err = net.Listen("tcp", listening); return err }))
-	defer l.Close()
-	testnet.Eventually(t, 0, "a connection to "+dialled, func() error {
-		return from.Do(func() (err error) { s.client, err = net.DialTimeout("tcp", dialled, time.Second); return err })
-	})
-	t.Cleanup(func() { s.client.Close() })
-	// An attempt that timed out may have left a connection behind, which ends without data.
-	_, err := s.client.Write([]byte{1})
-	testnet.Must(t, err, l.(*net.TCPListener).SetDeadline(time.Now().Add(testnet.Patience)))
-	for {
-		c, err := l.Accept()
-		testnet.Must(t, err)
-		t.Cleanup(func() { c.Close() })
-		testnet.Must(t, c.SetDeadline(time.Now().Add(testnet.Patience)))
-		if _, err := c.Read(make([]byte, 1)); err == nil {
-			s.server = c
-			return s
+	limit := time.Second // it grows with each attempt, so that a slow machine also succeeds
+	testnet.Eventually(t, 0, "a connection to "+dialled, func() (err error) {
+		limit = min(limit+100*time.Millisecond, 10*time.Second)
+		var l net.Listener
+		if err := to.Do(func() (err error) { l, err = net.Listen("tcp", listening); return err }); err != nil {
+			return err
 		}
+		defer l.Close()
+		if err := from.Do(func() (err error) { s.client, err = net.DialTimeout("tcp", dialled, limit); return err }); err != nil {
+			return err
+		}
+		if s.server, err = acceptFrom(l, s.client, limit); err != nil {
+			s.client.Close()
+		}
+		return err
+	})
+	t.Cleanup(func() { s.client.Close(); s.server.Close() })
+	return s
+}
+
+// acceptFrom sends a byte from the client, and returns the listener's connection on which that byte arrives.
+func acceptFrom(l net.Listener, client net.Conn, limit time.Duration) (net.Conn, error) {
+	_, err := client.Write([]byte{1})
+	if err = errors.Join(err, l.(*net.TCPListener).SetDeadline(time.Now().Add(limit))); err != nil {
+		return nil, err
 	}
+	server, err := l.Accept()
+	if err != nil {
+		return nil, err
+	}
+	if err = server.SetDeadline(time.Now().Add(limit)); err == nil {
+		_, err = server.Read(make([]byte, 1))
+	}
+	if err != nil {
+		return nil, errors.Join(err, server.Close())
+	}
+	return server, nil
 }
 
 // source returns the client's address as the server sees it.
@@ -201,10 +221,13 @@ func TestCNIGivesPodsTheNetworksRoutes(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	for i, name := range []string{"red", "blue"} {
-		testnet.Must(t, c.AddNetwork(name, 100+i, []string{"10.0.0.0/24", "fd00:10::/64"}, `gateway: {addresses: [10.0.0.1, "fd00:10::1"]}
+		// On a busy machine, a request with 10,000 routes can exceed its time limit.
+		c.eventually(0, "the API server to store "+name, func() error {
+			return c.AddNetwork(name, 100+i, []string{"10.0.0.0/24", "fd00:10::/64"}, `gateway: {addresses: [10.0.0.1, "fd00:10::1"]}
 routerNamespaces: [default]
 routes: [`+manyRoutes([]int{9996, 0}[i])+`{to: 0.0.0.0/0, via: [10.0.0.2]}, {to: "::/0", via: ["fd00:10::2"]},
-  {to: 192.168.0.0/16, via: [10.0.0.2]}, {to: 192.168.7.0/24, via: [10.0.0.3]}]`))
+  {to: 192.168.0.0/16, via: [10.0.0.2]}, {to: 192.168.7.0/24, via: [10.0.0.3]}]`)
+		})
 	}
 	c.start(0)
 	r, outside := c.runtime(c.n1), testnet.New(t, "outside")
