@@ -289,7 +289,7 @@ func (e *Election) reason(f *Facts) string {
 }
 
 // nodesToAsk returns the nodes whose answers the next rounds need. While the holder works, other nodes ask only
-// the holder. A node that neither is a candidate nor has endpoints in the network asks nobody.
+// the holder. A node asks only if it is a candidate, or has endpoints in the network.
 func (e *Election) nodesToAsk(f *Facts) []string {
 	var nodes []string
 	switch {

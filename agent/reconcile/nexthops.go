@@ -159,7 +159,7 @@ func (t *tables) setNextHops(n *model.Network, x *networkHops) {
 	for i, h := range x.all {
 		routers[i] = table.Router{
 			Address: h.address, MAC: h.mac, Alive: h.inUse, LastResort: h.state.accepted() && h.state != hopPortDown,
-			Reason: x.reason(h), Heard: h.heard,
+			Unchecked: !x.watched, Reason: x.reason(h), Heard: h.heard,
 		}
 	}
 	t.dirty = t.SetRouters(t.ids[n.Name], routers) || t.dirty
@@ -213,7 +213,7 @@ func (x *networkHops) setProblems(network string, dead []*model.NetworkRoute) {
 // reason explains the state of a next hop to the user.
 func (x *networkHops) reason(h *nextHop) string {
 	if !x.watched {
-		return "not checked, because this node has no port in the network"
+		return "this node has no port in the network"
 	}
 	switch h.state {
 	case hopUnchecked:

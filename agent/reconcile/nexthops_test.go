@@ -203,6 +203,16 @@ func (s *hopSite) wantReason(host int, reason string) {
 	}
 }
 
+func TestNodeWithoutAPortCallsNoNextHopAlive(t *testing.T) {
+	s := newHopSite(t)
+	snap := s.start(0).tables.last
+	net, _ := snap.NetworkByID(100)
+	router := snap.Networks[net].Router(hopAddress(1))
+	if got := router.State(); got != "unchecked" {
+		t.Errorf("the next hop is %s, want unchecked", got)
+	}
+}
+
 func TestFailedNextHopLosesItsFlowsAndGetsThemBack(t *testing.T) {
 	for name, c := range map[string]struct {
 		fail   func(n *hopNode, failed bool)

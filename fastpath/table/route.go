@@ -19,6 +19,7 @@ type Router struct {
 	Alive   bool
 	// LastResort is true if the next hop gets packets although it is not alive, while its route has none that is.
 	LastResort bool
+	Unchecked  bool   // true if this node does not check whether the next hop is alive
 	Reason     string // explains the state to the user
 	// Heard, if it is not nil, is set to true by a worker that receives an ARP reply or a Neighbor Advertisement
 	// from the next hop to the gateway. The agent clears it.
@@ -27,11 +28,13 @@ type Router struct {
 	seed uint64 // the hash of Address, which is the same on all nodes
 }
 
-// State returns "alive", "down", or "absent" if no host is accepted as this next hop.
+// State returns "alive", "down", "unchecked", or "absent" if no host is accepted as this next hop.
 func (r *Router) State() string {
 	switch {
 	case r.MAC.IsZero():
 		return "absent"
+	case r.Unchecked:
+		return "unchecked"
 	case r.Alive:
 		return "alive"
 	}

@@ -68,7 +68,7 @@ func (w *Walk) askOutside(s *table.Snapshot, p *table.Port, f *Frame, in *ingres
 	return true
 }
 
-// sendOutside directs the frame f to the external port of its network, whatever its destination MAC.
+// sendOutside directs the frame f to the external port of its network. It ignores the destination MAC.
 func (w *Walk) sendOutside(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) {
 	w.outside = true
 	w.deliver(s, p, f, f.Bytes(), in, in.network.Outside)

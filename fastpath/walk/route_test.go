@@ -239,7 +239,7 @@ func TestNextHopMaySendOnlyFromThePrefixesRoutedToIt(t *testing.T) {
 	}
 }
 
-// A router on the way to a routed prefix reports a smaller MTU from an address that is not in that prefix.
+// A router on the path to a routed prefix reports a smaller MTU from an address that is not in that prefix.
 func TestNextHopMayPassOnErrorsAboutItsOwnRoutes(t *testing.T) {
 	n := routedNode(t, Route("10.1.0.0/16", IPA), Route("10.2.0.0/16", IPB), Route("fd00:1::/32", IP6A), Route("fd00:2::/32", IP6B))
 	s := n.Snapshot()

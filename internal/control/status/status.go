@@ -249,7 +249,8 @@ type Route struct {
 	Network string `json:"network"`
 	To      string `json:"to"`
 	Via     string `json:"via"`
-	// State is "alive" or "down", or "absent" if no host that may be a next hop has the address.
+	// State is "alive" or "down", or "absent" if no host that may be a next hop has the address. It is
+	// "unchecked" on a node without a port in the network.
 	State string `json:"state"`
 	// Reason explains the state.
 	Reason string `json:"reason,omitempty"`
