@@ -18,8 +18,12 @@ func (w *Walk) deliverLocal(s *table.Snapshot, p *table.Port, f *Frame, b []byte
 		f.Drop(ReasonPortDown)
 		return
 	}
-	if to.ID == p.ID && !p.External { // only the gateway sends a frame from an external port back there
+	if to.ID == p.ID {
 		f.Drop(ReasonSamePort)
+		if p.External {
+			// Not even the gateway sends a frame back to the outside, because two holders would both do so.
+			f.Drop(ReasonExternalForeign)
+		}
 		return
 	}
 	if !in.network.Allows(p.Segment, target.Segment()) {

@@ -164,7 +164,7 @@ func framesFromOutside(t testing.TB, f outsideFamily) map[string]wireCase {
 		"to a learned host":    {datagram(t, macX, macY, f.y, f.x), "external_not_for_network"},
 		"to an unknown host":   {datagram(t, macY, macX, f.x, f.y), "external_not_for_network"},
 		"routed inwards":       {datagram(t, GatewayMAC, macY, f.y, f.d), "node"},
-		"routed back out":      {datagram(t, GatewayMAC, macY, f.y, f.x), "eth1"},
+		"routed back out":      {datagram(t, GatewayMAC, macY, f.y, f.x), "external_not_for_network"},
 		"routed and too long": {Serialize(t, Ether(GatewayMAC, macX, layers.EthernetTypeIPv4), IP4(Addr("192.0.2.1"), IPA, layers.IPProtocolUDP),
 			gopacket.Payload(make([]byte, 1480))), "too_big, ICMP"},
 		"from a static MAC":       {datagram(t, MACA, MACD, f.y, f.a), "external_inside_source"},
@@ -458,7 +458,7 @@ func TestTheExternalPortDoesNotAllocate(t *testing.T) {
 	}
 }
 
-// FuzzOutside checks that no frame from outside is flooded, or leaves again without the gateway.
+// FuzzOutside checks that no frame from outside is flooded, or leaves again.
 func FuzzOutside(f *testing.F) {
 	for _, c := range framesFromOutside(f, outsideFamily{IPA, IPD, ipX, ipY, GatewayIP, Addr("192.0.2.1")}) {
 		f.Add(c.frame)
@@ -478,7 +478,7 @@ func FuzzOutside(f *testing.F) {
 		case got.Verdict != walk.Local && got.Verdict != walk.Remote:
 		case out[0]&1 != 0:
 			problem = "flooded"
-		case int(got.Port) == x.port.Index() && packet.MAC(out[6:]) != GatewayMAC:
+		case int(got.Port) == x.port.Index():
 			problem = "sent back"
 		}
 		if problem != "" {
