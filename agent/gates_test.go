@@ -123,7 +123,7 @@ func TestSilentSourceKeepsTheGateShut(t *testing.T) {
 func TestGateWaitsForBindingsOfHostedNetworks(t *testing.T) {
 	key := func(name string) model.EndpointKey { return model.EndpointKey{Namespace: "default", Name: name} }
 	here := map[model.EndpointKey]string{}
-	open := source.Gates{Networks: true, Nodes: true, Endpoints: true, Own: true, Secret: true}
+	open := source.Gates{Networks: true, Nodes: true, Endpoints: true, Own: true, Secret: true, Held: true}
 	for i, c := range []struct {
 		change model.Delta
 		hosted map[string]bool
@@ -140,5 +140,8 @@ func TestGateWaitsForBindingsOfHostedNetworks(t *testing.T) {
 		if got := allListed(here, &c.change, &open); got != c.want {
 			t.Errorf("step %d: open is %t", i, got)
 		}
+	}
+	if open.Held = false; allListed(here, &model.Delta{}, &open) {
+		t.Error("open before the bindings of a held external port are listed")
 	}
 }
