@@ -128,7 +128,7 @@ func TestForbiddenSecretBlocksNothing(t *testing.T) {
 		}
 	}
 	c.server.JSONPatch(t, "/apis/rbac.authorization.k8s.io/v1/namespaces/picot-system/roles/picot-agent",
-		`[{"op":"test","path":"/rules/2/resources/0","value":"secrets"},{"op":"remove","path":"/rules/2"}]`)
+		`[{"op":"test","path":"/rules/1/resources/0","value":"secrets"},{"op":"remove","path":"/rules/1"}]`)
 	pods := c.fourReadyPods()
 	c.reaches(pods[0], pods[2])
 	c.wantProblemWith(c.n1, "Secret picot-system/picot-udp: the agent may not read it")
