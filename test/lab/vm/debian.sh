@@ -1,15 +1,33 @@
 # shellcheck shell=bash
 # For the scripts that download packages without installing them.
 
+# debian_mirror prints the mirror of Debian's archive that this machine's apt sources name. Downloaded package
+# lists tell it from other archives. Without them it is the first source of the machine's release.
+debian_mirror() {
+	# shellcheck disable=SC2016 # apt expands it
+	local targets=(apt-get indextargets --format '$(REPO_URI)' 'Component: main' 'Identifier: Packages') release
+	release=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
+	{
+		"${targets[@]}" 'Origin: Debian' 'Label: Debian'
+		for release in "$release" oldstable stable; do "${targets[@]}" --no-release-info "Release: $release"; done
+	} | sed -n 1p
+}
+
 # use_suites SUITE...: reads the package lists of these Debian suites into the current directory, and
-# sets the options of apt for them. The machine's own lists stay as they are.
+# sets the options of apt for them. The machine's own lists stay as they are. Its settings of apt, such as
+# a proxy or credentials, apply.
 use_suites() {
-	local suite
+	local suite mirror
+	mirror=$(debian_mirror)
+	[ -n "$mirror" ] || {
+		echo "the apt sources of this machine name no mirror of Debian: add one, and run apt-get update" >&2
+		return 1
+	}
 	mkdir -p lists/partial cache
 	for suite; do
-		echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/debian $suite main"
+		echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $suite main"
 	done >sources.list
 	apt=(-q -o Dir::Etc::SourceList="$PWD/sources.list" -o Dir::Etc::SourceParts=/dev/null
-		-o Dir::State::Lists="$PWD/lists" -o Dir::Cache="$PWD/cache" -o APT::Sandbox::User=root)
+		-o Dir::State::Lists="$PWD/lists" -o Dir::Cache="$PWD/cache" -o APT::Sandbox::User=root -o Acquire::Languages=none)
 	apt-get "${apt[@]}" update >&2
 }
