@@ -2,7 +2,7 @@
 GO ?= go
 export GO
 
-.PHONY: build build-release build-amd64 build-arm64 image packages man chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos simulate soak fuzz demo demo-k8s lint generate check-generated check-reproducible check-vulnerabilities sbom bench bench-check bench-gateway bench-k8s cover clean apiserver
+.PHONY: build build-release build-amd64 build-arm64 image packages man chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos simulate soak fuzz demo demo-k8s lint generate check-generated check-reproducible check-vulnerabilities sbom bench bench-check bench-gateway bench-k8s cover clean apiserver ovn
 
 build:
 	scripts/go-build -o bin/ ./cmd/...
@@ -20,6 +20,10 @@ needs-%:
 # The kube-apiserver of the tests, built once into the user's cache.
 apiserver:
 	@scripts/build-apiserver >/dev/null
+
+# The OVN of the tests, unpacked once into the user's cache.
+ovn:
+	@test/lab/ovn/release 26.03 >/dev/null
 
 # What nodes run, for their architectures: bin/amd64, bin/arm64.
 ARCHS ?= amd64 arm64
@@ -84,14 +88,14 @@ profile:
 	$(GO) tool pprof -proto -output cmd/picot/hot.pgo bin/walk.pprof bin/round.pprof
 
 # The unit tests and the core of the end-to-end tests (scripts/core-tests).
-test: needs-test apiserver
+test: needs-test apiserver ovn
 	scripts/test core
 
 # Everything; test-rest is what make test leaves out.
-test-all: needs-test needs-test-rest apiserver
+test-all: needs-test needs-test-rest apiserver ovn
 	scripts/test all
 
-test-rest: needs-test needs-test-rest apiserver
+test-rest: needs-test needs-test-rest apiserver ovn
 	scripts/test rest
 
 # Not part of make test-all; see docs/reliability.md.
@@ -154,10 +158,10 @@ bench: needs-bench build-release
 bench-check:
 	scripts/bench-check $(BASE)
 
-bench-gateway: needs-bench-gateway
+bench-gateway: ovn
 	$(GO) run ./bench/gateway
 
-cover: needs-test needs-test-rest apiserver
+cover: needs-test needs-test-rest apiserver ovn
 	$(GO) test -coverprofile=cover.out ./...
 	$(GO) tool cover -func=cover.out | tail -n 1
 

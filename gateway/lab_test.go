@@ -37,6 +37,7 @@ func newLab(t *testing.T, o ovn.Options, foreign string, change ...func(*Config)
 	l := ovn.Start(t, o)
 	l.Script("flows", foreign)
 	cfg := testConfig(t, "node1", l.OVS(), l.NB(), l.SB())
+	cfg.Ofctl = l.Program("ovs-ofctl")
 	cfg.OVSRunDir, cfg.Sweep, cfg.VLAN, cfg.Log = filepath.Dir(l.Mgmt("br-ex")), time.Second, o.VLAN, slog.New(slog.NewTextHandler(t.Output(), nil))
 	for _, f := range change {
 		f(&cfg)
@@ -80,7 +81,7 @@ func (r *labRig) run(in Inputs) {
 // ownFlows are picot's flows of a bridge.
 func (r *labRig) ownFlows(br string) string {
 	r.t.Helper()
-	st, err := bridge.New(bridge.Options{Bridge: br, Socket: r.Mgmt(br)}).Read(r.t.Context())
+	st, err := bridge.New(bridge.Options{Bridge: br, Socket: r.Mgmt(br), Ofctl: r.cfg.Ofctl}).Read(r.t.Context())
 	if err != nil {
 		r.t.Fatal(err)
 	}

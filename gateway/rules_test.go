@@ -211,7 +211,7 @@ func TestNewSessionStartsFromTheDatabase(t *testing.T) {
 	r.has("before", r.Dynamic, want)
 	r.SB.Kill()
 	gone := fmt.Sprintf(`["OVN_Southbound",{"op":"delete","table":"MAC_Binding","where":[["logical_port","==",%q]]}]`, topology.RouterPort("b", "n1"))
-	if out, err := exec.Command("ovsdb-tool", "transact", r.SB.File, gone).CombinedOutput(); err != nil || !strings.Contains(string(out), `"count":1`) {
+	if out, err := exec.Command(r.SB.Program("ovsdb-tool"), "transact", r.SB.File, gone).CombinedOutput(); err != nil || !strings.Contains(string(out), `"count":1`) {
 		t.Fatal(err, string(out))
 	}
 	r.do(r.SB.Start())

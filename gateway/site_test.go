@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -41,11 +40,6 @@ type rig struct {
 
 func newRig(t *testing.T, change ...func(*Config)) *rig {
 	t.Helper()
-	for _, p := range []string{"ovsdb-server", "ovsdb-tool"} {
-		if _, err := exec.LookPath(p); err != nil {
-			t.Fatalf("no %s on this machine: run scripts/install-deps test", p)
-		}
-	}
 	s, err := gatewaytest.New("n1")
 	if err != nil {
 		t.Fatal(err)

@@ -26,7 +26,7 @@ type rig struct {
 func newRig(t *testing.T, br string, o ovn.Options) *rig {
 	t.Helper()
 	l := ovn.Start(t, o)
-	return &rig{l, t, br, o, bridge.New(bridge.Options{Bridge: br, Socket: l.Mgmt(br)})}
+	return &rig{l, t, br, o, bridge.New(bridge.Options{Bridge: br, Socket: l.Mgmt(br), Ofctl: l.Program("ovs-ofctl")})}
 }
 
 // input describes the bridge as the gateway controller would.

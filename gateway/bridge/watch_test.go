@@ -38,7 +38,7 @@ func observe(t *testing.T, r *rig) *observer {
 	t.Helper()
 	o := &observer{missing: map[string]bool{}}
 	ctx, cancel := context.WithCancel(context.Background())
-	cmd := exec.CommandContext(ctx, "ovs-ofctl", "--unixctl=none", "--no-names", "--timestamp", "monitor", "unix:"+r.Mgmt(r.bridge), "watch:!initial")
+	cmd := exec.CommandContext(ctx, r.Program("ovs-ofctl"), "--unixctl=none", "--no-names", "--timestamp", "monitor", "unix:"+r.Mgmt(r.bridge), "watch:!initial")
 	pr, pw := io.Pipe()
 	cmd.Stdout, cmd.Stderr = pw, pw
 	if err := cmd.Start(); err != nil {

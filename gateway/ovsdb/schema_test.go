@@ -4,7 +4,6 @@ package ovsdb
 
 import (
 	"encoding/json"
-	"os"
 	"reflect"
 	"slices"
 	"testing"
@@ -16,17 +15,13 @@ import (
 	"picot.dev/picot/gateway/ovsdb/ovsdbtest"
 )
 
-// The hand-kept models fit the schemas installed here: every table and column exists with that
+// The hand-kept models fit the real schemas: every table and column exists with that
 // type, and every column of an index is in the model (libovsdb needs them).
-func TestModelsFitInstalledSchemas(t *testing.T) {
+func TestModelsFitTheSchemas(t *testing.T) {
 	for database, file := range map[string]string{OpenVSwitch: ovsdbtest.OVS, Northbound: ovsdbtest.NB, Southbound: ovsdbtest.SB} {
 		t.Run(database, func(t *testing.T) {
-			b, err := os.ReadFile(file)
-			if err != nil {
-				t.Fatalf("%v: run scripts/install-deps test", err)
-			}
 			var schema ovsdb.DatabaseSchema
-			if err := json.Unmarshal(b, &schema); err != nil {
+			if err := json.Unmarshal(ovsdbtest.Schema(t, file), &schema); err != nil {
 				t.Fatal(err)
 			}
 			client, err := model.NewClientDBModel(database, models(database))

@@ -105,12 +105,8 @@ func TestSSLRemoteAndRefusedCertificates(t *testing.T) {
 // schemaWithout writes a schema that lacks one column.
 func schemaWithout(t *testing.T, file, table, column string) string {
 	t.Helper()
-	b, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatalf("%v: run scripts/install-deps test", err)
-	}
 	var s map[string]any
-	if err := json.Unmarshal(b, &s); err != nil {
+	if err := json.Unmarshal(ovsdbtest.Schema(t, file), &s); err != nil {
 		t.Fatal(err)
 	}
 	delete(s["tables"].(map[string]any)[table].(map[string]any)["columns"].(map[string]any), column)

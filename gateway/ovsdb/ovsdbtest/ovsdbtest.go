@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package ovsdbtest runs real ovsdb-servers for tests and benchmarks. Each database gets its own process, and
-// uses the schema that is installed on the machine.
+// uses the programs and schemas of the default release of package test/lab/ovn.
 package ovsdbtest
 
 import (
@@ -9,34 +9,55 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync"
 	"testing"
 	"time"
 
 	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/ovn"
 )
 
-// These constants are the paths at which the Linux distribution's packages install the OVS and OVN database
-// schemas.
+// These constants name the OVS and OVN database schemas.
 const (
-	OVS = "/usr/share/openvswitch/vswitch.ovsschema"
-	NB  = "/usr/share/ovn/ovn-nb.ovsschema"
-	SB  = "/usr/share/ovn/ovn-sb.ovsschema"
+	OVS = "openvswitch/vswitch.ovsschema"
+	NB  = "ovn/ovn-nb.ovsschema"
+	SB  = "ovn/ovn-sb.ovsschema"
 )
+
+var release = sync.OnceValues(ovn.Release("").Find)
+
+// Schema returns the content of the schema OVS, NB or SB.
+func Schema(t testing.TB, name string) []byte {
+	t.Helper()
+	prefix, err := release()
+	testnet.Must(t, err)
+	b, err := os.ReadFile(prefix.Schema(name))
+	testnet.Must(t, err)
+	return b
+}
 
 // Server is one ovsdb-server with one database file.
 type Server struct {
+	ovn.Prefix
 	File, Socket string
 	args         []string
 	dir          string
 	cmd          *exec.Cmd
 }
 
-// New creates a database file in dir from a schema, and starts a server on a unix socket in dir. flags are
-// extra arguments for ovsdb-server.
+// New creates a database file in dir and starts a server on a unix socket in dir. schema is OVS, NB, SB or an
+// absolute path. flags are extra arguments for ovsdb-server.
 func New(dir, schema string, flags ...string) (*Server, error) {
+	prefix, err := release()
+	if err != nil {
+		return nil, err
+	}
+	if !filepath.IsAbs(schema) {
+		schema = prefix.Schema(schema)
+	}
 	name := filepath.Base(schema)
-	s := &Server{File: filepath.Join(dir, name+".db"), Socket: filepath.Join(dir, name+".sock"), args: flags, dir: dir}
-	if out, err := exec.Command("ovsdb-tool", "create", s.File, schema).CombinedOutput(); err != nil {
+	s := &Server{Prefix: prefix, File: filepath.Join(dir, name+".db"), Socket: filepath.Join(dir, name+".sock"), args: flags, dir: dir}
+	if out, err := exec.Command(s.Program("ovsdb-tool"), "create", s.File, schema).CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("ovsdb-tool create: %w: %s", err, out)
 	}
 	return s, s.Start()
@@ -48,7 +69,7 @@ func (s *Server) Start() error {
 	name := filepath.Base(s.Socket)
 	args := append([]string{"-vconsole:off", "-vfile:info", "--log-file=" + filepath.Join(s.dir, name+".log"), "--no-chdir",
 		"--unixctl=" + filepath.Join(s.dir, name+".ctl"), "--remote=punix:" + s.Socket}, s.args...)
-	s.cmd = exec.Command("ovsdb-server", append(args, s.File)...)
+	s.cmd = exec.Command(s.Program("ovsdb-server"), append(args, s.File)...)
 	s.cmd.Env = append(os.Environ(), "OVS_RUNDIR="+s.dir, "OVS_LOGDIR="+s.dir)
 	if err := s.cmd.Start(); err != nil {
 		return err
@@ -85,11 +106,6 @@ func (s *Server) Remote() string { return "unix:" + s.Socket }
 // Start runs a server until the test ends.
 func Start(t testing.TB, schema string, flags ...string) *Server {
 	t.Helper()
-	for _, f := range []string{"ovsdb-server", "ovsdb-tool"} {
-		if _, err := exec.LookPath(f); err != nil {
-			t.Fatalf("no %s: run scripts/install-deps test", f)
-		}
-	}
 	// Do not use t.TempDir: its path contains the test's name, and can be too long for a unix socket.
 	dir, err := os.MkdirTemp("", "ovsdb")
 	if err != nil {

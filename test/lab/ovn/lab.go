@@ -53,10 +53,13 @@ type Options struct {
 	Bare      bool // if true, the lab runs only Open vSwitch with the networks' patch ports: no OVN, no pods
 	Raft      bool // if true, OVN's northbound database runs as a cluster of three servers
 	Age       int  // OVN's mac_binding_age_threshold in seconds; 0 selects the default of ovn-lab.sh
+
+	Release Release // set only by a test that depends on the behaviour of one release
 }
 
 // Lab is a running lab.
 type Lab struct {
+	Prefix
 	t    testing.TB
 	dir  string
 	tag  string
@@ -64,10 +67,8 @@ type Lab struct {
 	opts Options
 }
 
-// programs maps each program that the lab needs to its Debian package.
+// programs maps each program that the lab needs besides OVN to its Debian package.
 var programs = map[string]string{
-	"ovs-vswitchd": "openvswitch-switch", "ovsdb-server": "openvswitch-switch", "ovs-ofctl": "openvswitch-switch",
-	"ovs-appctl": "openvswitch-switch", "ovn-northd": "ovn-central", "ovn-controller": "ovn-host",
 	"ip": "iproute2", "ethtool": "ethtool", "ping": "iputils-ping",
 }
 
@@ -92,13 +93,15 @@ func require(t testing.TB) {
 func Start(t testing.TB, o Options) *Lab {
 	t.Helper()
 	require(t)
+	prefix, err := o.Release.Find()
+	testnet.Must(t, err)
 	dir, err := os.MkdirTemp("", fmt.Sprintf("ovn-lab-%d-", os.Getpid()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	testnet.WriteProgram(t, filepath.Join(dir, "ovn-lab.sh"), script)
-	l := &Lab{t: t, dir: dir, opts: o}
-	l.env = append(os.Environ(),
+	l := &Lab{Prefix: prefix, t: t, dir: dir, opts: o}
+	l.env = append(os.Environ(), "OVN_LAB_PREFIX="+string(prefix), "PATH="+string(prefix)+"/bin:"+os.Getenv("PATH"),
 		"OVN_LAB_DIR="+filepath.Join(dir, "lab"), "OVN_LAB_VLAN="+strconv.Itoa(o.VLAN), "OVN_LAB_LOCALNET="+strconv.Itoa(o.Localnets),
 		"OVN_LAB_UPLINK="+strconv.Itoa(o.Uplinks), "OVN_LAB_PODS="+map[bool]string{true: "0", false: "1"}[o.NoPods])
 	if o.Raft {
@@ -122,6 +125,7 @@ func Start(t testing.TB, o Options) *Lab {
 			t.Error(err)
 		}
 	})
+	t.Log(strings.Join(strings.Fields(l.Run("ovn-northd", "--version")), " "))
 	l.Script(map[bool]string{true: "bare", false: "up"}[o.Bare], strconv.Itoa(o.UDNs))
 	for line := range strings.Lines(l.Script("env")) {
 		for _, kv := range strings.Fields(strings.TrimPrefix(line, "export ")) {
@@ -163,7 +167,7 @@ func (l *Lab) run(limit time.Duration, args ...string) (string, error) {
 }
 
 func (l *Lab) output(limit time.Duration, name string, args ...string) (string, error) {
-	cmd := exec.Command(name, args...)
+	cmd := exec.Command(l.Program(name), args...)
 	cmd.Env = l.env
 	// Limit how long cmd.Wait waits for the command's output, because a daemon that the command started may
 	// keep the output pipes open. A busy machine can take seconds to read the last output.

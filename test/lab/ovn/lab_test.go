@@ -13,7 +13,7 @@ import (
 )
 
 func TestScriptIsClean(t *testing.T) {
-	if out, err := exec.Command("shellcheck", "ovn-lab.sh").CombinedOutput(); err != nil {
+	if out, err := exec.Command("shellcheck", "-x", "-P", "../../..", "ovn-lab.sh", "release").CombinedOutput(); err != nil {
 		t.Errorf("%v (no shellcheck: scripts/install-deps test)\n%s", err, out)
 	}
 }
