@@ -10,7 +10,9 @@ import (
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
+	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/internal/spsc"
 	"picot.dev/picot/xsk"
 	"picot.dev/picot/xsk/xsktest"
 )
@@ -77,6 +79,40 @@ func TestHandoffForAPortOfANewerSnapshot(t *testing.T) {
 				}
 			} else if sent := r.kernels[id].Sent(); got.Verdicts[walk.Local] != 1 || len(sent) != 1 {
 				t.Errorf("verdicts %v, %d frames sent to the new port", got.Verdicts, len(sent))
+			}
+		})
+	}
+}
+
+// A frame that does not fit into the ring to another worker is counted, and all of its chunks are free at once.
+func TestFullHandoffRingFreesEveryChunk(t *testing.T) {
+	for name, frame := range map[string][]byte{
+		"one chunk to a port":      UDPFrame(MACB, MACA, false, 7, 100),
+		"three chunks to a port":   UDPFrame(MACB, MACA, false, 7, 8900),
+		"one chunk from an uplink": Outer(t, UDPFrame(MACB, MACD, true, 7, 100), nil, uint32(Red), 7),
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := jumboRig(t, 2)
+			from, to := r.workers[r.places[r.PortA].Worker], r.places[r.PortB].Worker
+			device, counters := r.kernels[r.PortA], func() Counters { return r.Counters(r.PortA.Index()) }
+			if packet.MAC(frame[:6]) == UplinkMAC {
+				device, counters = r.uplinks[0], func() Counters { return r.UplinkCounters(0) }
+			}
+			// The sender gets a full ring that no worker reads.
+			full, err := spsc.New[handoffDesc](1)
+			r.Must(err)
+			full.Push(handoffDesc{})
+			r.paused(func() { from.out[to] = full })
+			const frames = 10
+			for range frames {
+				r.deliver(device, frame)
+			}
+			testnet.Until(t, "every frame has a verdict", func() bool { c := counters(); return c.RX == frames && c.Unaccounted() == 0 })
+			if c := r.Audit(); c.Batch+c.Handoff+c.TX != 0 {
+				t.Errorf("chunks that are neither free nor in a fill ring: %+v", c)
+			}
+			if got := counters().Drops; got[walk.ReasonHandoffFull] != frames {
+				t.Errorf("drops %v, want %d for the full ring", got, frames)
 			}
 		})
 	}
