@@ -2,7 +2,7 @@
 GO ?= go
 export GO
 
-.PHONY: build build-release build-amd64 build-arm64 image packages man chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos simulate soak fuzz demo demo-k8s lint generate check-generated check-reproducible check-vulnerabilities sbom bench bench-check bench-gateway bench-k8s cover clean apiserver ovn
+.PHONY: build build-release build-amd64 build-arm64 image packages man chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos planted simulate soak fuzz demo demo-k8s lint generate check-generated check-reproducible check-vulnerabilities sbom bench bench-check bench-gateway bench-k8s cover clean apiserver ovn
 
 build:
 	scripts/go-build -o bin/ ./cmd/...
@@ -106,6 +106,10 @@ SEED ?= 0
 SCHEDULES ?= 500
 chaos: needs-demo apiserver
 	$(GO) test ./test/e2ek8s -count=1 -v -timeout 4h -run TestCampaign -seed $(SEED) -schedules $(SCHEDULES)
+
+# Shows that the tests catch each bug in test/planted.
+planted: needs-test apiserver
+	scripts/planted
 
 # 50 schedules for each cluster; the second test holds two million objects in memory (docs/scale.md).
 CLUSTERS ?= 200
