@@ -15,6 +15,7 @@ import (
 	"picot.dev/picot/gateway/flows"
 	db "picot.dev/picot/gateway/ovsdb"
 	"picot.dev/picot/gateway/static"
+	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/test/lab/ovn"
 )
 
@@ -273,7 +274,7 @@ func TestLabCleanupLeavesAllAsFound(t *testing.T) {
 	for _, mode := range []flows.Mode{flows.Own, flows.Overlay} {
 		for _, gate := range []bool{true, false} {
 			r.cfg.Mode, r.cfg.DisableUDNARPNDPFlood = mode, gate
-			for _, after := range []time.Duration{0, 100 * time.Millisecond, 300 * time.Millisecond, time.Second, -1} {
+			for _, after := range testnet.Size([]time.Duration{100 * time.Millisecond, -1}, []time.Duration{0, 100 * time.Millisecond, 300 * time.Millisecond, time.Second, -1}) {
 				r.run(in)
 				if after < 0 { // own mode is not ready alongside flows that flood, but installs its own
 					r.until("flows", func() error {

@@ -194,7 +194,7 @@ func TestLabOverlayMirror(t *testing.T) {
 	r.start(Inputs{Synced: true})
 	udns := numbers(n, "")
 	st := r.c.Status()
-	if len(st.Groups) != 1 || len(st.Groups[0].Followers) != n || st.Groups[0].Source != "default" || len(st.Groups[0].Ingress) != 2 || st.Static {
+	if len(st.Groups) != 1 || len(st.Groups[0].Followers) != n || st.Groups[0].Source != "default" || len(st.Groups[0].Ingress) != 2 || st.Static != useStatic(StaticAuto, st.OVNVersion) {
 		t.Fatalf("%+v", st)
 	}
 	if st.OVNVersion == "" {
@@ -254,11 +254,12 @@ func TestLabOverlayMirror(t *testing.T) {
 }
 
 // Own mode: steering, NO_FLOOD and static rows; UDN deletion with the router first does not wedge
-// northd; re-designation on an uplink bridge; vswitchd's flows come back.
+// northd; re-designation on an uplink bridge; vswitchd's flows come back. Only a northd before 25.03
+// can be wedged, so this test uses the installed one.
 func TestLabOwnStaticAndRedesignation(t *testing.T) {
 	t.Parallel()
 	const n, ups = 4, 3
-	r := newLab(t, ovn.Options{UDNs: n, Uplinks: ups}, "rest", func(c *Config) { c.Static, c.CTMark = StaticAlways, labMark })
+	r := newLab(t, ovn.Options{UDNs: n, Uplinks: ups, Release: ovn.Installed}, "rest", func(c *Config) { c.Static, c.CTMark = StaticAlways, labMark })
 	n2 := annotated("node2", macA, "172.18.0.77/16", "fd00:18::77/64")
 	in := Inputs{Synced: true, Nodes: []static.Node{annotated("node1", ovn.NodeMAC, ovn.NodeIP4+"/16"), n2}}
 	in.Uplinks = []static.Uplink{{Name: "fast", Node: "node1", Bridge: "br-up1", MAC: ovn.UplinkMAC, Addresses: prefixes([]string{ovn.UplinkNodeIP4 + "/16"})},
@@ -486,10 +487,11 @@ func TestLabRestarts(t *testing.T) {
 	})
 }
 
-// At 100 networks, gate on, an external reply costs what it costs at 10, and all have the binding.
-func TestLabHundredNetworks(t *testing.T) {
+// With many networks (100 in a long run) an external reply costs a fraction of what it costs with flooding, and
+// all routers get the binding.
+func TestLabManyNetworks(t *testing.T) {
 	t.Parallel()
-	const n = 100
+	n := testnet.Size(20, 100)
 	r := newLab(t, ovn.Options{UDNs: n, NoPods: true}, "gate-off", func(c *Config) { c.Mode = flows.Overlay })
 	phys := r.VSCtl("get", "interface", "phys0", "ofport")
 	reply := fmt.Sprintf("in_port=%s,arp,dl_src=%s,dl_dst=%s,arp_op=2,arp_spa=%s,arp_tpa=%s,arp_sha=%s,arp_tha=%s", phys, ovn.ExtMAC, ovn.NodeMAC, ovn.ExtIP4, ovn.NodeIP4, ovn.ExtMAC, ovn.NodeMAC)
@@ -505,8 +507,8 @@ func TestLabHundredNetworks(t *testing.T) {
 	if out, _ := r.Try("ip", "netns", "exec", r.ExtNS(), "arping", "-c", "1", "-I", "eth0", ovn.NodeIP4); !strings.Contains(strings.ToLower(out), ovn.NodeMAC) {
 		t.Fatal(out)
 	}
-	r.everyFollower("100 followers", ovn.ExtIP4, ovn.ExtMAC, numbers(n, "")...)
+	r.everyFollower("new binding", ovn.ExtIP4, ovn.ExtMAC, numbers(n, "")...)
 	r.garp(ovn.ExtIP4, newMAC)
-	r.everyFollower("100 followers, new MAC", ovn.ExtIP4, newMAC, numbers(n, "")...)
+	r.everyFollower("new MAC", ovn.ExtIP4, newMAC, numbers(n, "")...)
 	t.Logf("longest lag %.1f ms", r.c.Status().MirrorLagMaxMs)
 }

@@ -16,6 +16,7 @@ import (
 	"picot.dev/picot/gateway/flows"
 	db "picot.dev/picot/gateway/ovsdb"
 	"picot.dev/picot/gateway/static"
+	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/test/lab/ovn"
 )
 
@@ -113,7 +114,8 @@ func (w *world) step() string {
 		}
 		w.udns--
 		w.deleteRouter("4")
-		w.Run("ovn-nbctl", "ls-del", "ext_net4_node1", "--", "ls-del", "net4_node1")
+		// northd 26.03.1 crashes if it sees the removal of one switch and the addition of another at once.
+		w.Run("ovn-nbctl", "--wait=sb", "--timeout=55", "ls-del", "ext_net4_node1", "--", "ls-del", "net4_node1")
 		return "a network goes"
 	}
 	w.flows("gate-on")
@@ -176,7 +178,7 @@ func (w *world) wrong() error {
 // database is a cluster, whose servers need a machine that is not overloaded.
 func TestLabRandomSchedules(t *testing.T) {
 	t.Parallel()
-	count, seed := 3, uint64(1)
+	count, seed := testnet.Size(2, 3), uint64(1)
 	if n, err := strconv.Atoi(os.Getenv("PICOT_SCHEDULES")); err == nil {
 		count = n
 	}

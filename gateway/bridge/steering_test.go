@@ -222,10 +222,11 @@ func TestOverlayHidesTheFanout(t *testing.T) {
 // packet after 4,096 resubmits.
 func TestResubmitsDoNotGrowWithNetworks(t *testing.T) {
 	t.Parallel()
+	many := testnet.Size(80, 100)
 	cost := map[bool][]int{}
-	for _, n := range []int{10, 100} {
+	for _, n := range []int{2, many} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
-			r := newRig(t, "br-ex", ovn.Options{UDNs: n, NoPods: true})
+			r := newRig(t, "br-ex", ovn.Options{UDNs: n, NoPods: true, Release: ovn.Newest})
 			r.Script("flows", "rest")
 			in := r.input(false)
 			last := slices.MaxFunc(in.Patches, func(a, b flows.Patch) int { return int(a.OFPort) - int(b.OFPort) })
@@ -239,14 +240,14 @@ func TestResubmitsDoNotGrowWithNetworks(t *testing.T) {
 				hops, text := r.Trace("br-ex", arpReply(in.Uplink.OFPort))
 				cost[gate] = append(cost[gate], hops)
 				t.Logf("gate %v: %d resubmits, br-int entered %d times", gate, hops, strings.Count(text, `bridge("br-int")`))
-				if over := strings.Contains(text, "over 4096 resubmit"); over != (!gate && n == 100) {
+				if over := strings.Contains(text, "over 4096 resubmit"); over != (!gate && n == many) {
 					t.Errorf("gate %v: over the limit is %v", gate, over)
 				}
 				r.Run("ovn-sbctl", "--all", "destroy", "MAC_Binding")
 				if gate {
 					r.bind(last.Network, ovn.ExtIP4)
 					testnet.Until(t, "network "+last.Network+" reaches the host outside", func() bool { return r.Ping(last.Network, ovn.ExtIP4, 2) })
-				} else if ok := r.Ping(last.Network, ovn.ExtIP4, 3); ok != (n < 100) {
+				} else if ok := r.Ping(last.Network, ovn.ExtIP4, 3); ok != (n < many) {
 					t.Errorf("gate off: network %s, the last of %d, reaches the host outside: %v", last.Network, n, ok)
 				}
 			}
@@ -256,18 +257,18 @@ func TestResubmitsDoNotGrowWithNetworks(t *testing.T) {
 		t.Errorf("gate on: %v resubmits", on)
 	}
 	if off := cost[false]; len(off) != 2 || off[1] < 4096 {
-		t.Errorf("gate off: %v resubmits, want over 4096 at 100", off)
+		t.Errorf("gate off: %v resubmits, want over 4096 at %d", off, many)
 	}
 }
 
-// 500 networks on one bridge, without OVN: rendered, installed, traced, re-installed.
-func TestFiveHundredPatchPorts(t *testing.T) {
+// Many networks (500 in a long run) on one bridge, without OVN: rendered, installed, traced, re-installed.
+func TestManyPatchPorts(t *testing.T) {
 	t.Parallel()
 	few := newRig(t, "br-ex", ovn.Options{UDNs: 10, Bare: true})
 	few.apply(few.input(true))
 	want, _ := few.Trace("br-ex", arpReply(few.input(true).Uplink.OFPort))
 
-	r := newRig(t, "br-ex", ovn.Options{UDNs: 500, Bare: true})
+	r := newRig(t, "br-ex", ovn.Options{UDNs: testnet.Size(100, 500), Bare: true})
 	in := r.input(true)
 	step := func(what string, do func()) {
 		began := time.Now()
@@ -288,7 +289,7 @@ func TestFiveHundredPatchPorts(t *testing.T) {
 		t.Error("the bridge does not carry the rendered set")
 	}
 	if got, text := r.Trace("br-ex", arpReply(in.Uplink.OFPort)); got != want || strings.Count(text, `bridge("br-int")`) != 1 {
-		t.Errorf("%d resubmits with 500 networks, %d with 10; br-int entered %d times", got, want, strings.Count(text, `bridge("br-int")`))
+		t.Errorf("%d resubmits with many networks, %d with 10; br-int entered %d times", got, want, strings.Count(text, `bridge("br-int")`))
 	}
 	step("re-install after all flows were lost", func() {
 		r.ofctl("del-flows")

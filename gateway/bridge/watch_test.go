@@ -23,7 +23,7 @@ import (
 	"picot.dev/picot/test/lab/ovn"
 )
 
-var replacements = flag.Int("replacements", 20, "how often the table is replaced under stress")
+var replacements = flag.Int("replacements", testnet.Size(5, 20), "how often the table is replaced under stress")
 
 // observer is an independent flow monitor that keeps the times our flows went and came.
 type observer struct {
@@ -180,7 +180,7 @@ func TestOverlayBesideOVN(t *testing.T) {
 	in := r.input(true, func(in *flows.Input) { in.Mode = flows.Overlay })
 	bits := r.read().Ports
 	r.apply(in)
-	measureReplace(t, r, "gate-off", 15*time.Second, 3, others, flows.Render(in))
+	measureReplace(t, r, "gate-off", testnet.Size(time.Second, 15*time.Second), 3, others, flows.Render(in))
 	for n, p := range r.read().Ports {
 		if p.NoFlood != bits[n].NoFlood {
 			t.Errorf("NO_FLOOD of port %d (%s) was changed to %v", n, p.Name, p.NoFlood)
