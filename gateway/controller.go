@@ -81,8 +81,10 @@ func New(cfg Config) (*Controller, error) {
 		// The southbound connection starts without monitoring any MAC_Binding rows. The topology reconciler
 		// selects the rows to monitor once it knows which router of each bridge receives external ARP and
 		// NDP.
-		c.sb = db.New(db.Options{Database: db.Southbound, Remote: cfg.SB, LeaderOnly: cfg.LeaderOnly, Changed: func(string) { c.mirror.loop.kick() }},
-			watchSources(nil)...)
+		c.sb = db.New(db.Options{Database: db.Southbound, Remote: cfg.SB, LeaderOnly: cfg.LeaderOnly, Changed: func(string) {
+			c.static.learnedChanged.Store(true)
+			c.mirror.loop.kick()
+		}}, watchSources(nil)...)
 	}
 	return c, nil
 }

@@ -4,6 +4,7 @@ package gateway
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -17,6 +18,9 @@ type Condition struct {
 	Object string
 	Err    error
 }
+
+// warning marks a problem that picot works around. The status shows it, but the controller stays ready.
+type warning struct{ error }
 
 // health collects the latest error, if any, that the reconcilers reported for each object, such as a bridge.
 type health struct {
@@ -58,7 +62,10 @@ func (c *Controller) Health() []Condition {
 }
 
 // Ready reports whether every database is synchronised, the flows of every bridge have been installed once,
-// and no object has an error. On the host side of a DPU the controller is always ready.
+// and no object has an error that picot cannot work around. On the host side of a DPU the controller is always
+// ready.
 func (c *Controller) Ready() bool {
-	return (c.cfg.Role == flows.DPUHost || c.topology.applied.Load()) && !slices.ContainsFunc(c.Health(), func(h Condition) bool { return h.Err != nil })
+	return (c.cfg.Role == flows.DPUHost || c.topology.applied.Load()) && !slices.ContainsFunc(c.Health(), func(h Condition) bool {
+		return h.Err != nil && !errors.As(h.Err, new(warning))
+	})
 }

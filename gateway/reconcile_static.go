@@ -26,8 +26,12 @@ type staticReconciler struct {
 
 	// Only the goroutine of the static reconciler uses the following group of fields, so they need no lock.
 	nodes          *static.NodeCache
-	hadForeignRows map[string]bool // router ports that have, or once had, Static_MAC_Binding rows that are not picot's
-	wakeAt         time.Time       // the time at which the method wake must make ovn-northd recompute; zero if nothing is due
+	hadForeignRows map[string]bool            // router ports that have, or once had, Static_MAC_Binding rows that are not picot's
+	wakeAt         time.Time                  // the time at which the method wake must make ovn-northd recompute; zero if nothing is due
+	verified       map[string]*verifiedBridge // by the name of the bridge
+	verifiedFor    *groups                    // the groups for which the method verify last read the learned bindings
+
+	learnedChanged atomic.Bool // true if the southbound database has changed since the method verify last read it
 
 	last atomic.Pointer[staticPass]
 }
@@ -39,8 +43,12 @@ type staticPass struct {
 }
 
 func newStaticReconciler(c *Controller) *staticReconciler {
-	s := &staticReconciler{c: c, nodes: static.NewNodeCache(c.cfg.Node), hadForeignRows: map[string]bool{}}
+	s := &staticReconciler{c: c, nodes: static.NewNodeCache(c.cfg.Node), hadForeignRows: map[string]bool{},
+		verified: map[string]*verifiedBridge{}}
 	s.loop = newLoop(resyncInterval, s.reconcile)
+	if c.cfg.DisableUDNARPNDPFlood {
+		s.loop.between = s.verify
+	}
 	return s
 }
 
@@ -156,17 +164,16 @@ func (s *staticReconciler) ports(g *groups, in *Inputs, rows []static.Row, live 
 	if g == nil || !gate {
 		return out
 	}
-	others := s.nodes.Others()
 	for _, t := range g.Groups {
-		addresses := others
-		if !t.Default {
-			addresses = static.Uplinked(s.c.cfg.Node, t.Bridge, in.Uplinks)
-		}
+		addresses := s.addresses(t, in, rows)
 		add := func(m topology.Member, role static.Role) {
 			if g.foreign[t.Bridge] || !g.useStatic || m.Deleting || going[m.Port] {
 				role = static.Empty
 			}
-			if live[m.Port] && (in.Synced || role == static.Empty) {
+			if !in.Synced && role == static.Follower {
+				role = static.Source // this role only removes the rows that ARP or NDP has contradicted
+			}
+			if live[m.Port] {
 				out = append(out, static.Port{Name: m.Port, Role: role, Networks: m.Networks, Addresses: addresses})
 			}
 		}

@@ -100,7 +100,7 @@ func (t *topologyReconciler) reconcile(ctx context.Context, periodic bool) error
 	read := t.readExistingFlows(ctx, view.bridges)
 	state := topology.Compute(topology.Input{
 		Node: c.cfg.Node, Bridges: view.bridges, Routers: t.routers, DefaultBridge: view.mappings[c.cfg.PhysicalNetwork],
-		HostPort: c.cfg.HostRepresentor, Deleting: set(in.Deleting), Previous: t.designated,
+		EgressBridge: view.mappings[topology.EgressNetwork], HostPort: c.cfg.HostRepresentor, Deleting: set(in.Deleting), Previous: t.designated,
 	})
 	for _, g := range state.Groups {
 		if st, ok := read[g.Bridge]; ok {
@@ -132,11 +132,8 @@ func (t *topologyReconciler) publish(state topology.State) {
 			continue
 		}
 		own := map[netip.Addr]bool{}
-		if g.Default {
-			own = t.nodes.Own()
-		}
-		// Count the IP addresses of the gateway routers as this node's own addresses, even if the Node object
-		// does not list them yet.
+		// Take this node's own addresses from its routers. The Node object can be out of date, and list an
+		// address that now belongs to a neighbour.
 		for _, m := range append(g.Followers[:len(g.Followers):len(g.Followers)], *g.Source) {
 			for _, p := range m.Networks {
 				own[p.Addr()] = true
@@ -303,6 +300,10 @@ func (t *topologyReconciler) clean(ctx context.Context, br string) error {
 	}
 	done, err := t.c.apply(ctx, br, d.driver, nil, nil, nil)
 	t.c.count(done)
+	if errors.Is(err, bridge.ErrUnreachable) && t.bridges[br] == nil {
+		// A broken bridge of another program is no problem of picot. The next run tries again.
+		return nil
+	}
 	if errors.Is(err, bridge.ErrRejected) && t.bridges[br] == nil {
 		// Ignore the error if a bridge that picot has not managed rejects OpenFlow requests, because picot
 		// cannot have installed flows on such a bridge.
@@ -388,7 +389,7 @@ func (c *Controller) flowInput(g topology.Group, vlan int, gate bool) flows.Inpu
 	}
 	add := func(m topology.Member, source bool) {
 		p := flows.Patch{Port: flows.Port{Name: m.Patch, OFPort: ofport(m.OFPort)},
-			Network: m.Network, Default: g.Default && source, Source: source}
+			Network: m.Network, Default: g.Default && source, Source: source, Unknown: m.Port == ""}
 		if c.cfg.CTMark != nil && m.Port != "" {
 			p.CTMark = c.cfg.CTMark(m.Network)
 		}

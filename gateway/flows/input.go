@@ -67,6 +67,9 @@ type Patch struct {
 	Default bool
 	// Source is true for the one router of the bridge that receives external ARP and NDP.
 	Source bool
+	// Unknown is true if picot does not know the router behind the port. Such a router gets no copied bindings,
+	// so it still receives external ARP and NDP.
+	Unknown bool
 	// CTMark is the conntrack mark of the router's connections. picot's flows use it to send the packets of
 	// established connections back to this router. If it is 0, these flows are omitted.
 	CTMark uint32

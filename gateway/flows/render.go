@@ -97,7 +97,7 @@ func NoFlood(in Input) map[uint32]bool {
 		switch {
 		case !p.Known() || in.Mode == Overlay && p.Default:
 		case in.Gate:
-			bits[p.OFPort] = !p.Source
+			bits[p.OFPort] = !p.Source && !p.Unknown
 		default:
 			bits[p.OFPort] = hasDefault && !p.Default
 		}
@@ -244,12 +244,14 @@ func (r *renderer) resolution() [][]string {
 }
 
 // steer renders the flows for external unicast ARP and NDP, separately for each port on which external frames
-// arrive. The flows send each frame to a single gateway router (r.source). They also send it to the host,
-// with the OpenFlow action NORMAL. They keep the VLAN tag, because NORMAL needs it to choose the VLAN.
+// arrive. The flows send each frame to a single gateway router (r.source), and to any unknown routers. They also
+// send it to the host, with the OpenFlow action NORMAL. They keep the VLAN tag, because NORMAL needs it to
+// choose the VLAN.
 func (r *renderer) steer() {
+	actions := append([]string{output(r.source.OFPort)}, r.outputs(func(p Patch) bool { return p.Unknown }, "NORMAL")...)
 	for _, p := range r.in.ingress() {
 		for _, m := range r.resolution() {
-			r.add(0, PrioritySteer, []string{output(r.source.OFPort), "NORMAL"}, r.tagged(append(m, inPort(p), r.toMAC())...)...)
+			r.add(0, PrioritySteer, actions, r.tagged(append(m, inPort(p), r.toMAC())...)...)
 		}
 	}
 }

@@ -4,7 +4,8 @@
 // on-link address of another node, on every router that does not receive external ARP and NDP itself.
 //
 // A [NodeCache] converts Nodes to addresses and keeps the last valid state of each Node; only one goroutine
-// may use it. [Plan] compares the desired rows with the existing rows. The package does no I/O.
+// may use it. [Plan] compares the desired rows with the existing rows. A [Verifier] finds the addresses
+// for which ARP or NDP contradicts the Kubernetes objects. The package does no I/O.
 //
 //	follower                   gets all on-link addresses of other nodes, with override_dynamic_mac
 //	source of an uplink bridge existing rows are corrected or removed; it learns new addresses itself

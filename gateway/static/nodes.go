@@ -9,7 +9,6 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"picot.dev/picot/internal/packet"
 )
@@ -147,74 +146,89 @@ func (b *NodeCache) Self() (Gateway, bool) {
 	return e.gateway, e.known
 }
 
-// Own returns the addresses of the local node, for which picot writes no bindings.
-func (b *NodeCache) Own() map[netip.Addr]bool { return b.nodes[b.self].addresses() }
-
-func (e entry) addresses() map[netip.Addr]bool {
-	out := make(map[netip.Addr]bool, len(e.internal)+len(e.gateway.Addresses))
-	for _, ip := range e.internal {
-		out[plain(ip)] = true
-	}
-	for _, p := range e.gateway.Addresses {
-		out[plain(p.Addr())] = true
-	}
-	return out
+// Contested is an address that several nodes claim, such as a dead node and its replacement.
+type Contested struct {
+	IP    netip.Addr
+	Nodes []string
 }
 
-// Others returns the sorted addresses that the other nodes have on the default network's bridge. It skips a
-// node whose MAC address is unknown. That is the case if the node's gateway is disabled, or if no valid
-// l3-gateway-config annotation has been seen for the node.
-func (b *NodeCache) Others() []Address {
-	own := b.Own()
-	var out []Address
-	for _, name := range slices.Sorted(maps.Keys(b.nodes)) {
-		e := b.nodes[name]
-		if name == b.self || !e.known || !e.gateway.Enabled {
-			continue
-		}
-		for ip := range e.addresses() {
-			if !own[ip] {
-				out = append(out, Address{ip, e.gateway.MAC})
-			}
+// claims collects, for each IP address, the MAC address that each node gives for it. The MAC address is empty
+// if it is unknown, and for the local node, whose addresses get no bindings.
+type claims map[netip.Addr]map[string]string
+
+func (c claims) add(node string, ip netip.Addr, mac string) {
+	ip = ip.Unmap().WithZone("")
+	if c[ip] == nil {
+		c[ip] = map[string]string{}
+	}
+	c[ip][node] = mac
+}
+
+// settle returns the addresses that have exactly one known MAC address, and the contested ones. Both are sorted.
+func (c claims) settle() (out []Address, contested []Contested) {
+	for _, ip := range slices.SortedFunc(maps.Keys(c), netip.Addr.Compare) {
+		switch macs := slices.Compact(slices.Sorted(maps.Values(c[ip]))); {
+		case len(macs) > 1:
+			contested = append(contested, Contested{ip, slices.Sorted(maps.Keys(c[ip]))})
+		case macs[0] != "":
+			out = append(out, Address{ip, macs[0]})
 		}
 	}
-	return unique(out)
+	return out, contested
+}
+
+// Others returns the InternalIP addresses of the other nodes, each with the MAC address of the node's
+// l3-gateway-config annotation. It does not use the annotation's IP addresses, which can be out of date. It
+// skips a node whose gateway is disabled, or for which no valid annotation has been seen.
+func (b *NodeCache) Others() ([]Address, []Contested) {
+	c := claims{}
+	for name, e := range b.nodes {
+		mac := e.gateway.MAC
+		if name == b.self {
+			mac = ""
+		}
+		for _, ip := range e.internal {
+			c.add(name, ip, mac)
+		}
+	}
+	return c.settle()
 }
 
 // Uplinked returns the addresses of the other nodes that share an uplink with the given bridge. The argument
 // self names the local node, which has that bridge. Uplinks are matched by their names in states. Another
 // node's entry is skipped if it has no valid MAC address.
-func Uplinked(self, bridge string, states []Uplink) []Address {
-	names, own := map[string]bool{}, map[netip.Addr]bool{}
+func Uplinked(self, bridge string, states []Uplink) ([]Address, []Contested) {
+	names := map[string]bool{}
 	for _, s := range states {
-		if s.Node != self || s.Bridge != bridge {
-			continue
-		}
-		names[s.Name] = true
-		for _, p := range s.Addresses {
-			own[plain(p.Addr())] = true
+		if s.Node == self && s.Bridge == bridge {
+			names[s.Name] = true
 		}
 	}
-	var out []Address
+	c := claims{}
 	for _, s := range states {
-		mac, err := packet.ParseMAC(s.MAC)
-		if s.Node == self || !names[s.Name] || err != nil || mac.IsGroup() || mac.IsZero() {
+		if !names[s.Name] {
 			continue
 		}
+		text := ""
+		if mac, err := packet.ParseMAC(s.MAC); s.Node != self && err == nil && !mac.IsGroup() && !mac.IsZero() {
+			text = mac.String()
+		}
 		for _, p := range s.Addresses {
-			if ip := plain(p.Addr()); !own[ip] {
-				out = append(out, Address{ip, mac.String()})
-			}
+			c.add(s.Node, p.Addr(), text)
 		}
 	}
-	slices.SortStableFunc(out, func(a, b Address) int { return strings.Compare(a.MAC, b.MAC) })
-	return unique(out)
+	return c.settle()
 }
 
-func plain(ip netip.Addr) netip.Addr { return ip.Unmap().WithZone("") }
-
-// unique sorts the entries by IP address, and keeps only the first entry for each address.
-func unique(in []Address) []Address {
-	slices.SortStableFunc(in, func(a, b Address) int { return a.IP.Compare(b.IP) })
-	return slices.CompactFunc(in, func(a, b Address) bool { return a.IP == b.IP })
+// Written returns the addresses of picot's rows on the given router ports. It leaves out an address whose rows
+// have different MAC addresses.
+func Written(rows []Row, ports map[string]bool) []Address {
+	c := claims{}
+	for _, r := range rows {
+		if ip, err := netip.ParseAddr(r.IP); err == nil && r.Ours && ports[r.Port] {
+			c.add(r.MAC, ip, r.MAC) // a row does not name its node, so the MAC address stands for it
+		}
+	}
+	out, _ := c.settle()
+	return out
 }

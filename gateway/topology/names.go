@@ -33,6 +33,10 @@ func LocalnetPort(bridge, network, node string) string { return bridge + "_" + p
 // PatchPort returns the name of the patch port that ovn-controller creates on a bridge for a localnet port.
 func PatchPort(localnet string) string { return "patch-" + localnet + "-to-br-int" }
 
+// EgressNetwork is the physical network of the second gateway bridge, which ovn-kubernetes creates for its flag
+// --exgw-interface.
+const EgressNetwork = "exgwphysnet"
+
 const (
 	routerPortPrefix = "rtoe-"
 	secondarySuffix  = "_ovn_localnet_port"

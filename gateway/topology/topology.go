@@ -51,6 +51,8 @@ type Input struct {
 	// DefaultBridge is the bridge of the default network according to ovn-bridge-mappings. If it is empty,
 	// Compute uses the bridge that has the default network's patch port.
 	DefaultBridge string
+	// EgressBridge is the bridge that ovn-bridge-mappings gives for [EgressNetwork], if there is one.
+	EgressBridge string
 	// HostPort is the name of a DPU's host representor, which must not be mistaken for an uplink. It is empty
 	// on other nodes.
 	HostPort string
@@ -133,7 +135,7 @@ func Compute(in Input) State {
 	var st State
 	for _, br := range in.Bridges {
 		members, localnets := classifyPorts(in, br)
-		if len(members) == 0 {
+		if len(members) == 0 || isSecondary(in, br, members) {
 			continue
 		}
 		g := Group{Bridge: br.Name, MAC: br.MAC, Default: isDefault(in, br, members)}
@@ -185,7 +187,7 @@ func classifyPorts(in Input, br Bridge) (members []Member, localnets []Ingress) 
 		case isGatewayLocalnet(p.Localnet, br.Name, in.Node):
 			// The name of the patch port shows that it leads to a gateway router, but that router is missing
 			// from the northbound database. Add a Member without a router port. Such a Member is never chosen
-			// to receive external ARP and NDP.
+			// as the source.
 			members = append(members, Member{Patch: p.Name, OFPort: no})
 		case isSecondaryLocalnet(p.Localnet):
 			localnets = append(localnets, Ingress{p.Name, no})
@@ -201,6 +203,32 @@ func classifyPorts(in Input, br Bridge) (members []Member, localnets []Ingress) 
 func HasGateways(br Bridge, node string) bool {
 	return slices.ContainsFunc(br.Ports, func(p Port) bool {
 		return p.Localnet != "" && p.Name == PatchPort(p.Localnet) && isGatewayLocalnet(p.Localnet, br.Name, node)
+	})
+}
+
+// isSecondary reports whether picot must leave a bridge alone, although the names of its patch ports are those
+// of gateway routers. That is so if no known router has its main external port on the bridge.
+//
+// With --exgw-interface, ovn-kubernetes connects each router to a second bridge through a second port,
+// exgw-rtoe-GR_*. The patch ports there have names of the same form as those on the router's main bridge.
+func isSecondary(in Input, br Bridge, members []Member) bool {
+	switch br.Name {
+	case in.DefaultBridge:
+		return false
+	case in.EgressBridge:
+		return true
+	}
+	if in.DefaultBridge != "" && slices.ContainsFunc(members, func(m Member) bool { return m.Network == "" && m.Port != "" }) {
+		return onDefaultBridge(in, "")
+	}
+	return !slices.ContainsFunc(members, func(m Member) bool { return m.Port != "" && !onDefaultBridge(in, m.Network) })
+}
+
+// onDefaultBridge reports whether a network's router has a patch port on the default network's bridge.
+func onDefaultBridge(in Input, network string) bool {
+	localnet := LocalnetPort(in.DefaultBridge, network, in.Node)
+	return slices.ContainsFunc(in.Bridges, func(br Bridge) bool {
+		return br.Name == in.DefaultBridge && slices.ContainsFunc(br.Ports, func(p Port) bool { return p.Localnet == localnet })
 	})
 }
 

@@ -133,8 +133,8 @@ func TestUplinkBridgeDesignatesTheFirstAndKeepsIt(t *testing.T) {
 		t.Fatal("a network without a router is no source:", got)
 	}
 	in.Routers = nil
-	if got := src(); got != "none" {
-		t.Fatal(got)
+	if s := Compute(in); len(s.Groups)+len(s.Problems) != 0 {
+		t.Fatalf("a bridge without a known router is left alone: %+v", s)
 	}
 }
 
@@ -230,6 +230,31 @@ func TestUplinkIsFoundWithoutItsName(t *testing.T) {
 func TestBridgesWithoutRoutersAreNoGroup(t *testing.T) {
 	if s := compute([]Bridge{brEx(localnet("l", 3)), {Name: "br-int"}}, router("")); len(s.Groups) != 0 {
 		t.Fatalf("%+v", s)
+	}
+}
+
+func TestSecondBridgeOfARouterIsLeftAlone(t *testing.T) {
+	for name, c := range map[string]struct {
+		egress   string
+		networks []string
+	}{
+		"the default network":           {"", []string{""}},
+		"all networks":                  {"", []string{"", "a", "u1"}},
+		"a network of the main bridge":  {"", []string{"a"}},
+		"mapped, a network of uplinks":  {"br-ex2", []string{"u1"}},
+		"a router that nobody knows of": {"", []string{"x"}},
+	} {
+		second := Bridge{Name: "br-ex2"}
+		for i, n := range c.networks {
+			second.Ports = append(second.Ports, patch("br-ex2", n, i+2))
+		}
+		in := Input{Node: node, DefaultBridge: "br-ex", EgressBridge: c.egress, Routers: []Router{router(""), router("a"), router("u1")},
+			Bridges: []Bridge{brEx(patch("br-ex", "", 2), patch("br-ex", "a", 3)), upBridge(patch("br-up1", "u1", 2))}}
+		want := Compute(in)
+		in.Bridges = append(in.Bridges, second)
+		if got := Compute(in); !reflect.DeepEqual(got, want) || len(got.Groups) != 2 {
+			t.Errorf("%s: %+v", name, got)
+		}
 	}
 }
 

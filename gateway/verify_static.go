@@ -1,0 +1,172 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"picot.dev/picot/arpnd"
+	db "picot.dev/picot/gateway/ovsdb"
+	"picot.dev/picot/gateway/static"
+	"picot.dev/picot/gateway/topology"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+)
+
+// A static binding overrides ARP and NDP, but the Kubernetes objects that it comes from can be out of date.
+// The static reconciler therefore gives an address no static binding if two nodes claim it, or if the source
+// has learned another MAC address for it. The mirror reconciler then copies the address like any other.
+
+const (
+	verifyInterval = 100 * time.Millisecond
+	maxRequests    = 20 // the most ARP requests and Neighbor Solicitations on one bridge in one verifyInterval
+)
+
+// verifiedBridge holds the checks of the node addresses on one bridge.
+type verifiedBridge struct {
+	static.Verifier
+	contested []static.Contested
+}
+
+// addresses returns the addresses that get static bindings on the routers of a bridge. Until the Kubernetes
+// objects are known, it chooses among picot's existing rows.
+func (s *staticReconciler) addresses(t topology.Group, in *Inputs, rows []static.Row) []static.Address {
+	v := s.verified[t.Bridge]
+	if v == nil {
+		v = &verifiedBridge{}
+		s.verified[t.Bridge] = v
+		s.learnedChanged.Store(true)
+	}
+	members := t.Followers
+	if t.Source != nil {
+		members = append([]topology.Member{*t.Source}, members...)
+	}
+	var claims []static.Address
+	switch {
+	case !in.Synced:
+		ports := map[string]bool{}
+		for _, m := range members {
+			ports[m.Port] = true
+		}
+		claims, v.contested = static.Written(rows, ports), nil
+	case t.Default:
+		claims, v.contested = s.nodes.Others()
+	default:
+		claims, v.contested = static.Uplinked(s.c.cfg.Node, t.Bridge, in.Uplinks)
+	}
+	unused := func(ip netip.Addr) bool {
+		return len(t.Followers) == 0 && t.Default || ip.Is4() && !s.c.cfg.IPv4 || ip.Is6() && !s.c.cfg.IPv6 ||
+			!slices.ContainsFunc(members, func(m topology.Member) bool { return onLink(m, ip) })
+	}
+	v.contested = slices.DeleteFunc(v.contested, func(c static.Contested) bool { return unused(c.IP) })
+	return v.Claim(slices.DeleteFunc(claims, func(a static.Address) bool { return unused(a.IP) }))
+}
+
+// onLink reports whether an address is in a subnet of a router's external port.
+func onLink(m topology.Member, ip netip.Addr) bool {
+	return slices.ContainsFunc(m.Networks, func(p netip.Prefix) bool { return p.Contains(ip) })
+}
+
+// verify compares the addresses of other nodes with the bindings of each source, and asks for the addresses
+// that a source has no binding for. It runs between the static reconciler's runs, and returns the delay until
+// its next call.
+func (s *staticReconciler) verify(ctx context.Context) time.Duration {
+	c := s.c
+	g := c.groups.Load()
+	sb := c.sb.Session()
+	if g == nil || sb == nil {
+		return verifyInterval
+	}
+	var learned map[string]map[netip.Addr]string
+	if s.learnedChanged.Swap(false) || g != s.verifiedFor {
+		learned, s.verifiedFor = learnedBindings(sb), g
+	}
+	var problems []error
+	for _, t := range g.Groups {
+		v := s.verified[t.Bridge]
+		if v == nil || t.Source == nil || !g.useStatic {
+			continue
+		}
+		if learned != nil && v.Learn(learned[t.Source.Port]) {
+			s.loop.kick()
+		}
+		if g.foreign[t.Bridge] {
+			continue
+		}
+		problems = append(problems, v.problems(t.Bridge)...)
+		if held := c.staticAddrs.Load(); held != nil && len(t.Followers) > 0 && t.Source.OFPort > 0 && g.vlan >= 0 {
+			// The source receives announcements for the addresses of its own static bindings, and would
+			// write no row for an answer that confirms one.
+			s.ask(ctx, t, uint16(g.vlan), v.Requests(time.Now(), maxRequests, (*held)[t.Source.Port]))
+		}
+	}
+	var problem error
+	if len(problems) > 0 {
+		problem = warning{errors.Join(problems[:min(len(problems), 3)]...)}
+	}
+	c.health.set("node addresses", problem)
+	return verifyInterval
+}
+
+// problems explains why addresses of other nodes have no static binding on a bridge.
+func (v *verifiedBridge) problems(bridge string) (out []error) {
+	for _, c := range v.contested {
+		out = append(out, fmt.Errorf("the nodes %s claim the same address %s on bridge %s, so picot copies the learned binding: delete or correct the outdated Node or UplinkState",
+			strings.Join(c.Nodes, " and "), c.IP, bridge))
+	}
+	for _, a := range v.Contradicted() {
+		out = append(out, fmt.Errorf("%s answers from %s on bridge %s, which is not its node's MAC address, so picot copies the learned binding: delete or correct the Node or UplinkState with this address",
+			a.IP, a.MAC, bridge))
+	}
+	return out
+}
+
+// learnedBindings returns the MAC addresses that the sources have learned, by router port.
+func learnedBindings(sb *db.Session) map[string]map[netip.Addr]string {
+	out := map[string]map[netip.Addr]string{}
+	for _, r := range db.Rows[db.MACBinding](sb, db.TableMACBinding) {
+		ip, err := netip.ParseAddr(r.IP)
+		if err != nil {
+			continue
+		}
+		if out[r.LogicalPort] == nil {
+			out[r.LogicalPort] = map[netip.Addr]string{}
+		}
+		out[r.LogicalPort][ip] = strings.ToLower(r.MAC)
+	}
+	return out
+}
+
+// ask sends the ARP requests and Neighbor Solicitations that a bridge's source would send for the given
+// addresses. The source learns from the answers.
+func (s *staticReconciler) ask(ctx context.Context, t topology.Group, vlan uint16, requests []static.Address) {
+	from, err := packet.ParseMAC(t.Source.MAC)
+	if err != nil || len(requests) == 0 {
+		return
+	}
+	sender := &model.Network{Prefixes: t.Source.Networks}
+	sender.Gateway.MAC = from
+	for _, p := range t.Source.Networks {
+		sender.Gateway.Addresses = append(sender.Gateway.Addresses, p.Addr())
+	}
+	var frames [][]byte
+	for _, a := range requests {
+		to, _ := packet.ParseMAC(a.MAC) // an empty MAC address gives the zero value, which means all hosts
+		frame := make([]byte, arpnd.ProbeLen)
+		frame = frame[:arpnd.BuildRequest(frame, sender, packet.IPFromAddr(a.IP), to)]
+		if vlan != 0 {
+			frame = slices.Insert(frame, 2*len(to), 0x81, 0x00, byte(vlan>>8), byte(vlan)) // an IEEE 802.1Q tag
+		}
+		frames = append(frames, frame)
+	}
+	if err := s.c.topology.newDriver(t.Bridge).Send(ctx, ofport(t.Source.OFPort), frames); err != nil {
+		// The topology reconciler reports a switch that does not answer, and the requests are repeated.
+		s.c.cfg.Log.Debug("cannot ask for the addresses of other nodes", "err", err)
+	}
+}

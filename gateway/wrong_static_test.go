@@ -1,0 +1,179 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package gateway
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"picot.dev/picot/gateway/flows"
+	"picot.dev/picot/gateway/static"
+	"picot.dev/picot/test/lab/ovn"
+)
+
+// firstAnswer returns how long the pod of a network waits for the first answer from an address.
+func (r *labRig) firstAnswer(network, address string) time.Duration {
+	r.t.Helper()
+	start := time.Now()
+	r.until("network "+network+" reaches "+address, func() error {
+		// This ping repeats its request until one is answered, or for five seconds.
+		_, err := r.Try("nsenter", "--net=/run/netns/"+r.PodNS(network), "ping", "-c", "1", "-i", "0.05", "-w", "5", address)
+		return err
+	})
+	return time.Since(start).Round(time.Millisecond)
+}
+
+// problem waits until the status has a problem with all these words, while the gateway is ready.
+func (r *labRig) problem(words ...string) {
+	r.t.Helper()
+	r.until("the problem is reported", func() error {
+		text := strings.Join(r.c.Status().Problems, "\n")
+		for _, w := range words {
+			if !strings.Contains(text, w) || !r.c.Ready() {
+				return fmt.Errorf("ready %t, problems %q, want %q", r.c.Ready(), text, w)
+			}
+		}
+		return nil
+	})
+}
+
+// Only a follower talks to an address that the Kubernetes objects describe wrongly. A wrong static binding
+// would cut it off for ever, so the test needs no limit on the times that it logs.
+func TestLabARPWinsOverWrongNodes(t *testing.T) {
+	t.Parallel()
+	r := newLab(t, ovn.Options{UDNs: 1, Uplinks: 2, VLAN: 100, Release: ovn.Newest}, "gate-off", func(c *Config) { c.Mode = flows.Overlay })
+	host := func(ns string, addresses ...string) {
+		for _, a := range addresses {
+			r.Run("ip", "-n", ns, "addr", "add", a, "dev", "eth0", "nodad")
+		}
+	}
+	host(r.ExtNS(), "172.18.0.10/16", "172.18.0.11/16", "172.18.0.12/16", "172.18.0.13/16", "fd00:18::13/64", "172.18.0.14/16", "172.18.0.15/16")
+	host(strings.TrimSuffix(r.ExtNS(), "ext")+"upext", "172.19.0.10/16")
+	moved, self := annotated("moved", macA, "172.18.0.10/16"), annotated("node1", ovn.NodeMAC, ovn.NodeIP4+"/16", "172.18.0.11/16")
+	moved.InternalIPs, self.InternalIPs = annotated("", "", "172.18.0.99/16").InternalIPs, self.InternalIPs[:1]
+	in := Inputs{Synced: true,
+		Nodes: []static.Node{self, moved, annotated("dead", macA, "172.18.0.12/16"), annotated("new", ovn.ExtMAC, "172.18.0.12/16"),
+			annotated("stale", macB, "172.18.0.13/16", "fd00:18::13/64")},
+		Uplinks: []static.Uplink{{Name: "fast", Node: "node1", Bridge: "br-up1", MAC: ovn.UplinkMAC},
+			{Name: "fast", Node: "stale", MAC: macB, Addresses: prefixes([]string{"172.19.0.10/16"})}}}
+	cases := []struct{ name, network, address string }{
+		{"a stale address in an annotation", "1", "172.18.0.10"},
+		{"a stale address in this node's annotation", "1", "172.18.0.11"},
+		{"a dead Node and its replacement", "1", "172.18.0.12"},
+		{"a stale MAC address", "1", "172.18.0.13"},
+		{"a stale MAC address, IPv6", "1", "fd00:18::13"},
+		{"a stale UplinkState", "u2", "172.19.0.10"},
+	}
+	var without []time.Duration
+	for _, c := range cases {
+		without = append(without, r.firstAnswer(c.network, c.address))
+	}
+	r.forget()
+	r.start(in)
+	r.until("static bindings are in effect", r.hasStatic("172.18.0.99", macA))
+	for i, c := range cases {
+		t.Logf("%s: first answer after %v, without picot %v", c.name, r.firstAnswer(c.network, c.address), without[i])
+	}
+	r.problem("dead and new", "172.18.0.12", "172.18.0.13 answers from "+ovn.ExtMAC)
+
+	// A node changes its MAC address while its Node stays as it was, because the API server is down.
+	change := func(address, mac string) time.Duration {
+		r.Run("ip", "-n", r.ExtNS(), "link", "set", "eth0", "address", mac)
+		// arping lingers for a second, which must not hide the time to the first answer.
+		r.Run("sh", "-c", "nsenter --net=/run/netns/"+r.ExtNS()+" arping -A -c 1 -I eth0 "+address+" >/dev/null 2>&1 &")
+		return r.firstAnswer("1", address)
+	}
+	in.Nodes, in.Uplinks = []static.Node{self, annotated("node2", ovn.ExtMAC, "172.18.0.14/16")}, nil
+	r.c.SetInputs(in)
+	r.until("the right binding is in effect", r.hasStatic("172.18.0.14", ovn.ExtMAC))
+	r.until("corrected Nodes are no problem", func() error {
+		if p := r.c.Status().Problems; len(p) > 0 {
+			return fmt.Errorf("%q", p)
+		}
+		return nil
+	})
+	t.Logf("a new MAC address: first answer after %v", change("172.18.0.14", newMAC))
+	r.problem("172.18.0.14 answers from " + newMAC)
+
+	r.c.SetInputs(Inputs{Synced: true, Nodes: []static.Node{self, annotated("node2", newMAC, "172.18.0.15/16")}})
+	r.until("the right binding is in effect", r.hasStatic("172.18.0.15", newMAC))
+	r.until("the source has asked for the address", func() error {
+		if rows := r.sb(); rows[gr("0")+" 172.18.0.15"] != newMAC {
+			return fmt.Errorf("%v", rows)
+		}
+		return nil
+	})
+	r.stop()
+	r.start(Inputs{})
+	t.Logf("a new MAC address after a restart without the API server: first answer after %v", change("172.18.0.15", macC))
+
+	r.stop()
+	if err := Cleanup(t.Context(), r.cfg); err != nil {
+		t.Fatal(err)
+	}
+	r.firstAnswer("1", "172.18.0.15")
+	t.Logf("a new MAC address without picot: first answer after %v", change("172.18.0.15", macB))
+}
+
+// hasStatic returns a check that network 1 has a static binding, and that the switch uses it.
+func (r *labRig) hasStatic(address, mac string) func() error {
+	return func() error {
+		if rows := r.nb(); rows[gr("1")+" "+address] != mac {
+			return fmt.Errorf("%v", rows)
+		}
+		_, err := r.Try("ovn-nbctl", "--wait=hv", "--timeout=30", "sync")
+		return err
+	}
+}
+
+// ovn-kubernetes with --exgw-interface gives each router a second port on a second bridge. That bridge, a broken
+// bridge and a router that picot does not recognise neither keep picot from being ready nor lose traffic.
+func TestLabSecondGatewayBridgeAndUnknownRouter(t *testing.T) {
+	t.Parallel()
+	// The uplink bridge of the lab becomes the second bridge, and network 2 the unknown one.
+	r := newLab(t, ovn.Options{UDNs: 2, Uplinks: 1, Release: ovn.Newest}, "gate-off", func(c *Config) { c.Mode = flows.Overlay })
+	r.VSCtl("set", "Open_vSwitch", ".", `external_ids:ovn-bridge-mappings="physnet:br-ex,exgwphysnet:br-up1"`)
+	script := "--wait=hv remove Logical_Router_Port " + gr("2") + " external_ids k8s.ovn.org/network"
+	for _, name := range []string{"node1", "net1_node1"} {
+		script += strings.ReplaceAll(" -- lrp-add GR_@ exgw-rtoe-GR_@ "+ovn.UplinkMAC+" "+ovn.UplinkNodeIP4+"/16"+
+			" -- set Logical_Router_Port exgw-rtoe-GR_@ external_ids:gateway-physical-ip=yes -- ls-add exgw-ext_@"+
+			" -- lsp-add exgw-ext_@ br-up1_@ -- set Logical_Switch_Port br-up1_@ type=localnet addresses=unknown options:network_name=exgwphysnet"+
+			" -- lsp-add exgw-ext_@ exgw-etor-GR_@ -- set Logical_Switch_Port exgw-etor-GR_@ type=router addresses=router options:router-port=exgw-rtoe-GR_@", "@", name)
+	}
+	r.Run("ovn-nbctl", strings.Fields(script)...)
+	_, _ = r.Try("ovs-vsctl", "--db="+r.OVS(), "--no-wait", "add-br", "br-broken", "--", "set", "Bridge", "br-broken", "datapath_type=none")
+	r.until("the second bridge has its patch ports", func() error {
+		if p := r.Patches("br-up1"); p["patch-br-up1_node1-to-br-int"] == 0 || p["patch-br-up1_net1_node1-to-br-int"] == 0 {
+			return fmt.Errorf("%v", p)
+		}
+		return nil
+	})
+	r.Run("ovs-ofctl", "--bundle", "replace-flows", "unix:"+r.Mgmt("br-up1"), "/dev/null")
+	r.Run("ovs-ofctl", "add-flow", "unix:"+r.Mgmt("br-up1"), "actions=FLOOD")
+	r.firstAnswer("0", ovn.ExtIP4)
+	r.forget()
+
+	r.start(labNodes())
+	if st := r.c.Status(); len(st.Groups) != 1 || len(st.Problems) != 0 {
+		t.Errorf("%+v", st)
+	}
+	if own, ports := r.ownFlows("br-up1"), r.Run("ovs-ofctl", "dump-ports-desc", "unix:"+r.Mgmt("br-up1")); own != "" || strings.Contains(ports, "NO_FLOOD") {
+		t.Errorf("picot has changed the second bridge:\n%s%s", own, ports)
+	}
+	for _, network := range []string{"0", "1"} {
+		r.until("network "+network+" learns on the second bridge", func() error {
+			if r.sb()["exgw-"+gr(network)+" "+ovn.UplinkExtIP4] == "" {
+				// The host has no route back to the pod, so this ping gets no answer.
+				_, _ = r.Try("ip", "netns", "exec", r.PodNS(network), "ping", "-c", "1", "-W", "0.2", ovn.UplinkExtIP4)
+				return fmt.Errorf("no binding")
+			}
+			return nil
+		})
+	}
+	r.firstAnswer("1", ovn.ExtIP4)
+	r.firstAnswer("2", ovn.ExtIP4)
+	r.garp(ovn.ExtIP4, newMAC)
+	r.firstAnswer("2", ovn.ExtIP4)
+}
