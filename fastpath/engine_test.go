@@ -102,7 +102,11 @@ func (r *rig) accounted(id table.PortID, want uint64) Counters {
 	r.t.Helper()
 	var c Counters
 	testnet.Until(r.t, "all frames accounted for", func() bool {
-		c = r.Counters(id.Index())
+		if c = r.Counters(id.Index()); c.Unaccounted() < 0 {
+			if r.paused(func() { c = r.Counters(id.Index()) }); c.Unaccounted() < 0 {
+				r.t.Fatalf("%d frames have the verdicts %v", c.RX, c.Verdicts)
+			}
+		}
 		return c.RX == want && c.Unaccounted() == 0
 	})
 	// A worker writes its counters one by one, and may send a frame after it has counted it.

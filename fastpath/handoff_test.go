@@ -117,3 +117,38 @@ func TestFullHandoffRingFreesEveryChunk(t *testing.T) {
 		})
 	}
 }
+
+// A port's index is reused, possibly in another network. The new port must not get a frame that still waits for
+// the old one.
+func TestHandoffForAnEarlierPortWithTheSameIndexIsDropped(t *testing.T) {
+	r := newRig(t, Config{Workers: 2, UplinkQueues: []int{1}})
+	from, to := r.workers[r.places[r.PortA].Worker], r.workers[r.places[r.PortB].Worker]
+	earlier := table.NewPortID(r.PortB.Index(), r.PortB.Generation()-1)
+	r.paused(func() {
+		_, d := from.newFrame(r.shards[r.places[r.PortA].Shard], 60)
+		from.handOff(to.id, []handoffDesc{{addr: d.Addr, len: d.Len, to: earlier, ingress: uint16(r.PortA.Index()), cell: cellVerdict + uint16(walk.Local)}})
+		from.publishHandoffs()
+		to.receiveHandoffs()
+	})
+	if sent, drops := len(r.kernels[r.PortB].Sent()), r.Counters(r.PortA.Index()).Drops[walk.ReasonNoSocket]; sent != 0 || drops != 1 {
+		t.Errorf("the new port got %d frames, and %d were dropped for lack of a socket", sent, drops)
+	}
+}
+
+// A frame has one drop reason, even if the worker that must send the ICMP error about it drops that error too.
+func TestUnsentICMPErrorIsNoSecondDrop(t *testing.T) {
+	r := newRig(t, Config{Workers: 2, UplinkQueues: []int{2}})
+	r.UseQueues(0, 1)
+	r.uplinks[0].Delete()
+	tooLong := Outer(t, UDPFrame(MACA, MACD, true, 5, 1600), nil, uint32(Red), 7)
+	// The first error shows the worker that its socket is gone.
+	for i := range 3 {
+		r.deliver(r.uplinks[1], tooLong)
+		testnet.Until(t, "the workers are done with the frame", func() bool { return r.UplinkCounters(0).RX > uint64(i) && r.Audit().Handoff == 0 })
+	}
+	var c Counters
+	r.paused(func() { c = r.UplinkCounters(0) })
+	if c.Drops[walk.ReasonTooBig] != 3 || c.Verdicts[walk.Dropped] != 3 {
+		t.Errorf("%d drops for 3 frames, of which %d are too big", c.Verdicts[walk.Dropped], c.Drops[walk.ReasonTooBig])
+	}
+}

@@ -235,3 +235,21 @@ func TestHandoverKeepsThePacketSocket(t *testing.T) {
 	}
 	r.Must(next.Stop())
 }
+
+// The counters count segments, also when the kernel refuses a whole packet of them.
+func TestEachSegmentOfARefusedPacketIsADrop(t *testing.T) {
+	const segments = 20
+	r := newRig(t, Config{Workers: 1, UplinkQueues: []int{1}})
+	a, b := r.plugTap(r.PortA, 0), r.plugTap(r.PortB, tapTSO)
+	long, _ := tcpTo(t, MACB, false, segments*1000)
+	for i, change := range []string{"link set tap0 down", "link del tap0"} {
+		b.ns.IP(t, change)
+		a.write(whole(long, 1000), long)
+		want := uint64(i+1) * segments
+		testnet.Until(t, "the packet is received", func() bool { return r.Counters(r.PortA.Index()).RX == want })
+		var c Counters
+		if r.paused(func() { c = r.Counters(r.PortA.Index()) }); c.Verdicts[walk.Dropped] != want || c.Unaccounted() != 0 {
+			t.Errorf("%s: verdicts %v, want %d drops", change, c.Verdicts, want)
+		}
+	}
+}

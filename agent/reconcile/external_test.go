@@ -155,3 +155,19 @@ func TestAnInterruptedCheckOfTheDeviceChangesNothing(t *testing.T) {
 		t.Error("the port stays open on a device that the node uses")
 	}
 }
+
+// The guard would cut the node off from a device on which an administrator has configured an address.
+func TestADeviceIsGuardedOnlyWhileTheNodeDoesNotUseIt(t *testing.T) {
+	n := newEdgeNode(t, 0, model.Delta{})
+	for _, step := range []struct {
+		used bool
+		want string
+	}{{true, "unguard eth1"}, {false, "guard eth1"}} {
+		n.kernel.Mutations()
+		n.kernel.Use(2, step.used)
+		n.run(2 * checkEvery)
+		if done := n.kernel.Mutations(); !slices.Contains(done, step.want) {
+			t.Errorf("the node uses the device: %t; the kernel saw %q, want %q", step.used, done, step.want)
+		}
+	}
+}

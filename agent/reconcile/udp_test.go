@@ -80,3 +80,23 @@ func TestSlowElectionDoesNotUseUpTheWaitForTheSecret(t *testing.T) {
 		t.Error("the agent does not wait for the secret, so it would attach to its uplink")
 	}
 }
+
+// A port has a guard while it is open, and loses it afterwards, however late it is closed.
+func TestOnlyUDPPortsInUseStayGuarded(t *testing.T) {
+	r, k := udpNode(model.Auto, 1)
+	testnet.Must(t, k.OpenUDP(5000, 0))
+	now := time.Now()
+	expect := func(when string, want ...uint16) {
+		if got := slices.Sorted(slices.Values(k.Guarded())); !slices.Equal(got, want) {
+			t.Errorf("%s: guarded ports %v, want %v", when, got, want)
+		}
+	}
+	testnet.Must(t, k.GuardPort(6000, 0)) // an earlier agent has left this guard
+	r.udp.guard(now)
+	expect("at the start", 4754, 5000, 6000)
+	r.udp.guard(now.Add(udpLinger))
+	expect("when no node sends to the earlier agent's port", 4754, 5000)
+	testnet.Must(t, k.CloseUDP(5000))
+	r.udp.guard(now.Add(2 * udpLinger))
+	expect("when the old port is closed", 4754)
+}

@@ -55,3 +55,17 @@ func TestAnOutsideHostCannotHideAClaimBehindASNAPHeader(t *testing.T) {
 	frame := slices.Concat(claim[:12], binary.BigEndian.AppendUint16(nil, uint16(len(body))), body)
 	x.expect(x.fromOutside(frame), "external_not_for_network")
 }
+
+// A Neighbor Advertisement claims its target, which need not be its source.
+func TestAnOutsideHostCannotAdvertiseAnInsideAddressFromItsOwn(t *testing.T) {
+	for _, target := range []netip.Addr{IP6A, IP6D, GatewayIP6} {
+		for dst, to := range map[packet.MAC]netip.Addr{MACB: IP6B, allNodesMAC: Addr("ff02::1")} {
+			const override = 0x20
+			x := newWire(t)
+			frame := ICMP6Frame(t, dst, macX, ip6X, to, 136, slices.Concat([]byte{override, 0, 0, 0}, target.AsSlice(), []byte{2, 1}, macX[:]))
+			if got := x.where(x.fromOutside(frame)); got != "external_inside_source" {
+				t.Errorf("advertisement of %s to %s: got %q, want a drop", target, to, got)
+			}
+		}
+	}
+}
