@@ -20,7 +20,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"os/signal"
 	"slices"
 	"strings"
@@ -49,11 +48,10 @@ func plantAll(ctx context.Context, names []string, verbose bool) error {
 	if bugs, err = choose(bugs, names); err != nil {
 		return err
 	}
-	goFlags, err := exec.CommandContext(ctx, "go", "env", "GOFLAGS").Output()
+	c, err := newCheckout(".")
 	if err != nil {
-		return fmt.Errorf("go env: %w", err)
+		return err
 	}
-	c := checkout{root: ".", goFlags: strings.TrimSpace(string(goFlags)), unpatched: map[string]testRun{}}
 	var missed []string
 	for _, b := range bugs {
 		for _, test := range b.tests {

@@ -50,7 +50,7 @@ import (
 func TestProgram(t *testing.T) {
 	t.Log("begin")
 	if out, _ := exec.Command("go", "run", "..").CombinedOutput(); string(out) != "right" {
-		t.Errorf("got %s", out)
+		t.Errorf("got\n%s", out)
 	}
 	t.Log("end")
 }
@@ -62,7 +62,10 @@ func TestHang(t *testing.T)   { select {} }
 }
 
 func TestOnlyAFailureThatThePatchCausesCountsAsCaught(t *testing.T) {
-	c := checkout{root: t.TempDir(), unpatched: map[string]testRun{}}
+	c, err := newCheckout(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
 	for name, text := range module {
 		path := filepath.Join(c.root, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {

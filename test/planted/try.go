@@ -11,7 +11,6 @@ import (
 	"os/exec"
 	"path"
 	"regexp"
-	"slices"
 	"strings"
 )
 
@@ -35,6 +34,14 @@ type checkout struct {
 	root      string
 	goFlags   string             // the user's GOFLAGS, from the environment or from go env -w
 	unpatched map[string]testRun // the runs without a patch, so that bugs with the same test share one
+}
+
+func newCheckout(root string) (checkout, error) {
+	flags, err := exec.Command("go", "env", "GOFLAGS").Output()
+	if err != nil {
+		return checkout{}, fmt.Errorf("go env: %w", err)
+	}
+	return checkout{root: root, goFlags: strings.TrimSpace(string(flags)), unpatched: map[string]testRun{}}, nil
 }
 
 // try runs a test with a bug's patch. If the test fails, try also runs it without the patch.
@@ -95,10 +102,11 @@ func (c checkout) goCommand(ctx context.Context, overlay string, args ...string)
 // A testRun is the result of one go test command. The verdict caught means that the test failed.
 type testRun struct {
 	result
-	messages []string // the first lines of the messages and panics of the tests that failed or skipped
+	messages []string // the messages and panics of the tests that failed or skipped, each as one line
 }
 
-var message = regexp.MustCompile(`^(?: +(\w+\.go:\d+: .{0,200})|(panic: .{0,200}))`)
+// messagePattern matches a message of a test with its further, indented lines, or the first line of a panic.
+var messagePattern = regexp.MustCompile(`(?m)^    \w+\.go:\d+: .*(\n        .*)*|^panic: .*`)
 
 func (c checkout) run(ctx context.Context, overlay string, t test) testRun {
 	pattern := "^" + strings.ReplaceAll(regexp.QuoteMeta(t.name), "/", "$/^") + "$"
@@ -112,18 +120,18 @@ func (c checkout) run(ctx context.Context, overlay string, t test) testRun {
 		r.verdict = noSuchTest
 	}
 	verdicts := map[string]string{"fail": caught, "pass": survived, "skip": skipped}
-	messages := map[string][]string{}
+	printed := map[string][]byte{} // the output of each test
 	for line := range bytes.Lines(events) {
 		var e struct{ Action, Test, Output string }
 		if json.Unmarshal(line, &e) != nil {
 			continue
 		}
 		output.WriteString(e.Output)
-		if m := message.FindStringSubmatch(e.Output); m != nil {
-			messages[e.Test] = append(messages[e.Test], m[1]+m[2])
-		}
+		printed[e.Test] = append(printed[e.Test], e.Output...)
 		if e.Action == "fail" || e.Action == "skip" {
-			r.messages = slices.Concat(r.messages, messages[e.Test])
+			for _, m := range messagePattern.FindAll(printed[e.Test], -1) {
+				r.messages = append(r.messages, fmt.Sprintf("%.200s", bytes.Join(bytes.Fields(m), []byte(" "))))
+			}
 		}
 		if e.Action == "build-fail" {
 			r.verdict = notCompiled
