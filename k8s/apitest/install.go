@@ -45,15 +45,68 @@ func (s *Server) install(t testing.TB) {
 			s.Apply(t, string(b))
 		}
 	}
+	s.waitServed(t, picotPaths()...)
+	s.waitPolicies(t)
+}
+
+// picotPaths returns the API paths of the collections of picot's kinds.
+func picotPaths() (paths []string) {
+	for _, name := range []string{v1alpha1.ResourceNetworks, v1alpha1.ResourceNetworkEndpoints, v1alpha1.ResourceFDBEntries, v1alpha1.ResourceNeighbors, v1alpha1.ResourceSRv6Nodes} {
+		paths = append(paths, "/apis/"+v1alpha1.APIVersion+"/"+name)
+	}
+	return paths
+}
+
+// waitServed waits until the server serves the collections of new CRDs, given by their API paths.
+//
+// It also makes the CRDs look old, because the server delays each create by two seconds while the CRD is
+// younger than five seconds (customresource_handler.go in k8s.io/apiextensions-apiserver).
+func (s *Server) waitServed(t testing.TB, paths ...string) {
+	t.Helper()
+	const backdate = `[{"op": "test", "path": "/status/conditions/1/type", "value": "Established"},
+		{"op": "test", "path": "/status/conditions/1/status", "value": "True"},
+		{"op": "replace", "path": "/status/conditions/1/lastTransitionTime", "value": "2020-01-01T00:00:00Z"}]`
 	r := s.raw(t)
-	testnet.Eventually(t, 0, "the CRDs to be served", func() error {
-		for _, name := range []string{v1alpha1.ResourceNetworks, v1alpha1.ResourceNetworkEndpoints, v1alpha1.ResourceFDBEntries, v1alpha1.ResourceNeighbors, v1alpha1.ResourceSRv6Nodes} {
-			if _, err := r.Get().AbsPath("/apis/" + v1alpha1.APIVersion + "/" + name).DoRaw(context.Background()); err != nil {
+	for _, path := range paths {
+		parts := strings.Split(strings.Trim(path, "/"), "/")
+		crd := "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/" + parts[len(parts)-1] + "." + parts[1]
+		testnet.Eventually(t, 0, path+" to be served", func() error {
+			if err := r.Get().AbsPath(path).Do(context.Background()).Error(); err != nil {
 				return err
 			}
-		}
-		return nil
+			return r.Patch(types.JSONPatchType).AbsPath(crd + "/status").Body([]byte(backdate)).Do(context.Background()).Error()
+		})
+	}
+}
+
+// lastPolicy is an admission policy that refuses every new PodTemplate, a kind that no test uses.
+const lastPolicy = `
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: last}
+spec:
+  matchConstraints: {resourceRules: [{apiGroups: [""], apiVersions: [v1], resources: [podtemplates], operations: [CREATE]}]}
+  validations: [{expression: "false"}]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: last}
+spec: {policyName: last, validationActions: [Deny]}
+`
+
+// waitPolicies waits until the server enforces the admission policies that exist. The server loads policies
+// in the order of their creation, so waitPolicies creates one more and waits until that one is enforced.
+func (s *Server) waitPolicies(t testing.TB) {
+	t.Helper()
+	s.Apply(t, lastPolicy)
+	r := s.raw(t)
+	testnet.Until(t, "the admission policies to be enforced", func() bool {
+		err := r.Post().AbsPath("/api/v1/namespaces/default/podtemplates").Param("dryRun", "All").SetHeader("Content-Type", "application/json").
+			Body([]byte(`{"metadata": {"name": "t"}, "template": {"spec": {"containers": [{"name": "c", "image": "none"}]}}}`)).Do(context.Background()).Error()
+		return err != nil && strings.Contains(err.Error(), "ValidatingAdmissionPolicy 'last'")
 	})
+	s.Delete(t, "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings/last")
+	s.Delete(t, "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies/last")
 }
 
 // raw returns an administrator's REST client for requests to arbitrary paths.

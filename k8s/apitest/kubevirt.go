@@ -34,10 +34,7 @@ func (s *Server) InstallKubeVirt(t testing.TB) {
 	text, err := os.ReadFile(KubeVirtCRDs())
 	testnet.Must(t, err)
 	s.Apply(t, string(text))
-	r := s.raw(t)
-	for _, path := range []string{VirtualMachines, Instances, Migrations, IPAMClaims} {
-		testnet.Eventually(t, 0, path+" to be served", func() error { return r.Get().AbsPath(path).Do(context.Background()).Error() })
-	}
+	s.waitServed(t, VirtualMachines, Instances, Migrations, IPAMClaims)
 }
 
 // UID returns the UID of the object at an API path.

@@ -26,6 +26,7 @@ import (
 // Server is a running kube-apiserver with its etcd. Its data is deleted when the test ends.
 type Server struct {
 	Kubeconfig string // Kubeconfig is the path of a kubeconfig file with an administrator's rights.
+	AuditLog   string // AuditLog is the path of the audit log, if Options.AuditPolicy is set.
 	PID        int
 
 	admin *rest.Config
@@ -41,6 +42,8 @@ type Server struct {
 type Options struct {
 	// Args are additional flags for kube-apiserver, such as --audit-log-path=FILE.
 	Args []string
+	// AuditPolicy, if set, is the YAML text of a policy by which the server writes Server.AuditLog.
+	AuditPolicy string
 	// Bare starts the server without picot's CRDs, roles and policies.
 	Bare bool
 	// Quota is the maximum size of etcd's database, in bytes. 0 selects etcd's default.
@@ -57,18 +60,31 @@ func Start(t testing.TB, o Options) *Server {
 	if testing.Short() {
 		t.Skip("a real kube-apiserver is not for -short")
 	}
-	s := &Server{dir: t.TempDir(), args: o.Args, quota: o.Quota}
+	s := &Server{dir: t.TempDir(), dead: true}
+	t.Cleanup(s.stop)
+	s.setUp(t, o)
+	return s
+}
+
+// setUp starts the server for the first time, and installs picot's objects.
+func (s *Server) setUp(t testing.TB, o Options) {
+	t.Helper()
+	s.args, s.quota = o.Args, o.Quota
+	if o.AuditPolicy != "" {
+		policy := filepath.Join(s.dir, "audit-policy.yaml")
+		testnet.Must(t, os.WriteFile(policy, []byte(o.AuditPolicy), 0o600))
+		s.AuditLog = filepath.Join(s.dir, "audit.log")
+		s.args = append([]string{"--audit-policy-file=" + policy, "--audit-log-path=" + s.AuditLog}, o.Args...)
+	}
 	if s.Kubeconfig = os.Getenv("PICOT_TEST_KUBECONFIG"); s.Kubeconfig != "" {
 		s.loadKubeconfig(t)
 	} else {
 		s.Kubeconfig = filepath.Join(s.dir, "admin.kubeconfig")
 		s.start(t, Binary(t), freePort)
-		t.Cleanup(func() { s.Stop(t) })
 	}
 	if !o.Bare {
 		s.install(t)
 	}
-	return s
 }
 
 const freePort = 0
@@ -81,6 +97,10 @@ func (s *Server) start(t testing.TB, binary string, port int) {
 		args = append(append(args, "--"), s.args...)
 	}
 	s.cmd = exec.Command(binary, args...)
+	if !testnet.Long() {
+		// Fewer garbage collections save a quarter of the server's CPU time. Long runs need the memory.
+		s.cmd.Env = append(os.Environ(), "GOGC=300")
+	}
 	s.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	log, err := os.OpenFile(filepath.Join(s.dir, "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	testnet.Must(t, err)
@@ -150,6 +170,10 @@ func last(b []byte, n int) []byte { return b[max(0, len(b)-n):] }
 // Stop shuts the server down if it is running. The data is kept for Restart.
 func (s *Server) Stop(t testing.TB) {
 	t.Helper()
+	s.stop()
+}
+
+func (s *Server) stop() {
 	if s.dead {
 		return
 	}

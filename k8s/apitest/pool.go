@@ -1,0 +1,209 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package apitest
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+
+	"picot.dev/picot/internal/lab/testnet"
+)
+
+// Pool lends API servers to tests, one test at a time each, because a new server costs about six seconds of
+// CPU time. Any goroutine may call Get. Call Close after the last test has ended.
+type Pool struct {
+	Options Options // the options of all servers
+
+	mu   sync.Mutex
+	idle []*pooled
+}
+
+// pooled is a server of a Pool.
+type pooled struct {
+	*Server
+	installed map[string][]byte // the keys and values that etcd held before the first test
+}
+
+// Get is like [Start], but may return a server that an earlier test has used. That server holds exactly the
+// objects of a new one, and its audit log is empty. Only its metrics and resource versions continue.
+func (p *Pool) Get(t testing.TB) *Server {
+	t.Helper()
+	if testing.Short() || os.Getenv("PICOT_TEST_KUBECONFIG") != "" {
+		return Start(t, p.Options)
+	}
+	s := p.takeIdle(t)
+	isNew := s == nil
+	if isNew {
+		dir, err := os.MkdirTemp("", "picot-apitest-")
+		testnet.Must(t, err)
+		s = &pooled{Server: &Server{dir: dir, dead: true}}
+	}
+	t.Cleanup(func() {
+		if t.Failed() || s.dead {
+			s.discard()
+			return
+		}
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.idle = append(p.idle, s)
+	})
+	if isNew {
+		s.setUp(t, p.Options)
+		var err error
+		s.installed, err = s.stored()
+		testnet.Must(t, err)
+	}
+	return s.Server
+}
+
+// takeIdle returns an idle server after resetting it, or nil if there is none.
+func (p *Pool) takeIdle(t testing.TB) *pooled {
+	t.Helper()
+	for {
+		p.mu.Lock()
+		if len(p.idle) == 0 {
+			p.mu.Unlock()
+			return nil
+		}
+		s := p.idle[0]
+		p.idle = p.idle[1:]
+		p.mu.Unlock()
+		err := s.reset(t)
+		if err == nil {
+			return s
+		}
+		t.Logf("not reusing an API server: %v", err)
+		s.discard()
+	}
+}
+
+// Close stops the servers and deletes their data.
+func (p *Pool) Close() {
+	var group sync.WaitGroup
+	for _, s := range p.idle {
+		group.Go(s.discard)
+	}
+	group.Wait()
+	p.idle = nil
+}
+
+func (s *pooled) discard() {
+	s.stop()
+	_ = os.RemoveAll(s.dir)
+}
+
+// configuration matches the keys of the objects that change how the server behaves. The server applies such a
+// change only after an unknown delay, so a server on which a test has changed one is not reused.
+var configuration = regexp.MustCompile(`^/registry/(apiextensions|validating|mutating)`)
+
+// reset restores the objects that the server had before its first test. It writes to etcd directly, so that
+// no finalizer or admission policy interferes.
+func (s *pooled) reset(t testing.TB) error {
+	t.Helper()
+	// The second round finds the writes that were still in progress when the earlier test ended.
+	for range 2 {
+		now, err := s.stored()
+		if err != nil {
+			return err
+		}
+		if err := s.restore(now); err != nil {
+			return err
+		}
+		// A list without a resource version returns only when the server's cache has caught up with etcd.
+		r := s.raw(t)
+		for _, path := range append(picotPaths(), "/api/v1/pods", "/api/v1/nodes", "/api/v1/namespaces", "/apis/coordination.k8s.io/v1/leases") {
+			if err := r.Get().AbsPath(path).Do(context.Background()).Error(); err != nil {
+				return err
+			}
+		}
+	}
+	if s.AuditLog == "" {
+		return nil
+	}
+	return os.Truncate(s.AuditLog, 0)
+}
+
+// keyValue is an entry of etcd, and also a request to write or delete one.
+type keyValue struct {
+	Key   []byte `json:"key"`
+	Value []byte `json:"value,omitempty"`
+}
+
+// restore undoes the differences between the entries that etcd has now and the installed ones.
+func (s *pooled) restore(now map[string][]byte) error {
+	changes := map[string]string{} // the call of etcd's API for each key
+	for key := range now {
+		if s.installed[key] == nil {
+			changes[key] = "deleterange"
+		}
+	}
+	for key, value := range s.installed {
+		if !bytes.Equal(now[key], value) {
+			changes[key] = "put"
+		}
+	}
+	for key := range changes {
+		if configuration.MatchString(key) {
+			return fmt.Errorf("a test has changed %s", key)
+		}
+	}
+	for key, call := range changes {
+		if err := s.callEtcd(call, keyValue{[]byte(key), s.installed[key]}, new(any)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// stored returns the server's objects by their keys in etcd, except the Lease that the server itself renews.
+func (s *pooled) stored() (map[string][]byte, error) {
+	var answer struct {
+		KVs  []keyValue
+		More bool
+	}
+	all := map[string]any{"key": []byte("/registry/"), "range_end": []byte("/registry0"), "limit": 2000}
+	if err := s.callEtcd("range", all, &answer); err != nil {
+		return nil, err
+	}
+	if answer.More {
+		return nil, errors.New("it has so many objects that a new server is cheaper")
+	}
+	entries := map[string][]byte{}
+	for _, e := range answer.KVs {
+		if !bytes.HasPrefix(e.Key, []byte("/registry/leases/kube-system/apiserver-")) {
+			entries[string(e.Key)] = e.Value
+		}
+	}
+	return entries, nil
+}
+
+// callEtcd makes one call of etcd's key-value API, through its JSON gateway.
+func (s *pooled) callEtcd(call string, request, answer any) error {
+	body, err := json.Marshal(request)
+	if err != nil {
+		return err
+	}
+	c := http.Client{Timeout: testnet.Patience, Transport: &http.Transport{DisableKeepAlives: true,
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "unix", strings.TrimPrefix(s.etcd, "unix://"))
+		}}}
+	r, err := c.Post("http://etcd/v3/kv/"+call, "application/json", bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	defer r.Body.Close()
+	if r.StatusCode != http.StatusOK {
+		return fmt.Errorf("etcd %s: %s", call, r.Status)
+	}
+	return json.NewDecoder(r.Body).Decode(answer)
+}
