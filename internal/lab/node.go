@@ -21,6 +21,10 @@ const nodePrefix = "node-"
 // UplinkDevice is the name of the uplink in a node, unless [NodeOptions] names another.
 const UplinkDevice = "up0"
 
+// maxPorts is the agents' --max-ports, unless NodeOptions.Args has another. With the agent's own default, the
+// kernel would spend most of a short test on allocating and freeing 300 MiB of frame memory.
+const maxPorts = "32"
+
 // NodeOptions describe a node for [Lab.AddNode].
 type NodeOptions struct {
 	Name    string   // the node's name; the default is node1, node2 and so on
@@ -104,7 +108,7 @@ func (n *Node) agentOptions() AgentOptions {
 	a := AgentOptions{
 		Name: "node " + n.Name, Namespace: n.namespace, RunDir: runDir, LogFile: runDir + ".log", Detach: true, Logf: l.logf,
 		Args: slices.Concat([]string{"agent", "--node-name", n.Name,
-			"--bpffs", l.BPFFS(), "--run-dir", runDir, "--workers", fmt.Sprint(o.Workers)}, underlay, source, o.Args),
+			"--bpffs", l.BPFFS(), "--run-dir", runDir, "--workers", fmt.Sprint(o.Workers), "--max-ports", maxPorts}, underlay, source, o.Args),
 	}
 	if !o.NoAgent {
 		a.Picot, a.PreviousBuild = l.picot, l.options.PreviousBuild
