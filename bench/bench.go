@@ -95,6 +95,8 @@ type session struct {
 	memory    int    // the number of FDB entries in the benchmarks with a large table
 	idlePorts int
 	livePorts int // the number of ports that the agent has in the restart benchmark
+	// agentArgs are further arguments of every agent. A benchmark's own arguments override them.
+	agentArgs []string
 	// upgrades is the number of times that the upgrade benchmark replaces the agent, and upgradeRate is that
 	// benchmark's load in frames per second.
 	upgrades, upgradeRate int

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
@@ -29,6 +28,7 @@ func smoke(t *testing.T, name, binary string, rows int) *Report {
 	s := &session{
 		Config: Config{Pairs: 1, Duration: 50 * time.Millisecond, Binary: binary},
 		report: &Report{}, pins: testnet.BPFFS(t), memory: 20_000, idlePorts: 20, livePorts: 8, upgrades: 2, upgradeRate: 10_000,
+		agentArgs: []string{"--max-ports=32"}, // an agent with less memory starts faster
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
@@ -66,10 +66,8 @@ func TestChange(t *testing.T)   { smoke(t, "change", "", 1) }
 
 func TestAgent(t *testing.T) {
 	testnet.RequireRoot(t)
-	binary := filepath.Join(t.TempDir(), "picot")
-	if out, err := exec.Command("go", "build", "-o", binary, "picot.dev/picot/cmd/picot").CombinedOutput(); err != nil {
-		t.Fatalf("build the agent: %v: %s", err, out)
-	}
+	binary, err := testnet.Build(t.TempDir(), "picot")
+	testnet.Must(t, err)
 	smoke(t, "agent", binary, 1)
 	smoke(t, "restart", binary, 2)
 	smoke(t, "upgrade", binary, 2)

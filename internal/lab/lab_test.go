@@ -3,8 +3,6 @@
 package lab
 
 import (
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -18,10 +16,8 @@ func build(t *testing.T) string {
 	t.Helper()
 	testnet.RequireRoot(t)
 	testnet.RequireTool(t, "ip", "nsenter", "sysctl", "ping", "go")
-	bin := filepath.Join(t.TempDir(), "picot")
-	if out, err := exec.Command("go", "build", "-o", bin, "picot.dev/picot/cmd/picot").CombinedOutput(); err != nil {
-		t.Fatalf("build: %v: %s", err, out)
-	}
+	bin, err := testnet.Build(t.TempDir(), "picot")
+	testnet.Must(t, err)
 	return bin
 }
 

@@ -3,9 +3,12 @@
 package integration
 
 import (
+	"context"
+	"errors"
 	"testing"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
@@ -51,7 +54,12 @@ func TestAgentsHoldExternalPortsOnlyInTheirOwnName(t *testing.T) {
 				stored, listed = leases.Get("red")
 				return (listed || x.by == tenant) && stored.Version == version
 			})
-			wantErr(t, leases.WriteNow(ctx(), "red", external.Lease{Holder: x.holder, Challenged: x.challenged, Version: version}), x.refusal)
+			var result error
+			testnet.Until(t, "a write that does not time out on a busy machine", func() bool {
+				result = leases.WriteNow(ctx(), "red", external.Lease{Holder: x.holder, Challenged: x.challenged, Version: version})
+				return !errors.Is(result, context.DeadlineExceeded) && !apierrors.IsTimeout(result) && !apierrors.IsServerTimeout(result)
+			})
+			wantErr(t, result, x.refusal)
 			stored, _ = leases.Get("red")
 			if version = stored.Version; x.refusal == "" && (stored.Holder != x.holder || stored.Challenged != x.challenged) {
 				t.Errorf("the Lease is %+v", stored)

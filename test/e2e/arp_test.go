@@ -195,7 +195,7 @@ func TestNeighbourFlushUnderTraffic(t *testing.T) {
 }
 
 // TestReachabilityIsConfirmed: with short NUD timers, neighbours stay reachable
-// through a minute of idle time and traffic; the owner answers each unicast
+// through idle time and traffic; the owner answers each unicast
 // probe itself.
 func TestReachabilityIsConfirmed(t *testing.T) {
 	t.Parallel()
@@ -212,13 +212,15 @@ func TestReachabilityIsConfirmed(t *testing.T) {
 		d.run(d.a, "ping", "-6", "-c", "1", "-W", pingPatience, d.c.IP6().String())
 	}
 	ping()
-	time.Sleep(20 * time.Second) // idle: entries go stale
-	for range 40 {               // and traffic: they are probed
+	time.Sleep(testnet.Size(3*time.Second, 20*time.Second)) // idle: entries go stale
+	// Traffic makes the pod probe them. A busy machine may need more rounds for that.
+	var probes, solicitations int
+	for round := 0; round < testnet.Size(6, 40) || min(probes, solicitations) == 0 && round < 60; round++ {
 		ping()
 		time.Sleep(time.Second)
+		probes = len(owner.all(func(f captured) bool { return !f.outgoing && isARP(f.data) && f.data[21] == 1 }))
+		solicitations = len(owner.all(func(f captured) bool { return !f.outgoing && icmp6(f.data) == 135 }))
 	}
-	probes := len(owner.all(func(f captured) bool { return !f.outgoing && isARP(f.data) && f.data[21] == 1 }))
-	solicitations := len(owner.all(func(f captured) bool { return !f.outgoing && icmp6(f.data) == 135 }))
 	if probes == 0 || solicitations == 0 {
 		t.Errorf("the owner saw %d unicast ARP requests and %d NS: nothing was confirmed", probes, solicitations)
 	}

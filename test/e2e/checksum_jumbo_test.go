@@ -15,6 +15,7 @@ import (
 // Frames of several buffers, on two workers and four queues: whole, with
 // checksums that hold, on a node and between nodes.
 func TestChecksumsOfJumboFrames(t *testing.T) {
+	t.Parallel()
 	t.Run("frames of 9000 bytes", func(t *testing.T) { checksumsOfJumboFrames(t, 9000, 8900) })
 	// The kernel does not send that much at once: picot cuts TCP packets.
 	t.Run("frames of 65000 bytes", func(t *testing.T) { checksumsOfJumboFrames(t, 65100, 65000) })

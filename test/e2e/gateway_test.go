@@ -90,7 +90,7 @@ func TestGatewayRoutes(t *testing.T) {
 }
 
 // TestGatewayIsConfirmedByUnicast: NUD of the gateway, with timers 30 times as
-// short as usual: two minutes stand for an hour. Each probe is answered with
+// short as usual: twenty seconds stand for ten minutes (a long run takes an hour's worth). Each probe is answered with
 // the router flag, so that the route through it stays.
 func TestGatewayIsConfirmedByUnicast(t *testing.T) {
 	t.Parallel()
@@ -112,7 +112,7 @@ func TestGatewayIsConfirmedByUnicast(t *testing.T) {
 		return f.outgoing && string(f.data[:6]) == string(gw) && (isARP(f.data) || icmp6(f.data) == 135)
 	}
 	// A busy machine sends fewer datagrams, and so needs more time for enough probes.
-	const span, enough = 2 * time.Minute, 50
+	span, enough := testnet.Size(20*time.Second, 2*time.Minute), testnet.Size(8, 50)
 	for began := time.Now(); time.Since(began) < span || len(c.all(isProbe)) < enough && time.Since(began) < span+patience; {
 		// UDP gives the stack no hint that the way works: it must probe.
 		for _, to := range []string{d.d.IP4().String(), d.d.IP6().String()} {

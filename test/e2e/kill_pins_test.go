@@ -124,6 +124,7 @@ func TestProgramTakenOffByForceComesBack(t *testing.T) {
 // A bpffs that was unmounted lazily is mounted again where it was, and everything
 // pinned again, without a refresh; so the death of the agent opens nothing.
 func TestUnmountedBPFFSIsMountedAgain(t *testing.T) {
+	t.Parallel()
 	slow := lab.NodeOptions{Args: []string{"--refresh", "1h"}}
 	s := newSite(t, slow, slow)
 	s.reachAll()

@@ -14,6 +14,7 @@ import (
 // Signals that mean no end end no agent, nor does a log pipe without a reader;
 // an orderly end logs its reason, and what stays.
 func TestSignalsThatEndNoAgent(t *testing.T) {
+	t.Parallel()
 	s := newSite(t)
 	s.reachAll()
 	pid := s.n1.PID()

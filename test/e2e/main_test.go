@@ -8,8 +8,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -35,10 +33,8 @@ func run(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
-	picot = filepath.Join(dir, "picot")
-	build := exec.Command("go", "build", "-o", picot, "../../cmd/picot")
-	if out, err := build.CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "building picot: %v\n%s", err, out)
+	if picot, err = testnet.Build(dir, "picot"); err != nil {
+		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
 	return testnet.Main(m)

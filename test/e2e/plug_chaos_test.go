@@ -17,7 +17,7 @@ import (
 )
 
 var (
-	chaosFor  = flag.Duration("chaos", 60*time.Second, "how long TestChaosSettles breaks things")
+	chaosFor  = flag.Duration("chaos", testnet.Size(15*time.Second, time.Minute), "how long TestChaosSettles breaks things")
 	chaosSeed = flag.Uint64("chaos-seed", 1, "seed of what it breaks")
 )
 
@@ -38,9 +38,6 @@ type chaos struct {
 func TestChaosSettles(t *testing.T) {
 	t.Parallel()
 	length := *chaosFor
-	if testing.Short() {
-		length = min(length, 15*time.Second)
-	}
 	t.Logf("-chaos-seed %d -chaos %v", *chaosSeed, length)
 	s := newSite(t)
 	s.ctx = testnet.Within(t, length+5*time.Minute)

@@ -176,6 +176,7 @@ func TestUnicastProbeTakesNoAddress(t *testing.T) {
 // Case S2, after CVE-2020-10749: a Router Advertisement to a host's MAC makes the
 // sender its default route. Only an endpoint that is declared a router may.
 func TestOnlyADeclaredRouterBecomesTheDefaultRoute(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		level, spec string
 		route       bool

@@ -16,6 +16,7 @@ import (
 // differs, with both values and the remedy, and ends; the living one forwards on,
 // asked for its sockets or to leave for a cold start.
 func TestUpgradeFromElsewhereIsRefused(t *testing.T) {
+	t.Parallel()
 	s := newSite(t)
 	s.reachAll()
 	before, pid := ids(s.pins(s.n1)), s.n1.PID()
@@ -65,6 +66,7 @@ func TestUpgradeFromElsewhereIsRefused(t *testing.T) {
 // An agent with a name and directories of its own does not start where one lives: they
 // would fight over routes and guard. It prints who lives there.
 func TestSecondAgentOfANetworkNamespaceIsRefused(t *testing.T) {
+	t.Parallel()
 	s := newSite(t)
 	s.reachAll()
 	args := slices.Clone(s.n1.Args())

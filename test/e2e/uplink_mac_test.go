@@ -16,6 +16,7 @@ import (
 // Case S4, after vpp 103, and its neighbour: an outer packet counts if its frame is for
 // the uplink's own MAC, with a priority tag or without a tag. Others are counted.
 func TestUplinkTakesFramesToItsOwnMAC(t *testing.T) {
+	t.Parallel()
 	c := fourPods(t)
 	pods := c.Pods()
 	from, to := pods[0], pods[2]

@@ -55,6 +55,7 @@ func (s *site) endpointOn(device string, remove bool) {
 // neither while it exists nor when it goes; the refusal is in the status with its
 // reason, and the node stays ready.
 func TestEndpointTakesNoDeviceOfTheNode(t *testing.T) {
+	t.Parallel()
 	s := newSite(t)
 	ns := s.n1.Netns()
 	devices := append(testnet.AddNodeDevices(t, ns), testnet.NodeDevice{Name: lab.UplinkDevice, Why: "uplink"})
@@ -99,6 +100,7 @@ func TestEndpointTakesNoDeviceOfTheNode(t *testing.T) {
 // A device that becomes a port gets back what it was when its endpoint goes,
 // whether the agent that made it a port does it, a later one, or a cleanup.
 func TestPortGoesAndItsDeviceIsAsBefore(t *testing.T) {
+	t.Parallel()
 	restart := func(s *site) {
 		s.must(s.n1.Kill())
 		s.must(s.n1.Start(s.ctx))
@@ -170,6 +172,7 @@ func (s *site) unplugAll() {
 // A port whose device the node begins to use is closed and named, and what the
 // administrator set stays; without it the port works again.
 func TestPortThatTheNodeBeginsToUse(t *testing.T) {
+	t.Parallel()
 	for family, address := range map[string]string{"v4": "192.0.2.1/24", "v6": "2001:db8:1::1/64"} {
 		t.Run(family, func(t *testing.T) {
 			s := newSite(t, lab.NodeOptions{Args: []string{"--refresh", "200ms"}})

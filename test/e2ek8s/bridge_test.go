@@ -20,6 +20,7 @@ import (
 // A frame from a static host comes round once, one from a learned host a bounded
 // number of times; both end with a reason (S12).
 func TestGuestBridgesTwoPorts(t *testing.T) {
+	t.Parallel()
 	l := newLearnLab(t, patient...)
 	w3 := l.addOpenPod("vm3")
 	m := hostN(90)

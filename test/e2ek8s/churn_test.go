@@ -23,9 +23,7 @@ import (
 )
 
 const (
-	many       = 1000
 	churnRate  = 50 // creates and deletes a second, in the rate at which they are begun
-	churnOps   = churnRate * 60
 	settleWait = 4 * time.Minute
 )
 
@@ -45,11 +43,12 @@ func manyEndpoint(i int) *v1alpha1.NetworkEndpoint {
 	}
 }
 
-// TestChurn: a thousand endpoints, then creates and deletes for a minute. The
+// TestChurn: 100 endpoints, then creates and deletes for four seconds (1000 and a minute in a long run). The
 // bindings are exactly what the endpoints imply, both nodes' tables exactly what
 // the bindings say, and no write was made twice.
 func TestChurn(t *testing.T) {
 	t.Parallel()
+	many, churnOps := testnet.Size(100, 1000), churnRate*testnet.Size(4, 60)
 	c := newCluster(t)
 	testnet.Must(t, c.AddNetwork("red", 100, []string{"10.1.0.0/16", "fd00:11::/64"}, ""))
 	c.start(0)

@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"slices"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -15,9 +16,10 @@ import (
 	"github.com/containernetworking/cni/pkg/types"
 
 	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/k8s/apitest"
 )
 
-var atOnce = flag.Int("at-once", 200, "how many of its 200 pods TestCNIBurst attaches at once")
+var atOnce = flag.Int("at-once", 200, "how many of its pods TestCNIBurst attaches at once")
 
 // member is a pod of a burst, on its node.
 type member struct {
@@ -83,14 +85,13 @@ func (c *cluster) detachAll(all []*member) {
 	group.Wait()
 }
 
-// 200 pods that come at once get an address each, and leave nothing when they go at
-// once.
+// 40 pods that come at once (200 in a long run) get an address each, and leave nothing when they go at once.
 func TestCNIBurst(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t)
+	c := newClusterWith(t, apitest.Options{}, "--max-ports="+strconv.Itoa(testnet.Size(40, 256)))
 	testnet.Must(t, c.AddNetwork("red", 100, []string{"10.0.0.0/16", "fd00:10::/64"}, ""))
 	c.start(0)
-	all := c.members(200)
+	all := c.members(testnet.Size(40, 200))
 	for some := range slices.Chunk(all, *atOnce) {
 		c.attachAll(some)
 	}
@@ -121,7 +122,7 @@ func TestCNIAgentIsKilled(t *testing.T) {
 	c := newCluster(t)
 	c.addRed()
 	c.start(0)
-	all := c.members(20)
+	all := c.members(testnet.Size(10, 20))
 	killed := make(chan error)
 	go func() {
 		var err error

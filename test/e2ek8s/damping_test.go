@@ -92,10 +92,10 @@ func (l *learnLab) shuttle(s host, next int) (node int, moves int) {
 
 // TestDamping: A, B, A within a second ends on A. A host that moves more than
 // five times is frozen where it is, with an Event; its owner continues forwarding,
-// the other cannot take it, until it is released by command, or by time.
+// the other cannot take it, until it is released by command.
 func TestDamping(t *testing.T) {
 	t.Parallel()
-	l := newLearnLab(t, append(patient, "--learn-freeze=20s", "--learn-move-window=2m")...)
+	l := newLearnLab(t, append(patient, "--learn-freeze=10m", "--learn-move-window=10m")...)
 	s := hostN(3)
 	l.w1.answers(s)
 	l.w1.send(s.garp(t))
@@ -142,10 +142,20 @@ func TestDamping(t *testing.T) {
 	})
 	l.wantEvent(pods[at], "Released")
 	wires[at].onFrame(func([]byte) {})
-	at, _ = l.shuttle(s, at)
+	l.shuttle(s, at) // the host moves again
+}
+
+// TestFreezeEndsByItself: a frozen host is released after --learn-freeze, and can then move.
+func TestFreezeEndsByItself(t *testing.T) {
+	t.Parallel()
+	l := newLearnLab(t, append(patient, "--learn-freeze=20s", "--learn-move-window=10m")...)
+	wires, nodes, s := []*wire{l.w1, l.w2}, []*lab.Node{l.n1, l.n2}, hostN(4)
+	l.w1.send(s.garp(t))
+	l.wantHolder(s, "node1", s.v4)
+	at, _ := l.shuttle(s, 0)
 	frozenAt := time.Now()
 	// Its owner keeps it alive; time releases it, and only time.
-	stop = wires[at].repeat(50*time.Millisecond, s.udp(t, l.c.MAC, l.c.IP4()))
+	stop := wires[at].repeat(50*time.Millisecond, s.udp(t, l.c.MAC, l.c.IP4()))
 	defer stop()
 	l.eventually(time.Minute, "the release by time", func() error {
 		if mac, ip := l.frozen(s); mac || ip {

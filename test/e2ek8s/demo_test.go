@@ -9,14 +9,13 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/lab/testnet"
-	"picot.dev/picot/k8s/apitest"
 )
 
 // TestDemo: every check of the demo holds with an API server in place of files.
 func TestDemo(t *testing.T) {
 	t.Parallel()
 	testnet.RequireRoot(t)
-	s := apitest.Start(t, apitest.Options{})
+	s := servers.Get(t)
 	out, err := exec.CommandContext(testnet.Within(t, 3*time.Minute), picot, "demo", "--kubeconfig", s.Kubeconfig, "--json").Output()
 	var r struct {
 		OK     bool

@@ -137,6 +137,7 @@ func (l *learnLab) wantUnmoved(s host) {
 // another's address and their own MAC. The addresses stay with who answers ARP and NS
 // for them: of 40 answers none is wrong (S7, S8).
 func TestPacketsTakeNoAddress(t *testing.T) {
+	t.Parallel()
 	l := newLearnLab(t)
 	w3 := l.addOpenPod("vm3")
 	a, d := l.host(l.vm1, l.w1, 40), l.host(l.vm2, l.w2, 41)
@@ -173,6 +174,7 @@ func TestPacketsTakeNoAddress(t *testing.T) {
 // packets, and ARP and NS now and then, with its device's. That is no move. When it
 // fails, the other router has MAC and addresses with its first announcement (S9).
 func TestTwoMACsOfOnePort(t *testing.T) {
+	t.Parallel()
 	l := newLearnLab(t, append(slices.Clone(patient), "--learn-refresh=1s")...)
 	v := hostN(50)
 	v.mac = net.HardwareAddr{0, 0, 0x5e, 0, 1, 0x33}
@@ -219,6 +221,7 @@ func TestTwoMACsOfOnePort(t *testing.T) {
 // TestSilentHost: a host checks its addresses when it boots and says nothing after
 // that. It is asked once it has them, and is reached (S10).
 func TestSilentHost(t *testing.T) {
+	t.Parallel()
 	l := newLearnLab(t, patient...)
 	s := hostN(60)
 	s.mac = l.deviceMAC(l.vm1)
@@ -244,6 +247,7 @@ func TestSilentHost(t *testing.T) {
 // TestFirstContact: a pod asks for a host that is learned a moment later, on its own
 // node or on another. It has the answer before it would ask again; here it never does (S11).
 func TestFirstContact(t *testing.T) {
+	t.Parallel()
 	l := newLearnLab(t, patient...)
 	c := l.newQuestioner(l.c)
 	var took []time.Duration

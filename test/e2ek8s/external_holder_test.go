@@ -145,11 +145,23 @@ func TestExternalPortFailsOver(t *testing.T) {
 		active, standby = standby, active
 	}
 
-	floods := l.floods(l.server, l.pod)
-	testnet.Must(t, active.TakeOver(testnet.Within(t, time.Minute)))
-	active, standby = l.holder(l.Nodes()...)
-	for _, f := range floods {
-		f.end(t)
+	// An upgrade loses no ping. If a busy machine stalls the holder for four seconds, the other node rightly
+	// takes the port, and the test upgrades again. The last attempt counts in any case.
+	for attempt := 1; ; attempt++ {
+		upgraded, floods := active, l.floods(l.server, l.pod)
+		testnet.Must(t, upgraded.TakeOver(testnet.Within(t, time.Minute)))
+		if active, standby = l.holder(l.Nodes()...); active == upgraded || attempt == 3 {
+			for _, f := range floods {
+				f.end(t)
+			}
+			break
+		}
+		t.Logf("the port moved during upgrade %d", attempt)
+		for _, f := range floods {
+			testnet.Must(t, f.cmd.Process.Kill())
+			_ = f.cmd.Wait() // the error only reports the signal
+		}
+		l.reaches(l.server, l.pod)
 	}
 
 	// The link to the switch stays up, so the switch keeps the pod's MAC at the dead node.

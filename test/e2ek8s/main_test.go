@@ -4,10 +4,12 @@ package e2ek8s
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"reflect"
 	"regexp"
 	"strconv"
 	"strings"
@@ -30,9 +32,13 @@ import (
 // pluginDir, under the name by which runtimes call it.
 var picot, pluginDir string
 
+// servers lends an API server to each test that needs no special one.
+var servers = apitest.Pool{Options: apitest.Options{AuditPolicy: auditPolicy}}
+
 func TestMain(m *testing.M) { os.Exit(run(m)) }
 
 func run(m *testing.M) int {
+	defer servers.Close()
 	// A virtual machine of test/lab/vm is too slow to compile. The tests that it runs need no plugin.
 	if picot = os.Getenv("PICOT_BINARY"); picot != "" {
 		return m.Run()
@@ -43,22 +49,34 @@ func run(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
-	picot, pluginDir = filepath.Join(dir, "picot"), filepath.Join(dir, "cni")
-	for file, source := range map[string]string{picot: "../../cmd/picot", filepath.Join(pluginDir, "picot"): "../../cmd/picot-cni"} {
-		if out, err := exec.Command("go", "build", "-o", file, source).CombinedOutput(); err != nil {
-			fmt.Fprintf(os.Stderr, "building %s: %v\n%s", source, err, out)
-			return 1
-		}
+	if err := buildPrograms(dir); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
+	return m.Run()
+}
+
+// buildPrograms puts picot and the CNI plugins into dir, and sets picot and pluginDir.
+func buildPrograms(dir string) (err error) {
+	if picot, err = testnet.Build(dir, "picot"); err != nil {
+		return err
+	}
+	plugin, err := testnet.Build(dir, "picot-cni")
+	if err != nil {
+		return err
+	}
+	pluginDir = filepath.Join(dir, "cni")
+	if err := errors.Join(os.Mkdir(pluginDir, 0o755), os.Rename(plugin, filepath.Join(pluginDir, "picot"))); err != nil {
+		return err
 	}
 	// Reference plugins, for chains and addresses.
 	reference := exec.Command("go", "build", "-modfile=../../scripts/tools/go.mod", "-o", pluginDir,
 		"github.com/containernetworking/plugins/plugins/main/ptp", "github.com/containernetworking/plugins/plugins/ipam/host-local",
 		"github.com/containernetworking/plugins/plugins/main/host-device")
 	if out, err := reference.CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "building the reference CNI plugins: %v\n%s", err, out)
-		return 1
+		return fmt.Errorf("build the reference CNI plugins: %w\n%s", err, out)
 	}
-	return m.Run()
+	return nil
 }
 
 // cluster is an API server and two nodes whose agents follow it, each with the
@@ -69,7 +87,7 @@ type cluster struct {
 	server *apitest.Server
 	way    ways           // to the server, for all but api
 	api    *client.Client // the administrator's
-	audit  string         // the server's log of writes to picot's kinds
+	dir    string         // the directory of the kubeconfig files
 	n1, n2 *lab.Node
 }
 
@@ -88,6 +106,7 @@ func (w ways) Restore() {
 	}
 }
 
+// auditPolicy makes a server log the writes to picot's kinds.
 const auditPolicy = `apiVersion: audit.k8s.io/v1
 kind: Policy
 omitStages: [RequestReceived]
@@ -120,15 +139,16 @@ func newClusterOn(t *testing.T, underlay lab.Options, o apitest.Options, args ..
 	t.Helper()
 	testnet.RequireRoot(t)
 	testnet.RequireTool(t, "ping")
-	dir := t.TempDir()
-	policy := filepath.Join(dir, "policy.yaml")
-	testnet.Must(t, os.WriteFile(policy, []byte(auditPolicy), 0o600))
-	c := &cluster{t: t, audit: filepath.Join(dir, "audit.log")}
-	o.Args = append(o.Args, "--audit-policy-file="+policy, "--audit-log-path="+c.audit)
-	c.server = apitest.Start(t, o)
+	c := &cluster{t: t, dir: t.TempDir()}
+	if reflect.ValueOf(o).IsZero() {
+		c.server = servers.Get(t)
+	} else {
+		o.AuditPolicy = auditPolicy
+		c.server = apitest.Start(t, o)
+	}
 	c.api = c.server.Client(t)
 	c.way = ways{c.server.Proxy(t)}
-	admin := filepath.Join(dir, "admin.kubeconfig")
+	admin := filepath.Join(c.dir, "admin.kubeconfig")
 	writeKubeconfig(t, admin, c.way[0].Config(c.server.Config()))
 	store, err := labstore.New(admin)
 	testnet.Must(t, err)
@@ -154,7 +174,7 @@ func newClusterOn(t *testing.T, underlay lab.Options, o apitest.Options, args ..
 func (c *cluster) addNode(o lab.NodeOptions) *lab.Node {
 	c.t.Helper()
 	o.Name = fmt.Sprintf("node%d", len(c.Nodes())+1)
-	o.Kubeconfig = filepath.Join(filepath.Dir(c.audit), o.Name+".kubeconfig")
+	o.Kubeconfig = filepath.Join(c.dir, o.Name+".kubeconfig")
 	own := c.server.Proxy(c.t)
 	c.way = append(c.way, own)
 	writeKubeconfig(c.t, o.Kubeconfig, own.Config(c.server.AgentConfig(c.t, o.Name)))

@@ -213,7 +213,7 @@ type write struct {
 // writes are what the agents wrote so far.
 func (c *cluster) writes() []write {
 	c.t.Helper()
-	f, err := os.Open(c.audit)
+	f, err := os.Open(c.server.AuditLog)
 	testnet.Must(c.t, err)
 	defer f.Close()
 	var out []write

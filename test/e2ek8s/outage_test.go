@@ -16,9 +16,6 @@ import (
 	"picot.dev/picot/internal/lab/testnet"
 )
 
-// outage is how long the API server is away.
-const outage = 60 * time.Second
-
 // TestServerAway: the API server is killed under floods of pings and comes back.
 // No ping is lost, no binding is lost, doubled or written again, and what changes
 // afterwards is carried.
@@ -33,7 +30,7 @@ func TestServerAway(t *testing.T) {
 	floods := c.floods(a, pods[1], pods[2])
 	before, written := c.stored(), len(c.writes())
 	c.server.Kill(t)
-	time.Sleep(outage) // the span is the test
+	time.Sleep(testnet.Size(15*time.Second, time.Minute)) // the span is the test
 	for _, n := range c.Nodes() {
 		if s, err := n.Status(testnet.Within(t, 10*time.Second)); err != nil || !s.Ready || len(s.Ports) != 2 {
 			t.Errorf("%s while the server is away: ready %t, %d ports, %v", n.Name, s.Ready, len(s.Ports), err)

@@ -21,9 +21,8 @@ var errGone = errors.New("it is not there")
 
 const (
 	quota     = 16 << 20
-	nearly    = 768 << 10        // of the quota, left for the endpoints
-	fullFor   = 20 * time.Second // how long etcd stays full
-	queueable = 20               // keys a node may have queued for an endpoint, at most: there are 4
+	nearly    = 768 << 10 // of the quota, left for the endpoints
+	queueable = 20        // keys a node may have queued for an endpoint, at most: there are 4
 )
 
 // TestEtcdFull: etcd runs out of a quota of 16 MiB while endpoints are being
@@ -63,7 +62,7 @@ func TestEtcdFull(t *testing.T) {
 	}
 	// Something that every agent wants to write down: a device goes.
 	testnet.Must(t, c.n2.DelDevice(testnet.Within(t, 10*time.Second), pods[3].Device))
-	for end := time.Now().Add(fullFor); time.Now().Before(end); time.Sleep(time.Second) {
+	for end := time.Now().Add(testnet.Size(5*time.Second, 20*time.Second)); time.Now().Before(end); time.Sleep(time.Second) {
 		for _, n := range c.Nodes() {
 			s, err := n.Status(testnet.Within(t, 10*time.Second))
 			switch {
@@ -74,10 +73,8 @@ func TestEtcdFull(t *testing.T) {
 			}
 		}
 	}
+	testnet.Until(t, "etcd to refuse a write of an agent", func() bool { return c.unwritten() > 0 })
 	refused := c.unwritten()
-	if refused == 0 {
-		t.Error("no write of an agent was refused: the test tests nothing")
-	}
 	for _, n := range c.Nodes() {
 		testnet.Must(t, c.knows(n, pods[0].MAC, true))
 		testnet.Must(t, c.knows(n, pods[2].MAC, true))
