@@ -141,10 +141,11 @@ func (n *Node) build() error {
 	if err := n.joinUnderlay(); err != nil {
 		return err
 	}
-	return n.writeSRv6Node()
+	return n.WriteSRv6Node()
 }
 
-func (n *Node) writeSRv6Node() error {
+// WriteSRv6Node writes the node's SRv6Node as the manifest node-NAME. AddNode has done that already.
+func (n *Node) WriteSRv6Node() error {
 	o := n.lab.options
 	spec := []string{fmt.Sprintf("locator: %q", n.Locator)}
 	if o.Transport != model.Native || o.Discover {

@@ -30,6 +30,7 @@ import (
 type fault struct {
 	name string
 	of   string // two faults of the same thing do not overlap
+	harm harm
 	do   func() (undo func())
 }
 
@@ -50,6 +51,26 @@ func (c *campaign) sh(where testnet.Commander, script string) string {
 	return out
 }
 
+// afterwards returns an undo function that calls f only when all other faults are over.
+func (c *campaign) afterwards(f func()) (undo func()) {
+	return func() { c.pending = append(c.pending, f) }
+}
+
+// wantDriver waits until the ports of a network have the driver for this value of spec.offloads.
+func (c *campaign) wantDriver(network string, offloads bool) {
+	for _, n := range c.members() {
+		_, err := n.WaitStatus(c.t.Context(), func(s status.Status) error {
+			for _, p := range s.Ports {
+				if p.Network == network && (p.Driver == status.DriverPacket) != offloads {
+					return fmt.Errorf("%s has the driver %q", p.Device, p.Driver)
+				}
+			}
+			return nil
+		})
+		testnet.Must(c.t, err)
+	}
+}
+
 // unblockAll is the command that lets the router forward every protocol.
 const unblockAll = "nft flush set ip6 faults blocked"
 
@@ -67,8 +88,8 @@ func (c *campaign) blocked(protocol string) func() func() {
 
 // plug is the command that gives the pod a new device.
 func (p *witness) plug(device string) string {
-	return fmt.Sprintf("ip link add %s mtu 1446 type veth peer name eth0 netns %s address %s mtu 1446; nsenter --net=%s ip link set eth0 up",
-		device, filepath.Base(p.Netns()), p.MAC, p.Netns())
+	return fmt.Sprintf("ip link add %s %s type veth peer name eth0 netns %s address %s %[2]s; nsenter --net=%[5]s ip link set eth0 up",
+		device, "mtu 1446 numtxqueues 1 numrxqueues 1", filepath.Base(p.Netns()), p.MAC, p.Netns())
 }
 
 // churn is what happens to pods on a healthy node.
@@ -76,12 +97,15 @@ func (c *campaign) churn(p *witness) []fault {
 	n, set := p.Node, "ip link set "+p.Device
 	inPod := "nsenter --net=" + p.Netns() + " ip link set eth0"
 	return []fault{
-		{"device deleted", p.Name, c.shell(n, "ip link del "+p.Device, p.plug(p.Device))},
-		{"pod's device down", p.Name, c.shell(n, inPod+" down", inPod+" up")},
-		{"MTU of the port lowered", p.Name, c.shell(n, set+" mtu 1300", set+" mtu 1446")},
-		{"endpoint deleted", "API server", func() func() {
+		{"device deleted", p.Name, atPod(p).uncounted(1), c.shell(n, "ip link del "+p.Device, p.plug(p.Device))},
+		{"pod's device down", p.Name, atPod(p), c.shell(n, inPod+" down", inPod+" up")},
+		{"MTU of the port lowered", p.Name, atPod(p), c.shell(n, set+" mtu 1300", set+" mtu 1446")},
+		{"endpoint deleted", "API server", atPod(p).uncounted(1), func() func() {
 			testnet.Must(c.t, p.RemoveEndpoint())
-			return func() { c.deleted = append(c.deleted, p) } // it goes only when its agent runs
+			return c.afterwards(func() { // the endpoint goes only when its agent runs
+				c.wantGone(p.Name)
+				testnet.Must(c.t, p.WriteEndpoint())
+			})
 		}},
 	}
 }
@@ -99,53 +123,54 @@ func (c *campaign) faults(p *witness) []fault {
 			return func() { testnet.Must(c.t, unix.Prlimit(pid, resource, &old, nil)) }
 		}
 	}
-	other := c.n1
-	if n == c.n1 {
-		other = c.n2
-	}
 	way := c.way[1+slices.Index(c.Nodes(), n)]
 	answers := func(status int) fault {
-		return fault{fmt.Sprint("API server answers ", status), "API server", func() func() { way.Fail(status); return func() { way.Fail(0) } }}
+		return fault{fmt.Sprint("API server answers ", status), "API server", harm{}, func() func() { way.Fail(status); return func() { way.Fail(0) } }}
 	}
-	// What a routing daemon does.
-	routes := fmt.Sprintf("ip route replace 2001:db8:f::/48 via %s; ip route replace %s via %[1]s", n.Router, other.Locator)
+	routes := c.routesOf(n)
 	router := "nsenter --net=" + c.UnderlayNetns() + " ip "
 	mac := strings.Fields(c.sh(n, "ip -br link show up0"))[2]
 	return append(c.churn(p), []fault{
-		{"device renamed", p.Name, c.shell(n, set+" name x"+p.Name, "ip link set x"+p.Name+" name "+p.Device)},
-		{"device moved", p.Name, c.shell(n, set+" netns "+filepath.Base(c.UnderlayNetns()), router+"link set "+p.Device+" netns "+filepath.Base(n.Netns()))},
-		{"foreign XDP program", p.Name, func() func() { return c.foreignProgram(p) }},
-		{"pins deleted", p.Name, func() func() {
+		{"device renamed", p.Name, atPod(p).uncounted(1), c.shell(n, set+" name x"+p.Name, "ip link set x"+p.Name+" name "+p.Device)},
+		{"device moved", p.Name, atPod(p).uncounted(1), c.shell(n, set+" netns "+filepath.Base(c.UnderlayNetns()),
+			// No agent can restore the settings of a device that has left the node.
+			router+"link set "+p.Device+" promisc off arp on group default; "+router+"link set "+p.Device+" netns "+filepath.Base(n.Netns()))},
+		{"foreign XDP program", p.Name, atPod(p).uncounted(1), func() func() { return c.foreignProgram(p) }},
+		{"pins deleted", p.Name, harm{}, func() func() {
 			_ = os.RemoveAll(filepath.Join(c.BPFFS(), n.Name, p.Device)) // the agent restores them meanwhile
 			return func() {}
 		}},
-		{"port driver changed", "API server", func() func() {
+		{"port driver changed", "API server", inNetwork(p.network).uncounted(2), func() func() {
 			c.writeNetwork(p.network, !c.hasOffloads(p.network))
-			return func() { c.writeNetwork(p.network, c.hasOffloads(p.network)) }
+			return c.afterwards(func() { // without the wait, a slow agent could change the driver in the next quiet phase
+				c.wantDriver(p.network, !c.hasOffloads(p.network))
+				c.writeNetwork(p.network, c.hasOffloads(p.network))
+				c.wantDriver(p.network, c.hasOffloads(p.network))
+			})
 		}},
-		{"uplink down", uplink, c.shell(n, "ip link set up0 down", "ip link set up0 up; "+routes)},
-		{"MTU of the uplink lowered", uplink, c.shell(n, "ip link set up0 mtu 1400", fmt.Sprint("ip link set up0 mtu ", 1500+model.UDPOverhead6))},
-		{"next header 143 blocked", "router", c.blocked("143")},
-		{"UDP blocked", "router", c.blocked("udp")},
-		{"MAC of the uplink changed", uplink, c.shell(n, "ip link set up0 address 02:ff:00:00:00:01", "ip link set up0 address "+mac+"; "+router+"neigh flush all")},
-		{"route deleted", uplink, c.shell(n, "ip route del "+other.Locator.String()+" via "+n.Router.String(), routes)},
-		{"neighbour deleted", uplink, c.shell(n, "ip neigh del "+n.Router.String()+" dev up0", "")},
-		{"picot's routes deleted", uplink, c.shell(n, "ip -6 route flush table all type unreachable || true", "")},
-		{"agent killed", agent, func() func() { testnet.Must(c.t, n.Kill()); return start }},
-		{"agent ended", agent, func() func() { testnet.Must(c.t, n.Stop(c.t.Context())); return start }},
-		{"agent stopped", agent, func() func() { return testnet.Pause(c.t, n.PID()) }},
-		{"netlink overflows", agent, func() func() { return c.overflow(n) }},
-		{"ten more agents", agent, func() func() { return c.crowd(n) }},
-		{"agent upgraded", agent, func() func() {
+		{"uplink down", uplink, atUplink(n).uncounted(1), c.shell(n, "ip link set up0 down", "ip link set up0 up; "+routes)},
+		{"MTU of the uplink lowered", uplink, atUplink(n), c.shell(n, "ip link set up0 mtu 1400", fmt.Sprint("ip link set up0 mtu ", 1500+model.UDPOverhead6))},
+		{"next header 143 blocked", "router", atRouter(), c.blocked("143")},
+		{"UDP blocked", "router", atRouter(), c.blocked("udp")},
+		{"MAC of the uplink changed", uplink, atUplink(n), c.shell(n, "ip link set up0 address 02:ff:00:00:00:01", "ip link set up0 address "+mac+"; "+router+"neigh flush all")},
+		{"route deleted", uplink, atUplink(n), c.shell(n, "ip route del "+c.other(n).Locator.String()+" via "+n.Router.String(), routes)},
+		{"neighbour deleted", uplink, atUplink(n), c.shell(n, "ip neigh del "+n.Router.String()+" dev up0", "")},
+		{"picot's routes deleted", uplink, harm{}, c.shell(n, "ip -6 route flush table all type unreachable || true", "")},
+		{"agent killed", agent, atNode(n).uncounted(1), func() func() { testnet.Must(c.t, n.Kill()); return start }},
+		{"agent ended", agent, atNode(n).uncounted(1), func() func() { testnet.Must(c.t, n.Stop(c.t.Context())); return start }},
+		{"agent stopped", agent, harm{}, func() func() { return testnet.Pause(c.t, n.PID()) }},
+		{"netlink overflows", agent, harm{}, func() func() { return c.overflow(n) }},
+		{"ten more agents", agent, harm{}, func() func() { return c.crowd(n) }},
+		{"agent upgraded", agent, harm{}, func() func() {
 			done, ctx := make(chan error, 1), testnet.Within(c.t, time.Minute)
 			go func() { done <- n.TakeOver(ctx) }()
 			return func() { c.upgrades = append(c.upgrades, done) } // it may wait for the API server
 		}},
-		{"no file descriptors", agent, limit(unix.RLIMIT_NOFILE)},
-		{"log and checkpoint cannot grow", agent, limit(unix.RLIMIT_FSIZE)},
-		{"API server unreachable", "API server", func() func() { c.way.Cut(); return c.way.Restore }},
-		{"API server stopped", "API server", func() func() { return testnet.Pause(c.t, c.server.PID) }},
-		{"API server slow", "API server", func() func() { way.Delay(500 * time.Millisecond); return func() { way.Delay(0) } }},
+		{"no file descriptors", agent, harm{}, limit(unix.RLIMIT_NOFILE)},
+		{"log and checkpoint cannot grow", agent, harm{}, limit(unix.RLIMIT_FSIZE)},
+		{"API server unreachable", "API server", harm{}, func() func() { c.way.Cut(); return c.way.Restore }},
+		{"API server stopped", "API server", harm{}, func() func() { return testnet.Pause(c.t, c.server.PID) }},
+		{"API server slow", "API server", harm{}, func() func() { way.Delay(500 * time.Millisecond); return func() { way.Delay(0) } }},
 		answers(http.StatusGone), answers(http.StatusTooManyRequests), answers(http.StatusInternalServerError),
 	}...)
 }
@@ -159,14 +184,14 @@ func (c *campaign) rareFaults(p *witness) []fault {
 		c.server.Restart(c.t)
 	}
 	return []fault{
-		{"agent stopped for 30 s", agent, func() func() {
+		{"agent stopped for 30 s", agent, atNode(n), func() func() {
 			thaw, over := testnet.Pause(c.t, n.PID()), time.After(30*time.Second)
 			return func() { <-over; thaw() }
 		}},
-		{"worker stalled", agent, func() func() { return c.stall(n) }},
-		{"memory limit", agent, func() func() { return c.limitMemory(n) }},
-		{"API server killed", "API server", func() func() { c.server.Kill(c.t); return func() { c.server.Restart(c.t) } }},
-		{"etcd restored", "API server", func() func() { offline(c.server.Backup); return func() { offline(c.server.Restore) } }},
+		{"worker stalled", agent, atNode(n), func() func() { return c.stall(n) }},
+		{"memory limit", agent, atNode(n).uncounted(1), func() func() { return c.limitMemory(n) }},
+		{"API server killed", "API server", harm{}, func() func() { c.server.Kill(c.t); return func() { c.server.Restart(c.t) } }},
+		{"etcd restored", "API server", harm{}, func() func() { offline(c.server.Backup); return func() { offline(c.server.Restore) } }},
 	}
 }
 
@@ -176,6 +201,7 @@ func (c *campaign) overflow(n *lab.Node) (undo func()) {
 	c.sh(n, `dropped() { awk '{ sum += $9 } END { print sum }' /proc/net/netlink; }
 		before=$(dropped)
 		for i in $(seq 2000); do echo "link set lo alias a$i"; done | ip -batch -
+		ip link set lo alias ""
 		test "$(dropped)" -gt "$before"`)
 	return undo
 }

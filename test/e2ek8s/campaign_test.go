@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -30,43 +29,72 @@ var (
 // campaign is a cluster under tagged traffic, in which faults come and go (docs/reliability.md).
 type campaign struct {
 	*cluster
-	pods   []*witness
-	steady int // how many of the last pods get no faults
-	ledger ledger
-	kernel map[*lab.Node]string // as it was before the first fault
-	count  map[string]int       // of faults by name
+	visitor *lab.Node // a third node, which joins and leaves the cluster
+	pods    []*witness
+	targets []*witness // the pods that get faults
+	ledger  ledger
+	// The state of each node's kernel before picot ran there, and before the first fault.
+	pristine, kernel map[*lab.Node][]string
+	count            map[string]int // of faults by name
+	lost             loss
 	// transport is the transport that the agents use when a schedule begins.
 	transport model.Transport
 
 	// What a schedule ends with.
-	deleted  []*witness
 	upgrades []chan error
+	pending  []func()
 }
 
 // newCampaign has two networks with the same MACs and addresses, and two segments that may not reach each other.
 func newCampaign(t *testing.T) *campaign {
 	underlay := lab.Options{Transport: model.Auto, ExtraMTU: model.UDPOverhead6}
-	testnet.RequireTool(t, "nft")
-	c := &campaign{kernel: map[*lab.Node]string{}, count: map[string]int{},
-		cluster: newClusterOn(t, underlay, apitest.Options{}, "--workers=2", "--max-ports=8", "--refresh=2s", "--sweep-grace=1s")}
-	for i, network := range []string{"red", "blue"} {
-		c.writeNetwork(network, c.hasOffloads(network))
-		for k, name := range []string{"a", "b", "c", "d", "e"}[:5-2*i] {
-			w := &witness{network: network, segment: 7 + k/3}
-			w.Pod = c.addPod(c.Nodes()[(i+k)%2], name, func(o *lab.PodOptions) { o.Name, o.Network, o.Segment = network+"-"+name, network, w.segment })
-			c.pods = append(c.pods, w)
-		}
+	testnet.RequireTool(t, "nft", "ethtool")
+	args := []string{"--workers=2", "--max-ports=8", "--refresh=2s", "--sweep-grace=1s"}
+	c := &campaign{pristine: map[*lab.Node][]string{}, kernel: map[*lab.Node][]string{}, count: map[string]int{},
+		cluster: newClusterOn(t, underlay, apitest.Options{}, args...)}
+	c.visitor = c.addNode(lab.NodeOptions{Args: args})
+	testnet.Must(t, c.RemoveManifest("node-"+c.visitor.Name))
+	c.ledger.absent, c.ledger.refused = c.visitor, drops{}
+	c.addWitnesses()
+	c.sh(c.Underlay(), "nft 'table ip6 faults { set blocked { type inet_proto; }; chain forward { type filter hook forward priority 0; meta l4proto @blocked counter drop; }; }'")
+	for _, n := range c.members() {
+		c.sh(c.Underlay(), "ip address add "+visitorHop(n)+"/64 nodad dev "+n.RouterIf)
+		c.sh(n, c.routesOf(n))
 	}
-	c.start(4)
-	c.sh(c.Underlay(), "nft 'table ip6 faults { set blocked { type inet_proto; }; chain forward { type filter hook forward priority 0; meta l4proto @blocked drop; }; }'")
-	c.useTransport(model.Native)
 	for _, n := range c.Nodes() {
-		c.sh(n, "sysctl -w net.ipv6.conf.up0.keep_addr_on_down=1")
+		// Without segmentation offload, a packet that the kernel counts as dropped is one frame.
+		c.sh(n, "sysctl -w net.ipv6.conf.up0.keep_addr_on_down=1; ip link set up0 gso_max_segs 1")
+		c.pristine[n] = c.kernelOf(n)
+	}
+	testnet.Must(t, c.n1.Start(t.Context()), c.n2.Start(t.Context()))
+	c.useTransport(model.Native)
+	c.startTraffic()
+	c.wantObjects()
+	c.wantTraffic()
+	for _, n := range c.members() {
 		c.kernel[n] = c.kernelOf(n)
 	}
-	c.startTraffic()
-	c.settle()
 	return c
+}
+
+// addWitnesses adds the networks and their pods. Equal MACs are on the same node and in the same segment, so a node
+// that looks up a frame in the wrong network delivers it to a wrong pod. Only the two pods "e" are on different nodes,
+// so that such a lookup on the sending node also has an effect.
+func (c *campaign) addWitnesses() {
+	for i, network := range []string{"red", "blue"} {
+		c.writeNetwork(network, c.hasOffloads(network))
+		for _, at := range []struct {
+			name    string
+			node    *lab.Node
+			segment int
+		}{{"a", c.n1, 7}, {"b", c.n2, 7}, {"c", c.n1, 7}, {"d", c.n2, 8}, {"e", c.Nodes()[i], 8}, {"f", c.visitor, 8}} {
+			pod := c.addPod(at.node, at.name, func(o *lab.PodOptions) {
+				o.Name, o.Network, o.Segment, o.NoEndpoint = network+"-"+at.name, network, at.segment, at.node == c.visitor
+			})
+			c.pods = append(c.pods, &witness{Pod: pod, network: network, segment: at.segment})
+		}
+	}
+	c.targets = c.podsOf(c.n1, c.n2)
 }
 
 // hasOffloads reports whether a network has spec.offloads between the schedules. The pods of blue use the port
@@ -75,35 +103,40 @@ func (c *campaign) hasOffloads(network string) bool { return network == "blue" |
 
 func (c *campaign) writeNetwork(network string, offloads bool) {
 	testnet.Must(c.t, c.AddNetwork(network, map[string]int{"red": 100, "blue": 101}[network], []string{"10.0.0.0/24", "fd00:10::/64"},
-		fmt.Sprint("isolation: {default: allow, rules: [{from: [7], to: [8]}, {from: [8], to: [7]}]}\noffloads: ", offloads)))
+		fmt.Sprint("gateway: {addresses: ['fd00:10::1'], mac: '"+campaignGateway+"'}\n",
+			"isolation: {default: allow, rules: [{from: [7], to: [8]}, {from: [8], to: [7]}]}\noffloads: ", offloads)))
 }
 
-// useTransport waits until both agents use a transport. For UDP, the router blocks native SRv6 until the next
+// useTransport waits until all agents use a transport. For UDP, the router blocks native SRv6 until the next
 // call.
 func (c *campaign) useTransport(transport model.Transport) {
 	c.sh(c.Underlay(), unblockAll)
 	if transport == model.UDP {
 		c.sh(c.Underlay(), block("143"))
 	}
-	c.uses(c.n1, map[string]model.Transport{c.n2.Name: transport})
-	c.uses(c.n2, map[string]model.Transport{c.n1.Name: transport})
+	for _, n := range c.members() {
+		want := map[string]model.Transport{}
+		for _, peer := range c.members() {
+			want[peer.Name] = transport
+		}
+		delete(want, n.Name)
+		c.uses(n, want)
+	}
 	c.transport = transport
 }
 
-// kernelOf lists a node's routes, rules and pins. Link-local addresses change with the MAC.
-func (c *campaign) kernelOf(n *lab.Node) string {
-	return c.sh(n, "(ip -6 route show table all | grep -v fe80::; ip -6 rule; cd "+c.BPFFS()+"; find "+n.Name+") | sort")
-}
-
-// schedule has two to four faults overlap, undoes them in another order, and waits for the oracle.
-// The seed decides on the faults and the pauses between them.
-func (c *campaign) schedule(seed int, first, choices func(*witness) []fault) {
+// schedule has two to four faults overlap, undoes them in another order, and checks the result. The seed decides on
+// the faults and the pauses between them. If visit is not nil, it makes the visitor join or leave meanwhile.
+func (c *campaign) schedule(seed int, first, choices func(*witness) []fault, visit func()) {
 	r := rand.New(rand.NewPCG(uint64(seed), 0))
 	pause := func() { time.Sleep(time.Duration(r.ExpFloat64() * float64(150*time.Millisecond))) }
+	counters := c.readDrops()
+	firstRound := c.ledger.nextRound()
 	var undos []func()
+	var harms []harm
 	broken := map[string]bool{}
 	for want := 2 + r.IntN(3); len(undos) < want; {
-		p := c.pods[r.IntN(len(c.pods)-c.steady)]
+		p := c.targets[r.IntN(len(c.targets))]
 		all := choices(p)
 		if len(undos) == 0 {
 			all = first(p)
@@ -112,8 +145,16 @@ func (c *campaign) schedule(seed int, first, choices func(*witness) []fault) {
 			c.t.Logf("seed %d, %s: %s (%s on %s)", seed, c.transport, f.name, p.Name, p.Node.Name)
 			broken[f.of] = true
 			c.count[f.name]++
-			undos = append(undos, f.do())
+			undos, harms = append(undos, f.do()), append(harms, f.harm)
 			pause()
+		}
+	}
+	if visit != nil {
+		harms = append(harms, atNode(c.visitor).uncounted(1))
+		if broken["API server"] {
+			c.pending = append(c.pending, visit)
+		} else {
+			visit()
 		}
 	}
 	for _, i := range r.Perm(len(undos)) {
@@ -123,36 +164,35 @@ func (c *campaign) schedule(seed int, first, choices func(*witness) []fault) {
 	for _, done := range c.upgrades {
 		testnet.Must(c.t, <-done)
 	}
-	for _, p := range c.deleted {
-		c.wantGone(p.Name)
-		testnet.Must(c.t, p.WriteEndpoint())
+	for _, f := range c.pending {
+		f()
 	}
-	c.upgrades, c.deleted = nil, nil
-	c.settle()
+	c.upgrades, c.pending = nil, nil
+	c.wantObjects()
+	for _, n := range []*lab.Node{c.n1, c.n2} {
+		c.eventually(20*time.Second, "the kernel of "+n.Name, func() error { return c.checkKernel(n) })
+	}
+	c.wantLossExplained(firstRound, c.wantTraffic(), counters, harms)
+	c.quietPhase(4 * fewLengths)
 }
 
-// settle is the oracle: objects, tables, kernel and traffic have to become what the pods imply.
-func (c *campaign) settle() {
-	c.eventually(time.Minute, "the oracle", func() error { return errors.Join(c.checkNode(c.n1), c.checkNode(c.n2)) })
-	c.eventually(time.Minute, "the bindings", func() error {
+// wantObjects waits until the agents' tables and the bindings in the API server are what the pods imply.
+func (c *campaign) wantObjects() {
+	for _, n := range c.members() {
+		c.eventually(20*time.Second, "the agent of "+n.Name, func() error { return c.checkNode(n) })
+	}
+	c.eventually(20*time.Second, "the bindings", func() error {
 		var got, want []string
 		for _, b := range c.stored() {
 			got = append(got, fmt.Sprintln(b.Network, b.Key, b.Node, b.Endpoint.Name))
 		}
-		for _, p := range c.pods {
+		for _, p := range c.podsOf(c.members()...) {
 			for _, key := range []any{p.MAC, p.IP4(), p.IP6()} {
 				want = append(want, fmt.Sprintln(p.network, key, p.Node.Name, p.Name))
 			}
 		}
-		return sameSet(got, want)
+		return changed(want, got)
 	})
-	c.wantTraffic()
-}
-
-func sameSet(got, want []string) error {
-	slices.Sort(got)
-	slices.Sort(want)
-	return differ(got, want)
 }
 
 func (c *campaign) checkNode(n *lab.Node) error {
@@ -166,54 +206,74 @@ func (c *campaign) checkNode(n *lab.Node) error {
 	if f := s.Frames; f.Free+f.Fill != f.Total { // holds between two rounds of traffic
 		return fmt.Errorf("%s: chunks are missing: %+v", n.Name, f)
 	}
-	if now := c.kernelOf(n); now != c.kernel[n] {
-		return fmt.Errorf("%s has\n%sand had\n%s", n.Name, now, c.kernel[n])
-	}
 	tables, err := c.tables(n)
 	var got, want []string
+	for _, peer := range s.Nodes {
+		got = append(got, peer.Node)
+	}
+	for _, peer := range c.members() {
+		if peer != n {
+			want = append(want, peer.Name)
+		}
+	}
 	for _, e := range tables.FDB {
-		got = append(got, fmt.Sprintln(e.Network, e.MAC, e.Where, e.Segment))
+		if e.MAC != campaignGateway {
+			got = append(got, fmt.Sprintln(e.Network, e.MAC, e.Where, e.Segment))
+		}
 	}
 	for _, e := range tables.Neighbors {
-		if !strings.HasPrefix(e.IP, "fe80:") {
+		if !strings.HasPrefix(e.IP, "fe80:") && !e.Gateway {
 			got = append(got, fmt.Sprintln(e.Network, e.IP, e.MAC))
 		}
 	}
-	for _, p := range c.pods {
+	for _, p := range c.podsOf(c.members()...) {
 		where := p.Node.Name
 		if p.Node == n {
 			where = p.Device
 		}
 		want = append(want, fmt.Sprintln(p.network, p.MAC, where, p.segment), fmt.Sprintln(p.network, p.IP4(), p.MAC), fmt.Sprintln(p.network, p.IP6(), p.MAC))
 	}
-	return errors.Join(err, sameSet(got, want))
+	return errors.Join(err, changed(want, got))
 }
 
-func (c *campaign) report(schedules int) {
+// finish removes picot from all nodes, and logs the totals.
+func (c *campaign) finish(schedules int) {
+	for _, n := range c.members() {
+		c.uninstall(n)
+	}
+	testnet.Must(c.t, c.complete(0, 0))
 	c.ledger.Lock()
 	defer c.ledger.Unlock()
-	c.t.Logf("%d schedules, %d frames checked, %d wrong; faults: %v", schedules, c.ledger.delivered, len(c.ledger.wrong), c.count)
+	c.t.Logf("%d schedules, %d frames arrived, missing: %+v; faults: %v", schedules, c.ledger.delivered, c.lost, c.count)
 }
 
-// After overlapping faults the agents restore everything by themselves, and meanwhile deliver no frame
-// to the wrong pod.
+// After overlapping faults the agents restore everything by themselves. Meanwhile they deliver no frame to the wrong
+// pod, and lose none without a reason.
 func TestCampaign(t *testing.T) {
 	t.Parallel()
 	c := newCampaign(t)
+	c.quietPhase(allLengths)
 	for seed := *firstSeed; seed < *firstSeed+*schedules; seed++ {
 		// Runs of schedules alternate between the transports. The runs are long, because the agents wait
 		// before they return to native SRv6. The default seeds, 0 to 4, cover both transports.
 		transport := []model.Transport{model.Native, model.UDP}[(seed+22)/25%2]
 		if transport != c.transport {
 			c.useTransport(transport)
+			c.wantTraffic()
+			c.quietPhase(allLengths)
+		}
+		// The visitor is in the cluster after two of every four schedules.
+		var visit func()
+		if absent := c.ledger.absent != nil; absent != (seed%4 < 2) {
+			visit = map[bool]func(){true: c.join, false: c.leave}[absent]
 		}
 		first := c.faults
 		if seed%10 == 9 {
 			first = c.rareFaults
 		}
-		c.schedule(seed, first, c.faults)
+		c.schedule(seed, first, c.faults, visit)
 	}
-	c.report(*schedules)
+	c.finish(*schedules)
 }
 
 // usage is what an agent holds; RSS in MiB.
@@ -236,19 +296,20 @@ func (c *campaign) usageOf(n *lab.Node) (u usage) {
 func TestSoak(t *testing.T) {
 	t.Parallel()
 	c := newCampaign(t)
-	c.steady = 3
-	wantNoLoss := c.mixedTraffic(c.pods[len(c.pods)-c.steady:])
+	red, blue := c.targets[:5], c.targets[5:]
+	c.targets = red
+	stop := c.mixedTraffic(blue[:3]) // the pods of one segment
 	seed := 0
 	run := func(d time.Duration) {
 		for end := time.Now().Add(d); time.Now().Before(end); seed++ {
-			c.schedule(seed, c.churn, c.churn)
+			c.schedule(seed, c.churn, c.churn, nil)
 		}
 	}
 	run(*soakFor / 10)
 	before := []usage{c.usageOf(c.n1), c.usageOf(c.n2)}
 	run(*soakFor * 9 / 10)
-	wantNoLoss()
-	for i, n := range c.Nodes() {
+	stop()
+	for i, n := range c.members() {
 		c.eventually(time.Minute, n.Name+" to hold no more than before", func() error {
 			// The margins are for garbage, and for the watches of an agent that became the leader.
 			was, is := before[i], c.usageOf(n)
@@ -259,5 +320,5 @@ func TestSoak(t *testing.T) {
 			return nil
 		})
 	}
-	c.report(seed)
+	c.finish(seed)
 }

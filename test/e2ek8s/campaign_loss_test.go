@@ -1,0 +1,200 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/vishvananda/netlink"
+
+	"picot.dev/picot/fastpath/walk"
+	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+)
+
+// harm describes the frames that a fault may cost. With the zero value it may cost none.
+type harm struct {
+	hits func(*taggedFlow) bool
+	// gaps is 0 if a counter has to show each frame that the fault costs. Some faults destroy counters or queues
+	// with frames in them, as the death of an agent does. Such a fault may interrupt a flow this many times.
+	gaps int
+}
+
+func (h harm) uncounted(gaps int) harm { return harm{h.hits, gaps} }
+
+func atPod(p *witness) harm {
+	return harm{hits: func(f *taggedFlow) bool { return f.from == p || f.to == p }}
+}
+
+func inNetwork(name string) harm {
+	return harm{hits: func(f *taggedFlow) bool { return f.from.network == name }}
+}
+
+func atNode(n *lab.Node) harm {
+	return harm{hits: func(f *taggedFlow) bool { return f.from.Node == n || f.to.Node == n }}
+}
+
+func atUplink(n *lab.Node) harm {
+	return harm{hits: func(f *taggedFlow) bool { return (f.from.Node == n) != (f.to.Node == n) }}
+}
+
+func atRouter() harm {
+	return harm{hits: func(f *taggedFlow) bool { return f.from.Node != f.to.Node }}
+}
+
+// drops holds counters of dropped frames. Each key has the form "place: reason".
+type drops map[string]int
+
+// fullQueue matches the keys of the drops that a slow machine can cause without any fault.
+var fullQueue = regexp.MustCompile(`^(node|router).*: device$|: (socket|queue_delay|\w+_full|\w+_backlog|no_free_frame|no buffer space available)$`)
+
+// since returns the counters that have grown, by how much. A counter that is lower than before has begun again at 0.
+func (d drops) since(before drops) drops {
+	grown := drops{}
+	for key, n := range d {
+		if n >= before[key] {
+			n -= before[key]
+		}
+		if n > 0 {
+			grown[key] = n
+		}
+	}
+	return grown
+}
+
+// addTraffic adds the drops of a port or uplink. It omits the reasons for which picot drops the flows that are not
+// allowed, and the pods' multicast.
+func (d drops) addTraffic(place string, t status.Traffic) {
+	for name, n := range t.Drops {
+		if r, _ := walk.ParseReason(name); r.Info().Severity != walk.Expected && r != walk.ReasonSegment && r != walk.ReasonSamePort {
+			d[place+": "+name] = int(n)
+		}
+	}
+	d[place+": socket"] = int(t.Socket.RXDropped + t.Socket.RingFull)
+	if t.XDP != nil {
+		d[place+": XDP program"] = int(t.XDP.DroppedEmpty + t.XDP.Errors)
+	}
+}
+
+var rulePackets = regexp.MustCompile(`counter packets (\d+)`)
+
+// readDrops reads the counters of the agents and their sockets, of all devices, of the router's rule and of the senders.
+func (c *campaign) readDrops() drops {
+	c.ledger.Lock()
+	d := maps.Clone(c.ledger.refused)
+	c.ledger.Unlock()
+	d["router: rule"], _ = strconv.Atoi(rulePackets.FindStringSubmatch(c.sh(c.Underlay(), "nft list chain ip6 faults forward"))[1])
+	hosts := map[string]*lab.Host{"router": c.Underlay()}
+	for _, p := range c.pods {
+		hosts[p.Name] = p.Host
+	}
+	for _, n := range c.members() {
+		hosts[n.Name] = n.Host
+		s, err := n.WaitStatus(c.t.Context(), func(status.Status) error { return nil })
+		testnet.Must(c.t, err)
+		for _, p := range s.Ports {
+			d.addTraffic(n.Name+" "+p.Device, p.Traffic)
+		}
+		for _, u := range s.AllUplinks() {
+			d.addTraffic(n.Name+" "+u.Device, u.Traffic)
+		}
+	}
+	for name, h := range hosts {
+		for _, l := range c.linksOf(h) {
+			a := l.Attrs()
+			d[name+" "+a.Name+": device"] = int(a.Statistics.TxDropped + a.Statistics.RxDropped)
+		}
+	}
+	return d
+}
+
+func (c *campaign) linksOf(h *lab.Host) (links []netlink.Link) {
+	c.eventually(20*time.Second, "the list of devices", func() error { // a change of a device interrupts the list
+		return h.Do(func() (err error) { links, err = netlink.LinkList(); return err })
+	})
+	return links
+}
+
+// gaps returns the lengths of the runs of missing frames in the rounds from first to before end, the shortest first.
+func (f *taggedFlow) gaps(first, end int) (lengths []int) {
+	for round := first; round < end; round++ {
+		if f.arrived(round) {
+			continue
+		}
+		if round == first || f.arrived(round-1) {
+			lengths = append(lengths, 0)
+		}
+		lengths[len(lengths)-1]++
+	}
+	slices.Sort(lengths)
+	return lengths
+}
+
+// loss is the number of missing frames, by the explanation that they need.
+type loss struct {
+	unharmed  int // no fault explains them, so only a full queue can
+	harmed    int // a fault explains them, and some counter has to show them
+	uncounted int // they are in the gaps that faults may cause without a counter
+}
+
+// lossOf classifies the frames that are missing in the rounds from first to before end. It also returns a line for each
+// flow that needs a counter.
+func (l *ledger) lossOf(first, end int, harms []harm) (sum loss, flows []string) {
+	l.Lock()
+	defer l.Unlock()
+	for _, f := range l.flows {
+		if !f.allowed() || !l.runs(f) {
+			continue
+		}
+		harmed, excused := false, 0
+		for _, h := range harms {
+			if h.hits != nil && h.hits(f) {
+				harmed, excused = harmed || h.gaps == 0, excused+h.gaps
+			}
+		}
+		gaps := f.gaps(first, end)
+		for i, n := range gaps {
+			switch {
+			case i >= len(gaps)-excused, harmed && excused > 0: // one fault may have destroyed the counters of another
+				sum.uncounted += n
+			case harmed:
+				sum.harmed += n
+			default:
+				sum.unharmed += n
+			}
+		}
+		if len(gaps) > excused {
+			flows = append(flows, fmt.Sprintf("%v: gaps of %v frames", f, gaps))
+		}
+	}
+	return sum, flows
+}
+
+// wantLossExplained checks the frames of the rounds from first to before end. "before" holds the counters from before
+// the first of them.
+func (c *campaign) wantLossExplained(first, end int, before drops, harms []harm) {
+	var missing loss
+	c.eventually(20*time.Second, "a counted reason for each missing frame", func() error { // frames may be on their way
+		var flows []string
+		missing, flows = c.ledger.lossOf(first, end, harms)
+		counted := c.readDrops().since(before)
+		full, all := 0, 0
+		for key, n := range counted {
+			if all += n; fullQueue.MatchString(key) {
+				full += n
+			}
+		}
+		if missing.unharmed > full || missing.unharmed+missing.harmed > all {
+			return fmt.Errorf("missing: %+v; counted: %v\n%s", missing, counted, strings.Join(flows, "\n"))
+		}
+		return nil
+	})
+	c.lost = loss{c.lost.unharmed + missing.unharmed, c.lost.harmed + missing.harmed, c.lost.uncounted + missing.uncounted}
+}

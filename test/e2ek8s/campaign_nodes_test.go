@@ -1,0 +1,147 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/cilium/ebpf"
+	"github.com/cilium/ebpf/link"
+
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+)
+
+// members returns the nodes that are in the cluster.
+func (c *campaign) members() []*lab.Node {
+	return slices.DeleteFunc(slices.Clone(c.Nodes()), func(n *lab.Node) bool { return n == c.ledger.absent })
+}
+
+// podsOf returns the pods on the given nodes.
+func (c *campaign) podsOf(nodes ...*lab.Node) []*witness {
+	return slices.DeleteFunc(slices.Clone(c.pods), func(p *witness) bool { return !slices.Contains(nodes, p.Node) })
+}
+
+func (c *campaign) setAbsent(n *lab.Node) {
+	c.ledger.Lock()
+	defer c.ledger.Unlock()
+	c.ledger.absent = n
+}
+
+// visitorHop is the address of the router through which the node n reaches the visitor's locator, and nothing else. So
+// the agent of n needs a neighbour entry only as long as the visitor is in the cluster.
+func visitorHop(n *lab.Node) string { return n.Router.Prev().String() }
+
+// routesOf returns the commands that add the routes of a node, as a routing daemon does.
+func (c *campaign) routesOf(n *lab.Node) string {
+	return fmt.Sprintf("ip route replace 2001:db8:f::/48 via %s; ip route replace %s via %[1]s; ip route replace %[3]s via %[4]s",
+		n.Router, c.other(n).Locator, c.visitor.Locator, visitorHop(n))
+}
+
+func (c *campaign) other(n *lab.Node) *lab.Node {
+	if n == c.n1 {
+		return c.n2
+	}
+	return c.n1
+}
+
+// join adds the visitor and its pods to the cluster.
+func (c *campaign) join() {
+	testnet.Must(c.t, c.visitor.WriteSRv6Node(), c.visitor.Start(c.t.Context()))
+	for _, p := range c.podsOf(c.visitor) {
+		testnet.Must(c.t, p.WriteEndpoint())
+	}
+	c.setAbsent(nil)
+}
+
+// leave drains the visitor, and removes it from the cluster and picot from it.
+func (c *campaign) leave() {
+	for _, p := range c.podsOf(c.visitor) {
+		testnet.Must(c.t, p.RemoveEndpoint())
+		c.wantGone(p.Name)
+	}
+	c.uninstall(c.visitor)
+	testnet.Must(c.t, c.RemoveManifest("node-"+c.visitor.Name))
+	c.setAbsent(c.visitor)
+}
+
+// uninstall ends the agent of a node and runs picot cleanup. The node then has to be as it was before picot.
+func (c *campaign) uninstall(n *lab.Node) {
+	testnet.Must(c.t, n.Stop(c.t.Context()))
+	c.sh(n, fmt.Sprintf("%s cleanup --node-name %s --bpffs %s --run-dir %s", picot, n.Name, c.BPFFS(), n.RunDir()))
+	c.eventually(20*time.Second, n.Name+" to be as before picot", func() error { return changed(c.pristine[n], c.kernelOf(n)) })
+}
+
+// showKernel prints what [testnet.NodeState] does not. It mounts sysfs to see the devices of its network namespace there.
+const showKernel = `ip -6 neigh show nud all | awk '/managed/ { print "managed neighbour", $1 }'
+	nft -s list ruleset
+	tc qdisc show | grep -v -e noqueue -e noop || true
+	unshare -m sh -ec 'mount -t sysfs sysfs /sys; cd /sys/class/net
+		grep . */gro_flush_timeout */napi_defer_hard_irqs */threaded
+		ls -d */queues/*
+		for d in *; do
+			{ ethtool -k $d; tc filter show dev $d ingress; tc filter show dev $d egress; } | sed "s/^/$d /"
+		done'`
+
+// incidental matches the parts of a node's state that differ after a fault has replaced a device or its program, and
+// the link-local addresses, which follow from the MACs.
+var incidental = regexp.MustCompile(`(?m)^\d+: |@if\d+|link/ether \S+|link-netns\S* \S+|qdisc no\w+|(xdp id|load_time|btf_id) \d+|^.*fe80::.*$`)
+
+// kernelOf lists a node's devices with their settings and programs, and its routes, rules, managed neighbours,
+// nftables and pins.
+func (c *campaign) kernelOf(n *lab.Node) []string {
+	state := testnet.NodeState(c.t, n.Netns()) + "\n" + c.sh(n, showKernel+"; cd "+c.BPFFS()+"; find . -path './"+n.Name+"*'")
+	lines := strings.Split(incidental.ReplaceAllString(state, ""), "\n")
+	for _, l := range c.linksOf(n.Host) {
+		for _, hook := range []ebpf.AttachType{ebpf.AttachTCXIngress, ebpf.AttachTCXEgress} {
+			testnet.Must(c.t, n.Do(func() error {
+				attached, err := link.QueryPrograms(link.QueryOptions{Target: l.Attrs().Index, Attach: hook})
+				if err == nil {
+					lines = append(lines, fmt.Sprintln(l.Attrs().Name, hook, len(attached.Programs)))
+				}
+				return err
+			}))
+		}
+	}
+	return lines
+}
+
+// changed returns an error that lists the lines which are in only one of two states.
+func changed(before, now []string) error {
+	count := map[string]int{}
+	for _, line := range before {
+		count[line]--
+	}
+	for _, line := range now {
+		count[line]++
+	}
+	var differences []string
+	for line, n := range count {
+		if n != 0 && line != "" {
+			differences = append(differences, fmt.Sprintf("%+d: %s", n, line))
+		}
+	}
+	if slices.Sort(differences); len(differences) > 0 {
+		return errors.New("these lines came or went:\n" + strings.Join(differences, "\n"))
+	}
+	return nil
+}
+
+// checkKernel compares a node with its state before the first fault, when the visitor had never been in the cluster.
+func (c *campaign) checkKernel(n *lab.Node) error {
+	want := c.kernel[n]
+	if c.ledger.absent == nil {
+		want = append(slices.Clone(want), "managed neighbour "+visitorHop(n))
+		for _, line := range c.kernel[n] {
+			if strings.HasPrefix(line, "unreachable "+c.other(n).Locator.String()) { // the guard route
+				want = append(want, strings.Replace(line, c.other(n).Locator.String(), c.visitor.Locator.String(), 1))
+			}
+		}
+	}
+	return changed(want, c.kernelOf(n))
+}
