@@ -4,5 +4,6 @@
 // test runs the commands of docs/install.md exactly as printed, and checks the guide's claims between them.
 // The other tests start many pods, kill programs, reboot and remove nodes, use Multus and routers, and migrate
 // QEMU guests. With PICOT_CLUSTER=NAME the tests use a cluster that is already running. TestUnderlays does not
-// share the cluster: it starts one for each kind of network between the nodes.
+// share the cluster: it starts one for each kind of network between the nodes. TestInstallAndUpgrade, which
+// CI runs, also starts its own.
 package e2ecluster

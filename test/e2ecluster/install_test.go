@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -29,14 +30,11 @@ func TestInstallationGuide(t *testing.T) {
 	pods := c.pods(t)
 	c.pingAllPairs(t, pods)
 
-	summary := c.pingDuring(t, pods, func() {
+	c.pingDuring(t, pods, func() {
 		c.run(t, "printf 'images:\\n- {name: picot.dev/picot, newTag: "+nextTag+"}\\n' >>"+c.files+"/deploy/base/kustomization.yaml")
 		g.follow(t, c, "Upgrade and roll back")
 		c.upgradeToBroken(t)
 	})
-	if !summary.complete() {
-		t.Errorf("during upgrades and rollbacks %d packets were sent and %d came back", summary.sent, summary.received)
-	}
 	c.pingAllPairs(t, pods)
 
 	g.follow(t, c, "Uninstall")
@@ -52,6 +50,22 @@ func TestInstallationGuide(t *testing.T) {
 	if len(g.sections) > 0 {
 		t.Errorf("commands of the guide that this test does not run: %q", g.sections)
 	}
+}
+
+// The first steps of the installation guide give pods on two nodes a network, and one upgrade loses none of their
+// packets. This is the test of make test-cluster-short.
+func TestInstallAndUpgrade(t *testing.T) {
+	g := readGuide(t)
+	c := startOn(t, "dual-stack")
+	c.run(t, c.packPicot(nextTag)+"\ntest/lab/cluster/cluster load "+c.files+"/"+nextTag+".tar")
+	g.follow(t, c, "The short way")
+	g.follow(t, c, "First networks, first pods")
+	c.pingDuring(t, c.pods(t), func() {
+		c.run(t, `old=$(kubectl -n picot-system get pods -o name)
+			sed 's|picot.dev/picot:dev|picot.dev/picot:`+nextTag+`|' deploy/install.yaml | kubectl apply -f -
+			kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m
+			kubectl -n picot-system wait --for=delete $old --timeout=2m`)
+	})
 }
 
 // pod is one of the guide's pods with its addresses in each network.
@@ -116,31 +130,41 @@ func (c *cluster) upgradeToBroken(t *testing.T) {
 		kubectl -n picot-system rollout status daemonset/picot-agent --timeout=2m`)
 }
 
-type pings struct{ sent, received int }
+// pingReply matches the sequence number in a line of ping's output.
+var pingReply = regexp.MustCompile(`seq=(\d+) `)
 
-// complete: the last packet may still have been on its way.
-func (p pings) complete() bool { return p.sent > 1 && p.received >= p.sent-1 }
-
-var pingSummary = regexp.MustCompile(`(\d+) packets transmitted, (\d+) packets received`)
-
-// pingDuring has a pod ping one of the other node, 20 times a second, for as long as f runs.
-func (c *cluster) pingDuring(t *testing.T, pods []pod, f func()) (p pings) {
+// pingDuring has a pod ping one of the other node, 20 times a second, from before f starts until after it has returned.
+// It fails the test if a request before the last answered one got no reply.
+func (c *cluster) pingDuring(t *testing.T, pods []pod, f func()) {
 	t.Helper()
 	from := pods[0]
 	to := pods[slices.IndexFunc(pods, func(p pod) bool { return p.node != from.node })]
 	exec := "kubectl exec " + from.name + " -- sh -c "
-	c.run(t, exec+fmt.Sprintf("'ping -i 0.05 %s >/tmp/ping 2>&1 </dev/null & echo $! >/tmp/pid'", to.addresses["net1"][0]))
+	replies := func() [][]string { return pingReply.FindAllStringSubmatch(c.run(t, exec+"'cat /tmp/ping'"), -1) }
+	awaitReplies := func() {
+		before := len(replies())
+		testnet.Eventually(t, time.Minute, "ping to get further replies", func() error {
+			if now := len(replies()); now < before+10 {
+				return fmt.Errorf("it got %d", now-before)
+			}
+			return nil
+		})
+	}
+	c.run(t, exec+fmt.Sprintf("': >/tmp/ping; ping -i 0.05 %s >>/tmp/ping 2>&1 </dev/null & echo $! >/tmp/pid'", to.addresses["net1"][0]))
+	awaitReplies()
 	f()
-	out := c.run(t, exec+"'kill -INT $(cat /tmp/pid); sleep 1; tail -n 3 /tmp/ping'")
-	m := pingSummary.FindStringSubmatch(out)
-	if m == nil {
-		t.Fatalf("ping printed no summary:\n%s", out)
+	awaitReplies()
+	c.run(t, exec+"'kill $(cat /tmp/pid)'")
+	answered, sent := map[int]bool{}, 0
+	for _, reply := range replies() {
+		number, err := strconv.Atoi(reply[1])
+		testnet.Must(t, err)
+		answered[number], sent = true, max(sent, number+1)
 	}
-	if _, err := fmt.Sscan(m[1]+" "+m[2], &p.sent, &p.received); err != nil {
-		t.Fatal(err)
+	t.Logf("%d pings sent, %d answered", sent, len(answered))
+	if len(answered) != sent {
+		t.Error("pings were lost")
 	}
-	t.Logf("%d packets sent, %d received", p.sent, p.received)
-	return p
 }
 
 // snapshot lists what picot adds to nodes and API server. Devices of the primary CNI plugin come with the first pod.
