@@ -1,8 +1,14 @@
 # Each target installs the Debian packages that it uses, and lists them first (scripts/install-deps).
 GO ?= go
 export GO
+# The programs of scripts/tools. Unlike go tool, go run heeds GOFLAGS, so that in CI they share their
+# compiled packages with the tests.
+NFPM = $(GO) run -modfile=scripts/tools/packages.mod github.com/goreleaser/nfpm/v2/cmd/nfpm
+HELM ?= $(GO) run -modfile=scripts/tools/packages.mod helm.sh/helm/v4/cmd/helm
+LINT = $(GO) run -modfile=scripts/tools/go.mod github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 
 .PHONY: build build-release build-amd64 build-arm64 image packages man chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos planted simulate soak fuzz demo demo-k8s lint generate check-generated check-reproducible check-vulnerabilities sbom bench bench-check bench-gateway bench-k8s cover clean apiserver ovn
+.PHONY: kubernetes downloads test-cluster-short test-srv6 check-format
 
 build:
 	scripts/go-build -o bin/ ./cmd/...
@@ -21,9 +27,20 @@ needs-%:
 apiserver:
 	@scripts/build-apiserver >/dev/null
 
+# The other programs of test/lab/cluster, built in the same way.
+kubernetes: apiserver
+	@scripts/build-apiserver ./kube >/dev/null
+	@scripts/build-apiserver k8s.io/kubernetes/cmd/kubectl >/dev/null
+
 # The OVN of the tests, unpacked once into the user's cache.
 ovn:
 	@test/lab/ovn/release 26.03 >/dev/null
+
+# Everything that the steps of .ci/run need from Debian.
+downloads:
+	@scripts/install-deps test test-rest kernels cluster test-cluster generate
+	@test/lab/vm/kernel 6.12 >/dev/null
+	@$(MAKE) -s ovn
 
 # What nodes run, for their architectures: bin/amd64, bin/arm64.
 ARCHS ?= amd64 arm64
@@ -43,7 +60,7 @@ image: needs-image $(ARCHS:%=build-%)
 VERSION ?= 0.0.0
 packages: man $(ARCHS:%=build-%)
 	for arch in $(ARCHS); do for format in deb rpm; do \
-		ARCH=$$arch BIN=$(BIN) VERSION=$(VERSION) $(GO) tool -modfile=scripts/tools/packages.mod nfpm package -f deploy/packages/nfpm.yaml -p $$format -t $(BIN) || exit; \
+		ARCH=$$arch BIN=$(BIN) VERSION=$(VERSION) $(NFPM) package -f deploy/packages/nfpm.yaml -p $$format -t $(BIN) || exit; \
 	done; done
 
 # The man pages of picot, in bin/man.
@@ -54,7 +71,6 @@ man:
 	gzip -9n $(BIN)/man/*.1
 
 # The Helm chart, from the same manifests as deploy/install.yaml: bin/picot-VERSION.tgz.
-HELM ?= $(GO) tool -modfile=scripts/tools/packages.mod helm
 chart:
 	rm -rf $(BIN)/chart
 	mkdir -p $(BIN)
@@ -80,6 +96,10 @@ cluster-down:
 test-cluster: needs-cluster needs-test-cluster
 	PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 90m
 
+# Installs picot on such a cluster, starts pods on both nodes, and upgrades it once under their traffic.
+test-cluster-short: needs-cluster needs-test-cluster kubernetes
+	PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 30m -run '^TestInstallAndUpgrade$$'
+
 # Measures that profile again. Run it after a change to the data path: it names functions and lines.
 profile:
 	mkdir -p bin
@@ -91,9 +111,9 @@ profile:
 test: needs-test apiserver ovn
 	scripts/test core
 
-# Everything; test-rest is what make test leaves out.
+# Everything, in the large sizes (testnet.Long). test-rest is what make test leaves out, in the usual sizes.
 test-all: needs-test needs-test-rest apiserver ovn
-	scripts/test all
+	PICOT_LONG=1 scripts/test all
 
 test-rest: needs-test needs-test-rest apiserver ovn
 	scripts/test rest
@@ -101,6 +121,10 @@ test-rest: needs-test needs-test-rest apiserver ovn
 # Not part of make test-all; see docs/reliability.md.
 test-kernels: needs-test needs-kernels
 	scripts/test-kernels
+
+# The tests that skip on a kernel without SRv6, on Linux 6.12 in QEMU.
+test-srv6: needs-test needs-kernels
+	scripts/test-kernels srv6
 
 SEED ?= 0
 SCHEDULES ?= 500
@@ -134,11 +158,13 @@ demo-k8s: needs-demo
 	scripts/go-build -o bin/ ./cmd/picot
 	scripts/demo-k8s
 
-lint:
+check-format:
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -d $$(git ls-files '*.go'); exit 1; }
-	$(GO) vet ./...
 	$(GO) mod tidy -diff
-	$(GO) tool -modfile=scripts/tools/go.mod golangci-lint run ./...
+
+# Its linter govet has the checks of go vet.
+lint: check-format
+	$(LINT) run ./...
 
 generate: needs-generate
 	$(GO) generate ./...

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"sigs.k8s.io/yaml"
+
+	"picot.dev/picot/internal/lab/testnet"
 )
 
 // run runs a script in the repository's root. Its targets of make write to $BIN, without the profile, for which all
@@ -18,10 +20,10 @@ import (
 func run(t *testing.T, bin, script string) string {
 	t.Helper()
 	cmd := exec.Command("bash", "-euo", "pipefail", "-c", `make() { command make -s BIN="$BIN" BUILD="go build" "$@" >&2; }
-		helm() { command ${HELM:-go tool -modfile=scripts/tools/packages.mod helm} "$@"; }
+		helm() { command ${HELM:-go run -modfile=scripts/tools/packages.mod helm.sh/helm/v4/cmd/helm} "$@"; }
 		`+script)
 	cmd.Dir = "../.."
-	cmd.Env = append(cmd.Environ(), "BIN="+bin, "ARCH="+runtime.GOARCH)
+	cmd.Env = append(cmd.Environ(), "BIN="+bin, "ARCH="+runtime.GOARCH, "GOGC=400") // compiles faster
 	var errs strings.Builder
 	cmd.Stderr = &errs
 	out, err := cmd.Output()
@@ -153,8 +155,17 @@ func objects(t *testing.T, manifest string) map[string]string {
 	return all
 }
 
+// The packages that do not import Kubernetes compile for ARM. They include the data path and all uses of unsafe.
+func TestDataPathCompilesForARM64(t *testing.T) {
+	run(t, "", `export GOARCH=arm64 CGO_ENABLED=0
+		go build $(go list -f '{{.ImportPath}} {{join .Deps " "}}' ./... | grep -v ' k8s.io/' | cut -d' ' -f1)`)
+}
+
 // The programs for ARM run, built as make image builds them.
 func TestARM64(t *testing.T) {
+	if !testnet.Long() {
+		t.Skip("it compiles all dependencies again: set PICOT_LONG=1")
+	}
 	bin := t.TempDir()
 	if out := run(t, bin, "command make -s BIN=$BIN build-arm64 >&2; qemu-aarch64-static $BIN/arm64/picot version"); !strings.Contains(out, "linux/arm64") {
 		t.Errorf("version on ARM: %s", out)
