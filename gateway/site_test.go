@@ -195,9 +195,9 @@ func TestMirroringThroughTheDatabase(t *testing.T) {
 	r.do(r.Learn("", "172.18.0.1", macA, time.Now()), r.Learn("", "172.18.0.2", gatewaytest.MAC, time.Now()),
 		r.Learn("", "fe80::438:d6ff:fe0b:4ba7", gatewaytest.MAC, time.Now()), // the node's own, by its MAC
 		r.Learn("", "169.254.0.4", macC, time.Now()), r.PutStatic(topology.RouterPort("a", "n1"), "169.254.0.4", macC, true), r.PutStatic(topology.RouterPort("b", "n1"), "169.254.0.4", macC, true),
-		r.Learn("a", "172.18.0.9", macC, time.Now())) // a row of a's own
+		r.Learn("a", "172.18.0.8", macC, time.Now())) // a row of a's own, which no announcement could reach
 	r.start(nodes())
-	rest := map[string]string{"default 172.18.0.1": macA, "default 172.18.0.2": gatewaytest.MAC, "default 169.254.0.4": macC, "a 172.18.0.9": macC,
+	rest := map[string]string{"default 172.18.0.1": macA, "default 172.18.0.2": gatewaytest.MAC, "default 169.254.0.4": macC,
 		"default fe80::438:d6ff:fe0b:4ba7": gatewaytest.MAC}
 	with := func(more map[string]string) map[string]string {
 		m := maps.Clone(rest)
@@ -217,9 +217,8 @@ func TestMirroringThroughTheDatabase(t *testing.T) {
 	r.has("MAC change", r.Dynamic, with(now))
 
 	// ADD over an existing row that the mirror did not write
-	r.do(r.Learn("", "172.18.0.9", macA, time.Now()))
+	r.do(r.Learn("a", "172.18.0.9", macC, time.Now()), r.Learn("", "172.18.0.9", macA, time.Now()))
 	rest["default 172.18.0.9"] = macA
-	delete(rest, "a 172.18.0.9")
 	maps.Copy(now, map[string]string{"a 172.18.0.9": macA, "b 172.18.0.9": macA})
 	r.has("ADD over an existing row", r.Dynamic, with(now))
 
@@ -506,8 +505,7 @@ func TestMirroringReAddReachesFollowersWhoseRowsAgedOut(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	time.Sleep(2 * r.cfg.Sweep)
-	r.has("aged out", r.Dynamic, map[string]string{"b 172.18.0.1": macA})
+	r.has("aged out", r.Dynamic, map[string]string{})
 	r.do(r.Learn("", "172.18.0.1", macA, time.Now()))
 	r.has("learned again", r.Dynamic, want)
 }

@@ -8,11 +8,16 @@
 // scans the table: with 50,000 rows the server manages 98 such updates per second, against tens of thousands
 // by UUID. Only one goroutine may use a Mirror.
 //
+// A router updates an existing row when a neighbour announces a new MAC address, but it creates no row for an
+// announcement. Only the source receives announcements, so a follower may have a row only while the source
+// has one for the same address.
+//
 //	source row is new or has a new MAC    every follower gets it at once, by insert or update
-//	source timestamp changes              followers' timestamps are updated, at most once per cooldown
-//	source row is deleted                 nothing happens: the followers' rows expire
+//	source timestamp changes              followers' timestamps are updated; aging.go says when
+//	source row will soon expire           it is renewed if a follower uses its own row for the address
+//	source has no row for an address      followers' rows are deleted, also those that they learned themselves
 //	follower has a static binding         the follower gets no copy for that address
 //
-// A written timestamp is the current time in milliseconds. It is never 0, because northd deletes such a row,
-// and never earlier than the timestamp that it replaces.
+// A timestamp written at a follower is the current time in milliseconds. It is never 0, because northd
+// deletes such a row, and never earlier than the timestamp that it replaces.
 package mirror

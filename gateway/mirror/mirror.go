@@ -3,13 +3,11 @@
 package mirror
 
 import (
-	"cmp"
 	"net/netip"
 	"slices"
 	"time"
 
 	"picot.dev/picot/internal/packet"
-	"picot.dev/picot/internal/retry"
 )
 
 // Row is a row of the table MAC_Binding.
@@ -23,6 +21,12 @@ type Row struct {
 type Group struct {
 	Source    string
 	Followers []string
+	// MaxAge is the age at which OVN deletes a MAC_Binding row of the source (mac_binding_age_threshold). It
+	// is 0 if rows never expire.
+	MaxAge time.Duration
+	// Probes is true if ovn-controller sends an ARP request or a Neighbor Solicitation for each MAC_Binding
+	// row whose timestamp is not recent. OVN does so since 25.03.
+	Probes bool
 }
 
 // Input holds the current state from which Plan computes the operations.
@@ -39,8 +43,8 @@ type Input struct {
 	Skip func(source string, ip netip.Addr, mac string) bool
 	// Static, if set, returns the addresses for which a router port has a static binding and needs no copy.
 	Static func(port string) map[netip.Addr]bool
-	// Ours reports whether picot inserted the MAC_Binding row with this UUID. A row is unnecessary if a
-	// Static_MAC_Binding exists for its address, but Plan then deletes it only if picot inserted it.
+	// Ours reports whether picot inserted the MAC_Binding row with this UUID. A row is unnecessary if its
+	// router has a Static_MAC_Binding for the address, but Plan then deletes it only if picot inserted it.
 	Ours func(uuid string) bool
 }
 
@@ -59,7 +63,7 @@ const (
 	Insert  Kind = iota // adds a MAC_Binding row to a router that has none for the IP address
 	Change              // rewrites a row because its MAC address changed or its router's datapath was recreated
 	Refresh             // updates only the timestamp of a MAC_Binding row, so that the row does not expire
-	Delete              // removes a copied row because the router now has a Static_MAC_Binding row for the IP address
+	Delete              // removes a row because the source has none for the IP address, or the router has a static binding
 )
 
 // String returns the name of the kind for metrics and logs.
@@ -74,6 +78,11 @@ type Op struct {
 	Datapath  string // the UUID of the router's datapath; set only if Kind is Insert or Change
 	Timestamp int64
 	UUID      string // the UUID of the existing MAC_Binding row; empty if Kind is Insert
+	// Previous is set if Kind is Refresh. The write must apply only if the row still has this timestamp. A
+	// newer one is from ovn-controller, and is the only sign that the router uses the row.
+	Previous int64
+
+	early uint8 // the value of row.early after the write
 }
 
 // Result is the database's answer to an [Op].
@@ -91,6 +100,9 @@ type Totals struct {
 	Skipped   int // the number of learned MAC bindings that are not copied because they are filtered out or malformed
 	Retrying  int // the number of MAC_Binding rows that the database rejected and that will be retried
 	Followers int
+	// Next is the time at which Plan has more to do even if its input does not change. It is zero if the
+	// caller's periodic run is soon enough.
+	Next time.Time
 }
 
 // These constants are the shortest and the longest delay before a rejected write of a MAC_Binding row is
@@ -103,6 +115,17 @@ const (
 type row struct {
 	uuid, mac, datapath string
 	timestamp           int64
+	written             bool  // true if this process wrote the timestamp
+	early               uint8 // how many of the next refreshes come early, to keep ovn-controller from probing
+}
+
+// replace returns the row "read", which was just read from the database and replaces r in the cache. If
+// nobody has written the row since r was cached, the result keeps picot's notes about r.
+func (r row) replace(read row) row {
+	if read.uuid == r.uuid && read.timestamp == r.timestamp {
+		read.written, read.early = r.written, r.early
+	}
+	return read
 }
 
 type failure struct {
@@ -118,10 +141,12 @@ type Mirror struct {
 	// sources holds the UUIDs of the MAC_Binding rows that picot copies from, as the last call of Appeared
 	// saw them. It is nil before the first call.
 	sources map[Key]string
+	checked map[Key]check // for each row of a source, when Expiring last returned its copies
 	totals  Totals
 }
 
-// New returns a Mirror that refreshes the timestamp of a row at most once per cooldown.
+// New returns a Mirror that refreshes the timestamp of a row once per cooldown, unless OVN would probe the
+// row in that time.
 func New(cooldown time.Duration) *Mirror {
 	return &Mirror{cooldown: cooldown, rows: map[string]map[netip.Addr]row{}, failed: map[Key]failure{}}
 }
@@ -130,7 +155,7 @@ func New(cooldown time.Duration) *Mirror {
 func (m *Mirror) Reset() {
 	clear(m.rows)
 	clear(m.failed)
-	m.sources = nil
+	m.sources, m.checked = nil, nil
 }
 
 // Appeared returns the IP addresses for which a source router has a new MAC_Binding row since the last call.
@@ -169,15 +194,15 @@ type Key struct {
 // given router ports and IP addresses. If the database has no row for one of these keys, Check removes the
 // cached row. Check reports whether the database differed from the cache.
 func (m *Mirror) Check(keys []Key, rows []Row) (changed bool) {
-	before := make([]row, len(keys))
-	for i, k := range keys {
-		before[i] = m.rows[k.Port][k.IP]
+	before := make(map[Key]row, len(keys))
+	for _, k := range keys {
+		before[k] = m.rows[k.Port][k.IP]
 		delete(m.rows[k.Port], k.IP)
 	}
-	m.add(rows)
-	for i, k := range keys {
+	m.add(rows, before)
+	for k, was := range before {
 		now := m.rows[k.Port][k.IP]
-		changed = changed || now.uuid != before[i].uuid || now.mac != before[i].mac || now.datapath != before[i].datapath
+		changed = changed || now.uuid != was.uuid || now.mac != was.mac || now.datapath != was.datapath
 	}
 	return changed
 }
@@ -216,15 +241,19 @@ func (m *Mirror) Known(port string) bool { _, ok := m.rows[port]; return ok }
 // Load replaces the cached MAC_Binding rows of the given router ports with the given rows. The rows of other
 // ports stay cached until Reset or Retain removes them.
 func (m *Mirror) Load(ports []string, rows []Row) {
+	before := map[Key]row{}
 	for _, p := range ports {
+		for ip, r := range m.rows[p] {
+			before[Key{p, ip}] = r
+		}
 		m.rows[p] = map[netip.Addr]row{}
 	}
-	m.add(rows)
+	m.add(rows, before)
 }
 
 // add stores MAC_Binding rows in the cache. It ignores the rows of router ports for which Load has not been
-// called.
-func (m *Mirror) add(rows []Row) {
+// called. The parameter "before" holds the rows that were cached until now.
+func (m *Mirror) add(rows []Row, before map[Key]row) {
 	for _, r := range rows {
 		mine, ok := m.rows[r.Port]
 		if !ok {
@@ -239,8 +268,9 @@ func (m *Mirror) add(rows []Row) {
 		if _, twice := mine[ip]; twice && r.IP != ip.String() {
 			continue
 		}
-		mine[ip] = row{uuid: r.UUID, mac: canonicalMAC(r.MAC), datapath: r.Datapath, timestamp: r.Timestamp}
-		delete(m.failed, Key{r.Port, ip})
+		k := Key{r.Port, ip}
+		mine[ip] = before[k].replace(row{uuid: r.UUID, mac: canonicalMAC(r.MAC), datapath: r.Datapath, timestamp: r.Timestamp})
+		delete(m.failed, k)
 	}
 }
 
@@ -260,169 +290,6 @@ func (m *Mirror) Retain(ports map[string]bool) {
 
 // Totals returns the statistics of the last call of Plan.
 func (m *Mirror) Totals() Totals { return m.totals }
-
-type binding struct {
-	ip        netip.Addr
-	mac       string
-	timestamp int64
-}
-
-// Plan returns the database writes that bring the copied MAC bindings up to date. They are ordered by group,
-// address and router port, so that all copies of one binding are adjacent. Plan skips router ports for which
-// Load has not been called. Once all writes are done, Plan returns nothing for the same input.
-func (m *Mirror) Plan(in Input) []Op {
-	now := max(in.Now.UnixMilli(), 1)
-	bySource, skipped := m.bindings(in)
-	m.totals = Totals{Retrying: len(m.failed), Skipped: skipped}
-	var ops []Op
-	for _, g := range in.Groups {
-		bs := bySource[g.Source]
-		m.totals.Bindings += len(bs)
-		m.totals.Followers += len(g.Followers)
-		if len(bs) == 0 {
-			continue
-		}
-		first := len(ops)
-		for _, f := range g.Followers {
-			path, fixed := in.Datapath(f), in.static(f)
-			mine, known := m.rows[f]
-			if path == "" {
-				m.totals.Waiting += len(bs)
-			}
-			if path == "" || !known {
-				continue
-			}
-			for _, b := range bs {
-				if fixed[b.ip] {
-					if have, both := mine[b.ip]; both && in.Ours(have.uuid) {
-						ops = append(ops, Op{Kind: Delete, Port: f, IP: b.ip, UUID: have.uuid})
-					}
-					continue
-				}
-				m.totals.Desired++
-				if op, ok := m.row(in.Now, now, b, f, path, mine); ok {
-					ops = append(ops, op)
-				}
-			}
-		}
-		// The loop above produced the database writes router by router, which is faster because of the CPU
-		// cache. Sort the writes by IP address, so that all copies of one MAC binding are written together.
-		slices.SortStableFunc(ops[first:], func(a, b Op) int { return a.IP.Compare(b.IP) })
-	}
-	return ops
-}
-
-// row returns the operation, if one is needed, that copies one binding to one router port.
-func (m *Mirror) row(at time.Time, now int64, b binding, port, datapath string, mine map[netip.Addr]row) (Op, bool) {
-	if len(m.failed) > 0 {
-		if f, ok := m.failed[Key{port, b.ip}]; ok && at.Before(f.again) {
-			return Op{}, false
-		}
-	}
-	op := Op{Port: port, IP: b.ip, MAC: b.mac, Timestamp: now}
-	have, ok := mine[b.ip]
-	if !ok {
-		op.Kind, op.Datapath = Insert, datapath
-		return op, true
-	}
-	op.UUID, op.Timestamp = have.uuid, max(now, have.timestamp)
-	switch {
-	case have.mac != b.mac || have.datapath != datapath:
-		op.Kind, op.Datapath = Change, datapath
-		return op, true
-	case b.timestamp > have.timestamp && now-have.timestamp >= m.cooldown.Milliseconds():
-		op.Kind = Refresh
-		return op, true
-	}
-	return Op{}, false
-}
-
-// bindings returns the MAC bindings that must be copied. The map's key is the router port that learned them,
-// and each list is sorted by IP address. The second result counts the rows that are invalid or that in.Skip
-// excludes.
-func (m *Mirror) bindings(in Input) (_ map[string][]binding, skipped int) {
-	out := make(map[string][]binding, len(in.Groups))
-	for _, g := range in.Groups {
-		out[g.Source] = nil
-	}
-	for _, r := range in.Sources {
-		bs, ok := out[r.Port]
-		if !ok {
-			continue
-		}
-		ip, okIP := parseIP(r.IP)
-		mac, err := packet.ParseMAC(r.MAC)
-		if !okIP || err != nil || mac.IsGroup() || mac.IsZero() || in.Skip(r.Port, ip, mac.String()) {
-			skipped++
-			continue
-		}
-		out[r.Port] = append(bs, binding{ip, mac.String(), r.Timestamp})
-	}
-	for src, bs := range out {
-		slices.SortFunc(bs, func(a, b binding) int {
-			return cmp.Or(a.ip.Compare(b.ip), cmp.Compare(b.timestamp, a.timestamp))
-		})
-		// If a router has two MAC_Binding rows that spell the same IP address differently, keep the newer
-		// row.
-		out[src] = slices.CompactFunc(bs, func(a, b binding) bool { return a.ip == b.ip })
-	}
-	return out, skipped
-}
-
-// Done records the database's answer to a write that the last Plan returned. If an update matched no row, the
-// next Plan inserts the row instead. If the database rejected the write, Plan repeats it with backoff.
-func (m *Mirror) Done(at time.Time, op Op, r Result) {
-	k := Key{op.Port, op.IP}
-	mine, known := m.rows[op.Port]
-	switch {
-	case !known:
-		return
-	case r.Err != nil:
-		f := m.failed[k]
-		f.count++
-		f.again = at.Add(retry.Backoff{Min: retryMin, Max: retryMax}.Delay(f.count))
-		m.failed[k] = f
-		return
-	case op.Kind == Insert:
-		mine[op.IP] = row{uuid: r.UUID, mac: op.MAC, datapath: op.Datapath, timestamp: op.Timestamp}
-	case r.Count == 0 || op.Kind == Delete:
-		delete(mine, op.IP)
-	default:
-		have := mine[op.IP]
-		have.mac, have.timestamp = op.MAC, op.Timestamp
-		if op.Kind == Change {
-			have.datapath = op.Datapath
-		}
-		mine[op.IP] = have
-	}
-	delete(m.failed, k)
-}
-
-// GroupTotals holds the statistics of the routers of one bridge.
-type GroupTotals struct {
-	Bindings int // the number of MAC bindings that are copied from one router of the bridge to the others
-	Lacking  int // the number of copies of MAC bindings that are still missing or have the wrong MAC address
-}
-
-// GroupTotals returns statistics for each group of routers in in.Groups. The map's key is the group's Source
-// port.
-func (m *Mirror) GroupTotals(in Input) map[string]GroupTotals {
-	bySource, _ := m.bindings(in)
-	out := make(map[string]GroupTotals, len(in.Groups))
-	for _, g := range in.Groups {
-		t := GroupTotals{Bindings: len(bySource[g.Source])}
-		for _, f := range g.Followers {
-			mine, fixed := m.rows[f], in.static(f)
-			for _, b := range bySource[g.Source] {
-				if have, ok := mine[b.ip]; !fixed[b.ip] && (!ok || have.mac != b.mac) {
-					t.Lacking++
-				}
-			}
-		}
-		out[g.Source] = t
-	}
-	return out
-}
 
 // parseIP parses a unicast IP address. It rejects zones, IPv4-mapped addresses and the unspecified address.
 func parseIP(s string) (netip.Addr, bool) {

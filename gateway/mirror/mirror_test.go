@@ -35,8 +35,11 @@ func (f *fake) run(m *Mirror, at time.Time, ops []Op) {
 			m.Done(at, op, Result{UUID: id})
 		default:
 			r, ok := f.rows[op.UUID]
-			if !ok {
+			if !ok || op.Kind == Refresh && r.Timestamp != op.Previous {
 				m.Done(at, op, Result{})
+				if op.Kind == Refresh {
+					f.check(m, Key{op.Port, op.IP})
+				}
 				continue
 			}
 			if op.Kind == Delete {
@@ -52,6 +55,17 @@ func (f *fake) run(m *Mirror, at time.Time, ops []Op) {
 			m.Done(at, op, Result{Count: 1})
 		}
 	}
+}
+
+// check reads rows into the cache of m.
+func (f *fake) check(m *Mirror, keys ...Key) {
+	var rows []Row
+	for _, k := range keys {
+		if r, ok := f.get(k.Port, k.IP.String()); ok {
+			rows = append(rows, r)
+		}
+	}
+	m.Check(keys, rows)
 }
 
 func (f *fake) get(port, ip string) (Row, bool) {
@@ -145,13 +159,51 @@ func TestMirrorMACChangeIsImmediate(t *testing.T) {
 	}
 }
 
-func TestMirrorDeleteIsNoAction(t *testing.T) {
-	m, f := fresh("f1")
-	settle(t, m, f, input(t0, one("f1"), src("10.0.0.1", macA, t0)))
-	want(t, settle(t, m, f, input(t0.Add(time.Hour), one("f1"))), nil)
-	if _, ok := f.get("f1", "10.0.0.1"); !ok {
-		t.Error("the follower's row must age by itself")
+func TestFollowerKeepsARowOnlyWhileAnAnnouncementCanReachIt(t *testing.T) {
+	ip := netip.MustParseAddr("10.0.0.1")
+	staticAt := func(port string) func(*Input) {
+		return func(in *Input) {
+			in.Static = func(p string) map[netip.Addr]bool { return map[netip.Addr]bool{ip: p == port} }
+		}
 	}
+	for name, c := range map[string]struct {
+		change  func(*Input)
+		deletes int
+	}{
+		"the source has no rows":         {func(*Input) {}, 1},
+		"the source has other rows":      {func(in *Input) { in.Sources = []Row{src("fd00::1", macA, t0)} }, 1},
+		"the source has the row":         {func(in *Input) { in.Sources = []Row{src("10.0.0.1", macA, t0)} }, 0},
+		"the address is not copied":      {func(in *Input) { in.Skip = func(string, netip.Addr, string) bool { return true } }, 0},
+		"static binding at the source":   {staticAt("src"), 0},
+		"static binding at the follower": {staticAt("f1"), 0},
+		"the source router was deleted":  {func(in *Input) { in.Datapath = func(p string) string { return map[string]string{"f1": "dp-f1"}[p] } }, 0},
+	} {
+		m, f := fresh()
+		f.rows["u"] = Row{"u", "f1", "10.0.0.1", macA, "dp-f1", t0.UnixMilli()}
+		m.Load([]string{"f1"}, []Row{f.rows["u"]})
+		in := input(t0, one("f1"))
+		in.Ours = func(string) bool { return false }
+		c.change(&in)
+		if got := settle(t, m, f, in); got[Delete] != c.deletes {
+			t.Errorf("%s: %v, want %d deletions", name, got, c.deletes)
+		}
+	}
+}
+
+func TestManyDeletionsDoNotDelayANewBinding(t *testing.T) {
+	m, f := fresh("f1")
+	var rows []Row
+	for ip := netip.MustParseAddr("10.0.0.1"); len(rows) <= maxRoutine; ip = ip.Next() {
+		rows = append(rows, src(ip.String(), macA, t0))
+	}
+	settle(t, m, f, input(t0, one("f1"), rows...))
+	in := input(t0, one("f1"), src("fd00::1", macA, t0))
+	ops := m.Plan(in)
+	if len(ops) != maxRoutine+1 || ops[maxRoutine].Kind != Insert || !m.Totals().Next.Equal(t0) {
+		t.Fatalf("%d writes, and the next at %v", len(ops), m.Totals().Next)
+	}
+	f.run(m, t0, ops)
+	want(t, settle(t, m, f, in), map[Kind]int{Delete: 1})
 }
 
 func TestMirrorAddOverExistingRowUpdates(t *testing.T) {
@@ -424,7 +476,7 @@ func TestMirrorRefusedInsertFindsTheRowAfterReading(t *testing.T) {
 
 func TestMirrorGroupsNeverMix(t *testing.T) {
 	m, f := fresh("f1", "g1")
-	groups := []Group{{"src", []string{"f1"}}, {"up", []string{"g1"}}}
+	groups := []Group{{Source: "src", Followers: []string{"f1"}}, {Source: "up", Followers: []string{"g1"}}}
 	in := input(t0, groups, src("10.0.0.1", macA, t0), Row{"x", "up", "10.0.0.1", macB, "dp-up", t0.UnixMilli()}, Row{"y", "up", "10.0.0.2", macB, "dp-up", t0.UnixMilli()})
 	want(t, settle(t, m, f, in), map[Kind]int{Insert: 3})
 	a, _ := f.get("f1", "10.0.0.1")
@@ -437,12 +489,12 @@ func TestMirrorGroupsNeverMix(t *testing.T) {
 func TestMirrorRedesignation(t *testing.T) {
 	m, f := fresh("u2", "u3")
 	f.rows["x"] = Row{"x", "u1", "10.0.0.1", macA, "dp-u1", 1}
-	settle(t, m, f, input(t0, []Group{{"u1", []string{"u2", "u3"}}}, Row{"x", "u1", "10.0.0.1", macA, "d", 1}))
+	settle(t, m, f, input(t0, []Group{{Source: "u1", Followers: []string{"u2", "u3"}}}, Row{"x", "u1", "10.0.0.1", macA, "d", 1}))
 	// u3 is the source now and has what it was given; u1 follows
 	m.Retain(map[string]bool{"u1": true, "u2": true})
 	m.Load([]string{"u1"}, []Row{{"x", "u1", "10.0.0.1", macA, "dp-u1", 1}})
 	r, _ := f.get("u3", "10.0.0.1")
-	in := input(t0.Add(time.Second), []Group{{"u3", []string{"u1", "u2"}}}, r, Row{"z", "u3", "10.0.0.9", macB, "dp-u3", t0.UnixMilli()})
+	in := input(t0.Add(time.Second), []Group{{Source: "u3", Followers: []string{"u1", "u2"}}}, r, Row{"z", "u3", "10.0.0.9", macB, "dp-u3", t0.UnixMilli()})
 	got := settle(t, m, f, in)
 	if got[Insert] != 2 {
 		t.Errorf("%v: the new source's row goes to the rest", got)
@@ -532,7 +584,7 @@ func TestCheckAndTotalsFollowTheRow(t *testing.T) {
 		c.change(&is)
 		changed := m.Check([]Key{key}, []Row{is})
 		uuid, known := m.UUID(key)
-		if totals := m.GroupTotals(in)["src"]; changed != c.changed || uuid != c.uuid || known != (len(m.rows["f"]) == 1) || totals != (GroupTotals{1, c.lacking}) {
+		if totals := m.GroupTotals(in)["src"]; changed != c.changed || uuid != c.uuid || known != (len(m.rows["f"]) == 1) || totals != (GroupTotals{Bindings: 1, Lacking: c.lacking}) {
 			t.Errorf("%+v: changed %t, row %q, %+v", is, changed, uuid, totals)
 		}
 	}

@@ -1,0 +1,237 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package gateway
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"picot.dev/picot/gateway/flows"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/ovn"
+)
+
+// The source's row takes the timestamp of a follower that uses the same binding. A follower's row with
+// another MAC address is no sign of life.
+func TestSourceRowIsRenewedWhileAFollowerUsesIt(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, func(c *Config) { c.Audit, c.Cooldown, c.AgeThreshold = time.Hour, time.Hour, 2*time.Hour })
+	r.base("a", "b")
+	old, used := time.Now().Add(-200*time.Second), time.Now().Add(-10*time.Second)
+	r.do(r.Learn("", "172.18.0.1", macA, old), r.Learn("a", "172.18.0.1", macA, used), r.Learn("b", "172.18.0.1", macB, time.Now()))
+	r.start(nodes())
+	want := map[string]string{"default 172.18.0.1": macA, "a 172.18.0.1": macA, "b 172.18.0.1": macA}
+	renewed := func(to time.Time) {
+		t.Helper()
+		testnet.Eventually(t, 0, "the source's row is renewed", func() error {
+			if got := r.has("rows", r.Dynamic, want)["default 172.18.0.1"].Timestamp; got != to.UnixMilli() {
+				return fmt.Errorf("timestamp %d, want %d", got, to.UnixMilli())
+			}
+			return nil
+		})
+	}
+	renewed(used)
+
+	// ovn-controller refreshes a copy, which picot does not monitor, and the source's row nears its end.
+	used = time.Now().Add(-5 * time.Second)
+	r.do(r.Learn("b", "172.18.0.1", macA, used), r.Learn("", "172.18.0.1", macA, time.Now().Add(-280*time.Second)))
+	renewed(used)
+}
+
+// Copies outlive the source's row if it vanishes while picot is stopped. The other copies are intact, so
+// only a scan finds them.
+func TestCopiesOfARowThatVanishedUnseenAreDeleted(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.base("a")
+	r.do(r.Learn("", "172.18.0.1", macA, time.Now()), r.Learn("", "fd00:18::1", macA, time.Now()))
+	r.start(nodes())
+	r.has("copied", r.Dynamic, map[string]string{"default 172.18.0.1": macA, "a 172.18.0.1": macA, "default fd00:18::1": macA, "a fd00:18::1": macA})
+	r.stop()
+	_, err := r.Delete("OVN_Southbound", "MAC_Binding", "logical_port", "rtoe-GR_n1")
+	r.do(err, r.Learn("", "172.18.0.1", macA, time.Now()))
+	r.start(nodes())
+	r.has("deleted", r.Dynamic, map[string]string{"default 172.18.0.1": macA, "a 172.18.0.1": macA})
+}
+
+// agingLab is a lab in which only followers talk to the external hosts, and these hosts never ask for the
+// node's address. So the sources hear nothing from them.
+type agingLab struct{ *labRig }
+
+const (
+	labAge       = 12 * time.Second
+	labFollowers = 4
+	labIdle      = 5 // the number of neighbours that the test of the probes adds
+)
+
+// labPath leads from the pod of a follower's network to an external host.
+type labPath struct{ network, source, ip string }
+
+func labPaths() []labPath {
+	return []labPath{{"1", "0", ovn.ExtIP4}, {"1", "0", ovn.ExtIP6}, {"u2", "u1", ovn.UplinkExtIP4}, {"u2", "u1", ovn.UplinkExtIP6}}
+}
+
+func newAgingLab(t *testing.T, picot bool) agingLab {
+	t.Helper()
+	l := agingLab{newLab(t, ovn.Options{UDNs: labFollowers, Uplinks: 2, NoPods: true, Age: int(labAge.Seconds()), Release: ovn.Newest}, "gate-off",
+		func(c *Config) { c.Mode, c.Cooldown, c.AgeThreshold = flows.Overlay, labAge/2, labAge })}
+	for _, network := range []string{"0", "1", "u2"} {
+		l.Pod(network)
+	}
+	l.onHosts("sysctl -qw net.ipv4.conf.eth0.arp_notify=1 net.ipv6.conf.eth0.ndisc_notify=1")
+	l.pinNode()
+	if picot {
+		l.start(Inputs{Synced: true})
+	}
+	return l
+}
+
+func (l agingLab) hosts() [2]string {
+	return [2]string{l.ExtNS(), strings.TrimSuffix(l.ExtNS(), "ext") + "upext"}
+}
+
+func (l agingLab) onHosts(command string) {
+	l.t.Helper()
+	for _, ns := range l.hosts() {
+		l.Run("ip", "netns", "exec", ns, "sh", "-ec", command)
+	}
+}
+
+// pinNode gives the external hosts permanent neighbour entries for the node.
+func (l agingLab) pinNode() {
+	l.t.Helper()
+	l.onHosts(fmt.Sprintf("pin() { ip neigh replace $1 lladdr $2 dev eth0; }; pin %s %[3]s; pin %[2]s %[3]s; pin %s %[6]s; pin %[5]s %[6]s",
+		ovn.NodeIP4, ovn.NodeIP6, ovn.NodeMAC, ovn.UplinkNodeIP4, ovn.UplinkNodeIP6, ovn.UplinkMAC))
+}
+
+// talk pings on every path until the returned function is called, which returns ping's statistics.
+func (l agingLab) talk() (stop func() string) {
+	l.t.Helper()
+	var pings []*exec.Cmd
+	for _, p := range labPaths() {
+		cmd := exec.CommandContext(l.t.Context(), "ip", "netns", "exec", l.PodNS(p.network), "ping", "-q", "-i", "0.2", p.ip)
+		cmd.Stdout = &strings.Builder{}
+		testnet.Must(l.t, cmd.Start())
+		pings = append(pings, cmd)
+	}
+	return func() (loss string) {
+		for _, cmd := range pings {
+			_ = cmd.Process.Signal(os.Interrupt)
+			_ = cmd.Wait()
+			loss += regexp.MustCompile(`\d+ packets transmitted, \d+ received, `).FindString(fmt.Sprint(cmd.Stdout))
+		}
+		return loss
+	}
+}
+
+// reach waits until every path carries a ping, and returns how long the slowest one took.
+func (l agingLab) reach(when string) time.Duration {
+	start := time.Now()
+	var wg sync.WaitGroup
+	for _, p := range labPaths() {
+		wg.Go(func() {
+			if _, err := l.Try("ip", "netns", "exec", l.PodNS(p.network), "ping", "-c", "1", "-i", "0.05", "-w", "50", p.ip); err != nil {
+				l.t.Errorf("%s: network %s does not reach %s", when, p.network, p.ip)
+			}
+		})
+	}
+	wg.Wait()
+	return time.Since(start).Round(time.Millisecond)
+}
+
+// addIdle adds neighbours in the subnet 172.18.n.0/24 to which the default network sends one packet. The
+// returned function counts the ARP requests for them.
+func (l agingLab) addIdle(n int) (requests func() int) {
+	l.t.Helper()
+	l.Run("ip", "netns", "exec", l.ExtNS(), "sh", "-ec", fmt.Sprintf(`for i in $(seq %d); do ip addr add 172.18.%d.$i/16 dev eth0; done
+		nft 'table arp t%[2]d { chain c { type filter hook input priority 0; arp operation request arp daddr ip 172.18.%[2]d.0/24 counter; }; }'`, labIdle, n))
+	l.Run("ip", "netns", "exec", l.PodNS("0"), "sh", "-ec", fmt.Sprintf("for i in $(seq %d); do ping -c 1 -w 50 172.18.%d.$i; done", labIdle, n))
+	return func() int {
+		out := l.Run("ip", "netns", "exec", l.ExtNS(), "nft", "list", "table", "arp", fmt.Sprint("t", n))
+		count, err := strconv.Atoi(regexp.MustCompile(`packets (\d+)`).FindStringSubmatch(out)[1])
+		testnet.Must(l.t, err)
+		return count
+	}
+}
+
+// freeze stops the aging of rows and OVN's probes, so that only an announcement can correct a row.
+func (l agingLab) freeze() {
+	l.t.Helper()
+	args := []string{"--wait=hv", "--timeout=50", "sync"}
+	for _, network := range append(numbers(labFollowers, ""), "0", "u1", "u2") {
+		args = append(args, "--", "set", "Logical_Router", strings.TrimPrefix(gr(network), "rtoe-"), "options:mac_binding_age_threshold=36000")
+	}
+	l.Run("ovn-nbctl", args...)
+}
+
+// sourceRow returns a column of the source's row for the external host of a path, or "" if there is no row.
+func (l agingLab) sourceRow(p labPath, column string) string {
+	l.t.Helper()
+	return strings.TrimSpace(l.Run("ovn-sbctl", "--bare", "--columns="+column, "find", "MAC_Binding", "logical_port="+gr(p.source), `ip="`+p.ip+`"`))
+}
+
+// With picot, the followers' bindings stay as correct as without it, and OVN sends no more probes for them.
+func TestLabAgingIsNoWorseThanWithoutPicot(t *testing.T) {
+	t.Parallel()
+	stock, l := newAgingLab(t, false), newAgingLab(t, true)
+	stock.reach("without picot")
+	l.reach("at first")
+	// Without help, the source's rows get their last refresh before this time: OVN probes a new row within
+	// two periods of 3/16 of the age, and counts the answer as use for one age.
+	lastRefresh := time.Now().Add(labAge * 25 / 16)
+	stopStock, stop := stock.talk(), l.talk()
+
+	// A machine that delays picot for a second causes more probes, so the measurement may be repeated.
+	for attempt := 1; ; attempt++ {
+		countStock, count := stock.addIdle(attempt), l.addIdle(attempt)
+		time.Sleep(labAge * 5 / 4) // OVN probes an unused row only during its first age
+		without, with := countStock(), count()
+		t.Logf("ARP requests for %d idle neighbours: %d with picot, %d without", labIdle, with, without)
+		if with <= without+labFollowers*labIdle {
+			break
+		}
+		if attempt == 4 {
+			t.Error("picot causes more than one additional probe per copy")
+			break
+		}
+	}
+
+	for _, p := range labPaths() {
+		l.until("the source's row is gone or was renewed", func() error {
+			if ms, err := strconv.ParseInt(l.sourceRow(p, "timestamp"), 10, 64); err == nil && ms < lastRefresh.UnixMilli() {
+				time.Sleep(time.Second)
+				return fmt.Errorf("%s: its timestamp is %d", p.ip, ms)
+			}
+			return nil
+		})
+	}
+	var took [2]time.Duration
+	for i, lab := range []agingLab{stock, l} {
+		lab.freeze()
+		t.Logf("picot %t: %s", i == 1, []func() string{stopStock, stop}[i]())
+		lab.onHosts("ip link set eth0 address " + newMAC)
+		lab.pinNode()
+		took[i] = lab.reach("after an announcement")
+	}
+	t.Logf("traffic recovers %v after the announcement of a new MAC address, without picot after %v", took[1], took[0])
+
+	// While picot is down, the sources lose their rows and then ignore a gratuitous ARP.
+	l.stop()
+	for _, p := range labPaths() {
+		if id := l.sourceRow(p, "_uuid"); id != "" {
+			l.Run("ovn-sbctl", "destroy", "MAC_Binding", id)
+		}
+	}
+	l.Run("ovn-nbctl", "--wait=hv", "--timeout=50", "sync")
+	l.onHosts("ip link set eth0 address " + macA)
+	l.pinNode()
+	l.run(Inputs{Synced: true})
+	t.Logf("traffic recovers %v after picot starts again", l.reach("after a restart"))
+}

@@ -1,0 +1,221 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mirror
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+)
+
+const (
+	maxAge    = 300 * time.Second
+	period    = maxAge * 3 / 16
+	neighbour = "10.0.0.1"
+	seeds     = 16 // the number of simulated runs of each scenario
+)
+
+// node simulates OVN 26.03 with three routers and one neighbour, by the rules at the top of aging.go.
+type node struct {
+	*fake
+	mirror     *Mirror // nil without picot
+	rng        *rand.Rand
+	now, visit time.Time
+	next       time.Time            // when the reconciler runs again
+	mac        string               // the neighbour's MAC address; empty if it is dead
+	sent       map[string]time.Time // by row: when it was inserted or last used for sending
+	received   map[string]time.Time // by row: when a packet last came from its address and MAC
+	sources    []Row                // the source's rows at the last run of the reconciler
+
+	probes, misses int // a miss is a packet of router f1 that found no row
+}
+
+// traffic is what router f1 exchanges with the neighbour. The other routers are idle.
+type traffic int
+
+const (
+	idle     traffic = iota
+	sendOnly         // as with a next hop, whose own address is not the source of the replies
+	bothWays
+)
+
+func routers() []string { return []string{"src", "f1", "f2"} }
+
+func newNode(picot bool, seed uint64) *node {
+	n := &node{fake: newFake(), rng: rand.New(rand.NewPCG(seed, 1)), now: t0, mac: macA, sent: map[string]time.Time{}, received: map[string]time.Time{}}
+	n.visit = t0.Add(time.Duration(n.rng.Int64N(int64(period))))
+	if picot {
+		n.mirror, _ = fresh("f1", "f2")
+	}
+	n.answer()
+	return n
+}
+
+// answer delivers the neighbour's ARP reply: to all routers, or with picot only to the source.
+func (n *node) answer() {
+	for _, port := range routers() {
+		if n.mac == "" || n.mirror != nil && port != "src" {
+			continue
+		}
+		r, ok := n.get(port, neighbour)
+		if ok && r.MAC == n.mac {
+			n.received[r.UUID] = n.now
+			continue
+		}
+		if !ok {
+			n.fake.next++
+			r = Row{UUID: fmt.Sprint("learned", n.fake.next), Port: port, IP: neighbour, Datapath: "dp-" + port}
+		}
+		r.MAC, r.Timestamp = n.mac, n.now.UnixMilli()
+		n.rows[r.UUID] = r
+	}
+}
+
+// age does the work of northd and, once per period, of ovn-controller.
+func (n *node) age() {
+	visit, probes := !n.now.Before(n.visit), n.probes
+	// The time of a visit varies a little, so ovn-controller often finds a timestamp not quite one period old.
+	at := n.visit.Add(-time.Duration(n.rng.IntN(20)) * time.Millisecond)
+	for id, r := range n.rows {
+		if n.sent[id].IsZero() {
+			n.sent[id] = n.now
+		}
+		switch stamp := time.UnixMilli(r.Timestamp); {
+		case n.now.Sub(stamp) >= maxAge:
+			delete(n.rows, id)
+		case !visit || at.Sub(stamp) < period:
+		case at.Sub(n.received[id]) < maxAge:
+			r.Timestamp = at.UnixMilli()
+			n.rows[id] = r
+		case at.Sub(n.sent[id]) <= maxAge:
+			n.probes++
+		}
+	}
+	if visit {
+		n.visit = n.visit.Add(period)
+	}
+	if n.probes > probes {
+		n.answer()
+	}
+}
+
+// reconcile runs the mirror only when the controller would: after a change at the source, or when it is due.
+func (n *node) reconcile() {
+	in := input(n.now, []Group{{Source: "src", Followers: routers()[1:], MaxAge: maxAge, Probes: true}})
+	if r, ok := n.get("src", neighbour); ok {
+		in.Sources = []Row{r}
+	}
+	if slices.Equal(in.Sources, n.sources) && (n.next.IsZero() || n.now.Before(n.next)) {
+		return
+	}
+	n.check(n.mirror, n.mirror.Expiring(in)...)
+	n.fake.run(n.mirror, n.now, n.mirror.Renew(in))
+	for range 3 {
+		n.fake.run(n.mirror, n.now, n.mirror.Plan(in))
+	}
+	n.sources, n.next = in.Sources, n.mirror.Totals().Next
+}
+
+// runUntil simulates at most the given time, and returns how long it took until done, if set, returned true.
+func (n *node) runUntil(limit time.Duration, tr traffic, done func() bool) time.Duration {
+	start := n.now
+	for ; n.now.Sub(start) < limit && (done == nil || !done()); n.now = n.now.Add(time.Second) {
+		n.age()
+		if n.mirror != nil {
+			n.reconcile()
+		}
+		switch r, ok := n.get("f1", neighbour); {
+		case tr == idle:
+		case !ok:
+			n.misses++
+			n.answer()
+		case tr == bothWays && r.MAC == n.mac:
+			n.sent[r.UUID], n.received[r.UUID] = n.now, n.now
+		default:
+			n.sent[r.UUID] = n.now
+		}
+	}
+	return n.now.Sub(start)
+}
+
+// compare runs a scenario at many phases of ovn-controller's period, and returns the sum and the maximum of
+// its results, without and with picot.
+func compare(scenario func(*node) float64) (sum, most [2]float64) {
+	for seed := range uint64(seeds) {
+		for i, picot := range []bool{false, true} {
+			v := scenario(newNode(picot, seed))
+			sum[i], most[i] = sum[i]+v, max(most[i], v)
+		}
+	}
+	return sum, most
+}
+
+func TestSteadyTrafficNeverLosesItsRowOrTheSources(t *testing.T) {
+	for _, tr := range []traffic{sendOnly, bothWays} {
+		for seed := range uint64(seeds) {
+			n := newNode(true, seed)
+			n.runUntil(10*maxAge, tr, func() bool { _, ok := n.get("src", neighbour); return !ok })
+			if d := n.now.Sub(t0); d < 10*maxAge || n.misses > 0 {
+				t.Fatalf("traffic %d, seed %d: the source had its row for %v, and %d packets found no row", tr, seed, d, n.misses)
+			}
+		}
+	}
+}
+
+func TestRowsExpireNoLaterThanWithoutPicot(t *testing.T) {
+	for _, mac := range []string{macA, ""} { // the neighbour is no longer used, or it dies while in use
+		_, most := compare(func(n *node) float64 {
+			n.runUntil(3*maxAge, bothWays, nil)
+			n.mac = mac
+			return n.runUntil(10*maxAge, map[string]traffic{macA: idle, "": sendOnly}[mac], func() bool { return len(n.rows) == 0 }).Seconds()
+		})
+		if most[1] > most[0]+1 || most[1] > (3*maxAge).Seconds() {
+			t.Errorf("neighbour %q: rows stay for up to %v s, without picot for %v s", mac, most[1], most[0])
+		}
+	}
+}
+
+func TestSilentChangeOfAMACIsFoundNoLaterThanWithoutPicot(t *testing.T) {
+	for _, tr := range []traffic{sendOnly, bothWays} {
+		_, most := compare(func(n *node) (longest float64) {
+			for _, mac := range []string{macB, macA, macB, macA} {
+				n.runUntil(time.Duration(n.rng.Int64N(int64(3*maxAge))), tr, nil)
+				n.mac = mac
+				longest = max(longest, n.runUntil(10*maxAge, tr, func() bool { r, _ := n.get("f1", neighbour); return r.MAC == mac }).Seconds())
+			}
+			return longest
+		})
+		if most[1] > most[0]+1 {
+			t.Errorf("traffic %d: found after up to %v s, without picot after %v s", tr, most[1], most[0])
+		}
+	}
+}
+
+func TestProbesDoNotMultiply(t *testing.T) {
+	for tr, factor := range map[traffic]float64{idle: 1, sendOnly: 1.5, bothWays: 1} {
+		sum, _ := compare(func(n *node) float64 { n.runUntil(10*maxAge, tr, nil); return float64(n.probes) })
+		t.Logf("traffic %d: %v probes, without picot %v", tr, sum[1], sum[0])
+		if sum[1] > factor*sum[0] {
+			t.Errorf("traffic %d: more than %v times the probes", tr, factor)
+		}
+	}
+}
+
+func TestLargeBridgeGetsEarlyRefreshesOnlyOnce(t *testing.T) {
+	for followers, want := range map[int]int{maxEarlyCopies: 19, maxEarlyCopies + 1: 10} {
+		m, f := fresh("f1")
+		g := Group{Source: "src", Followers: make([]string, followers), MaxAge: maxAge, Probes: true}
+		g.Followers[0] = "f1"
+		refreshes := 0
+		var in Input
+		for now := t0; now.Sub(t0) < 1050*time.Second; now = m.Totals().Next {
+			in = input(now, []Group{g}, src(neighbour, macA, now.Add(time.Millisecond)))
+			refreshes += settle(t, m, f, in)[Refresh]
+		}
+		if extra := m.GroupTotals(in)["src"].ExtraProbes; refreshes != want || extra != (followers > maxEarlyCopies) {
+			t.Errorf("%d copies: %d refreshes, want %d; extra probes reported: %t", followers, refreshes, want, extra)
+		}
+	}
+}

@@ -1,0 +1,256 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package gateway
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/ovn-kubernetes/libovsdb/ovsdb"
+
+	"picot.dev/picot/gateway/mirror"
+	db "picot.dev/picot/gateway/ovsdb"
+)
+
+// picot copies MAC_Binding rows from one gateway router to the others. Its database monitor covers only the
+// original rows, so it needs queries to see the copies. It queries them by UUID, a few at a time. Any other
+// query scans the whole table and blocks the server's other clients, so it is made only once per follower and
+// database session, or after a rejected write.
+
+// rowsPerRead is how many rows one transaction reads. It keeps the server busy for less than 1 ms.
+const rowsPerRead = 50
+
+// load reads the followers' MAC_Binding rows into the cache. A follower is a router that gets copies of
+// another router's rows. For a new follower, load reads the rows of all addresses that are copied. For a
+// known follower, it reads only the rows of addresses that the source has just learned or will soon forget.
+func (m *mirrorReconciler) load(ctx context.Context, s *db.Session, in mirror.Input) error {
+	appeared := m.mirror.Appeared(in)
+	keep := map[string]bool{}
+	for _, w := range m.wanted {
+		for _, f := range w.Followers {
+			keep[f] = true
+		}
+	}
+	m.mirror.Retain(keep)
+	maps.DeleteFunc(m.scanned, func(port string, _ bool) bool { return !m.mirror.Known(port) })
+	for _, w := range m.wanted {
+		ips := slices.DeleteFunc(slices.Clone(appeared), func(ip netip.Addr) bool { return !slices.Contains(w.IPs, ip) })
+		for _, f := range w.Followers {
+			if !m.mirror.Known(f) {
+				if err := m.loadFollower(ctx, s, f, w.IPs, in.Static(f)); err != nil {
+					return err
+				}
+				continue
+			}
+			// The cache may still list expired MAC_Binding rows for the newly learned addresses, so read
+			// those rows from the database again. A row that is not in the cache is not read; it is simply
+			// inserted later.
+			there := slices.DeleteFunc(slices.Clone(ips), func(ip netip.Addr) bool {
+				_, known := m.mirror.UUID(mirror.Key{Port: f, IP: ip})
+				return !known
+			})
+			if _, err := m.check(ctx, s, keysOf(f, there)); err != nil {
+				return err
+			}
+		}
+	}
+	if err := m.scan(ctx, s); err != nil {
+		return err
+	}
+	_, err := m.check(ctx, s, m.mirror.Expiring(in))
+	return err
+}
+
+// scanTime is how long one run of the reconciler may spend on scans for rows that picot does not know.
+const scanTime = 100 * time.Millisecond
+
+// scan reads all rows of each follower once. It finds the rows that the source no longer has: those that the
+// follower learned before picot started, and copies whose original expired while picot was not connected. In
+// a large table the scans take many runs of the reconciler, so that new bindings need not wait for them.
+func (m *mirrorReconciler) scan(ctx context.Context, s *db.Session) error {
+	began := time.Now()
+	for _, w := range m.wanted {
+		for _, f := range w.Followers {
+			if m.scanned[f] {
+				continue
+			}
+			if time.Since(began) > scanTime {
+				m.loop.kick()
+				return nil
+			}
+			if err := m.read(ctx, s, []string{f}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func keysOf(port string, ips []netip.Addr) []mirror.Key {
+	keys := make([]mirror.Key, len(ips))
+	for i, ip := range ips {
+		keys[i] = mirror.Key{Port: port, IP: ip}
+	}
+	return keys
+}
+
+// loadFollower loads the MAC_Binding rows of a router port into the cache. It runs before picot first copies
+// bindings to that port in a database session.
+//
+// It first looks up the rows that picot inserted earlier, which is cheap because their UUIDs are predictable.
+// If it finds none, it scans the table for rows that the router has learned itself. These scans cost little
+// in total: they happen while the table is still small, or for a single new router.
+func (m *mirrorReconciler) loadFollower(ctx context.Context, s *db.Session, port string, ips []netip.Addr, fixed map[netip.Addr]bool) error {
+	m.mirror.Load([]string{port}, nil)
+	copied := slices.DeleteFunc(slices.Clone(ips), func(ip netip.Addr) bool { return fixed[ip] })
+	for some := range slices.Chunk(copied, rowsPerRead) {
+		found, err := m.check(ctx, s, keysOf(port, some))
+		if err != nil {
+			return err
+		}
+		if !found {
+			return m.read(ctx, s, []string{port})
+		}
+	}
+	// An address may have got a Static_MAC_Binding row after picot copied a MAC_Binding row for it to this
+	// router. Load such copies into the cache too, so that the reconciler deletes them.
+	_, err := m.check(ctx, s, keysOf(port, slices.DeleteFunc(slices.Clone(ips), func(ip netip.Addr) bool { return !fixed[ip] })))
+	return err
+}
+
+// check reads the given MAC_Binding rows from the database, by UUID. It updates the cache, and reports whether
+// the rows differed from the cached ones.
+func (m *mirrorReconciler) check(ctx context.Context, s *db.Session, keys []mirror.Key) (changed bool, err error) {
+	for some := range slices.Chunk(keys, rowsPerRead) {
+		ops := make([]ovsdb.Operation, len(some))
+		for i, k := range some {
+			id, known := m.mirror.UUID(k)
+			if !known {
+				id = db.BindingUUID(k.Port, k.IP.String())
+			}
+			ops[i] = selectBindings(ovsdb.NewCondition("_uuid", ovsdb.ConditionEqual, ovsdb.UUID{GoUUID: id}))
+		}
+		rows, err := selected(ctx, s, ops)
+		if err != nil {
+			return false, err
+		}
+		changed = m.mirror.Check(some, rows) || changed
+	}
+	return changed, nil
+}
+
+// audit checks that a few of the MAC_Binding rows that picot copied are still unchanged in the database. If
+// they have changed, it wakes the reconciler. It returns the delay until its next call. Successive calls
+// cover all rows once per Config.Audit, or more slowly if that would take more than 1 % of the server's time.
+func (m *mirrorReconciler) audit(ctx context.Context) time.Duration {
+	s := m.c.sb.Session()
+	if s == nil || s.ID != m.session {
+		return m.c.cfg.Audit
+	}
+	total := 0
+	for _, w := range m.wanted {
+		total += len(w.Followers) * ((len(w.IPs) + rowsPerRead - 1) / rowsPerRead)
+	}
+	if total == 0 {
+		return m.c.cfg.Audit
+	}
+	port, ips := m.nextAudit()
+	began := time.Now()
+	if !m.mirror.Known(port) {
+		return m.c.cfg.Audit / time.Duration(total)
+	}
+	if changed, err := m.check(ctx, s, keysOf(port, ips)); err != nil || changed {
+		m.loop.kick()
+	}
+	return max(m.c.cfg.Audit/time.Duration(total), 100*time.Since(began))
+}
+
+// nextAudit selects the next copied MAC bindings that the method audit compares with the database. It returns
+// their router port and their addresses. The caller must ensure that there is at least one copied binding.
+func (m *mirrorReconciler) nextAudit() (port string, ips []netip.Addr) {
+	g, f, i := m.next[0], m.next[1], m.next[2]
+	for {
+		switch {
+		case g >= len(m.wanted):
+			g, f, i = 0, 0, 0
+		case f >= len(m.wanted[g].Followers):
+			g, f, i = g+1, 0, 0
+		case i >= len(m.wanted[g].IPs):
+			f, i = f+1, 0
+		default:
+			end := min(i+rowsPerRead, len(m.wanted[g].IPs))
+			m.next = [3]int{g, f, end}
+			return m.wanted[g].Followers[f], m.wanted[g].IPs[i:end]
+		}
+	}
+}
+
+func selectBindings(where ...ovsdb.Condition) ovsdb.Operation {
+	return ovsdb.Operation{Op: ovsdb.OperationSelect, Table: db.TableMACBinding, Where: where,
+		Columns: []string{"_uuid", "logical_port", "ip", "mac", "timestamp", "datapath"}}
+}
+
+func selected(ctx context.Context, s *db.Session, ops []ovsdb.Operation) ([]mirror.Row, error) {
+	res, err := s.Transact(ctx, ops...)
+	if err != nil {
+		return nil, fmt.Errorf("read MAC_Binding: %w", err)
+	}
+	var rows []mirror.Row
+	for _, r := range res {
+		for _, row := range r.Rows {
+			rows = append(rows, rowOf(row))
+		}
+	}
+	return rows, nil
+}
+
+// The method reread reads the given MAC_Binding rows from the database into the cache. It is called when
+// picot could not insert the rows, because the routers had already learned the addresses themselves. Usually
+// the rows are all for the next hop's address, on many router ports.
+func (m *mirrorReconciler) reread(ctx context.Context, s *db.Session, keys []mirror.Key) error {
+	byIP, byPort := map[netip.Addr][]mirror.Key{}, map[string]bool{}
+	for _, k := range keys {
+		byIP[k.IP], byPort[k.Port] = append(byIP[k.IP], k), true
+	}
+	if len(byPort) <= len(byIP) {
+		return m.read(ctx, s, slices.Sorted(maps.Keys(byPort)))
+	}
+	for ip, keys := range byIP {
+		rows, err := selected(ctx, s, []ovsdb.Operation{selectBindings(ovsdb.NewCondition("ip", ovsdb.ConditionEqual, ip.String()))})
+		if err != nil {
+			return err
+		}
+		wanted := make(map[string]bool, len(keys))
+		for _, k := range keys {
+			wanted[k.Port] = true
+		}
+		m.mirror.Check(keys, slices.DeleteFunc(rows, func(r mirror.Row) bool { return !wanted[r.Port] }))
+	}
+	return nil
+}
+
+// read replaces the cached rows of the given router ports with the rows in the database. Each port costs one
+// table scan.
+func (m *mirrorReconciler) read(ctx context.Context, s *db.Session, ports []string) error {
+	for _, p := range ports {
+		rows, err := selected(ctx, s, []ovsdb.Operation{selectBindings(ovsdb.NewCondition("logical_port", ovsdb.ConditionEqual, p))})
+		if err != nil {
+			return err
+		}
+		m.mirror.Load([]string{p}, rows)
+		m.scanned[p] = true
+	}
+	return nil
+}
+
+func rowOf(r ovsdb.Row) mirror.Row {
+	text := func(c string) string { s, _ := r[c].(string); return s }
+	id := func(c string) string { u, _ := r[c].(ovsdb.UUID); return u.GoUUID }
+	ts, _ := r["timestamp"].(float64)
+	return mirror.Row{UUID: id("_uuid"), Port: text("logical_port"), IP: text("ip"), MAC: text("mac"),
+		Datapath: id("datapath"), Timestamp: int64(ts)}
+}
