@@ -23,18 +23,40 @@ import (
 // Cleanup removes picot's flows from this node's bridges and picot's rows from both OVN databases, and
 // restores the settings that picot changed. It cleans each database and bridge separately: if one is down,
 // Cleanup cleans the others and returns an error that names it.
+//
+// If another program suppresses flooding on a bridge, Cleanup leaves the NO_FLOOD bits of that bridge and the
+// rows of its routers, and logs this. The other program may rely on them.
 func Cleanup(ctx context.Context, cfg Config) error {
+	return (&cleanup{patience: connectTimeout}).run(ctx, cfg)
+}
+
+// cleanup is one run of [Cleanup] or [Controller.Release]. It opens its own database connections.
+type cleanup struct {
+	patience time.Duration // how long to wait for the connection to a database
+	// The field "stopped" is the controller that has ended, or nil in a run of Cleanup.
+	stopped *Controller
+
+	c *Controller // provides the Open_vSwitch connection and the bridges' drivers; its reconcilers do not run
+	// The field "theirs" reports whether a router port is on a bridge where another program suppresses
+	// flooding. It is set before the channel bridgesDone is closed.
+	theirs      func(port string) bool
+	bridgesDone chan struct{}
+}
+
+func (u *cleanup) run(ctx context.Context, cfg Config) error {
 	c, err := New(cfg)
 	if err != nil || cfg.Role == flows.DPUHost {
 		return err
 	}
+	u.c, u.bridgesDone = c, make(chan struct{})
 	ctx, cancel := context.WithCancel(ctx)
 	var running, parts sync.WaitGroup
 	defer func() { cancel(); running.Wait() }()
 	errs := make([]error, 3)
 	parts.Go(func() {
 		running.Go(func() { c.ovs.Run(ctx) })
-		errs[0] = c.cleanBridges(ctx)
+		errs[0] = u.cleanBridges(ctx)
+		close(u.bridgesDone)
 	})
 	for i, d := range []struct {
 		name, table string
@@ -46,18 +68,24 @@ func Cleanup(ctx context.Context, cfg Config) error {
 		{db.Northbound, db.TableStaticMACBinding, cfg.NB, db.Table{Name: db.TableNBGlobal}},
 		{db.Southbound, db.TableMACBinding, cfg.SB, db.Table{Name: db.TableMACBinding, Where: []ovsdb.Condition{ovsdb.NewCondition("logical_port", ovsdb.ConditionEqual, "")}}},
 	} {
-		if len(d.remote.Endpoints) == 0 {
+		if len(d.remote.Endpoints) == 0 || u.stopped != nil && d.name == db.Southbound {
 			continue
 		}
 		parts.Go(func() {
 			conn := db.New(db.Options{Database: d.name, Remote: d.remote, LeaderOnly: cfg.LeaderOnly,
 				TransactTimeout: cleanTimeout}, d.watch)
 			running.Go(func() { conn.Run(ctx) })
-			errs[i+1] = c.cleanTable(ctx, conn, d.table)
+			errs[i+1] = u.cleanTable(ctx, conn, d.table)
 		})
 	}
 	parts.Wait()
 	return errors.Join(errs...)
+}
+
+func (u *cleanup) connect(ctx context.Context, d *db.DB) (*db.Session, error) {
+	ctx, cancel := context.WithTimeout(ctx, u.patience)
+	defer cancel()
+	return waitForSession(ctx, d)
 }
 
 // waitForSession returns the database's session as soon as it is connected.
@@ -76,41 +104,82 @@ func waitForSession(ctx context.Context, d *db.DB) (*db.Session, error) {
 
 // cleanBridges removes picot's flows and settings from every bridge. If the Open_vSwitch database is down, it
 // still removes the flows.
-func (c *Controller) cleanBridges(ctx context.Context) error {
-	wait, cancel := context.WithTimeout(ctx, connectTimeout)
-	defer cancel()
-	s, err := waitForSession(wait, c.ovs)
-	errs := []error{err}
-	var bridges []string
+func (u *cleanup) cleanBridges(ctx context.Context) error {
+	cfg := u.c.cfg
+	s, err := u.connect(ctx, u.c.ovs)
+	var bridges []topology.Bridge
 	if s != nil {
-		for _, br := range readOVS(s).bridges {
-			bridges = append(bridges, br.Name)
-		}
+		bridges = readOVS(s).bridges
 	} else {
-		sockets, _ := filepath.Glob(filepath.Join(c.cfg.OVSRunDir, "*.mgmt"))
+		sockets, _ := filepath.Glob(filepath.Join(cfg.OVSRunDir, "*.mgmt"))
 		for _, socket := range sockets {
-			bridges = append(bridges, strings.TrimSuffix(filepath.Base(socket), ".mgmt"))
+			bridges = append(bridges, topology.Bridge{Name: strings.TrimSuffix(filepath.Base(socket), ".mgmt")})
 		}
 	}
-	for _, br := range bridges {
-		d := c.topology.newDriver(br)
-		if s == nil {
-			_, err = d.Clean(ctx)
-		} else {
-			_, err = c.apply(ctx, br, d, nil, nil, nil)
+	errs, foreign := make([]error, len(bridges)), make([]bool, len(bridges))
+	var all sync.WaitGroup
+	for i, br := range bridges {
+		all.Go(func() {
+			if foreign[i], errs[i] = u.cleanBridge(ctx, s, br); errs[i] != nil {
+				errs[i] = fmt.Errorf("bridge %s: %w", br.Name, errs[i])
+			}
+		})
+	}
+	all.Wait()
+	var ports []string
+	for i, br := range bridges {
+		if foreign[i] {
+			cfg.Log.Warn("another program suppresses flooding on this bridge and may rely on the NO_FLOOD bits, so they stay", "bridge", br.Name)
+			ports = append(ports, topology.RouterPorts(br, cfg.Node)...)
 		}
-		if errors.Is(err, bridge.ErrRejected) && (s == nil || readNotes(s, br).none()) {
-			if _, e := d.Flows(ctx); errors.Is(e, bridge.ErrRejected) {
-				// Ignore the failed cleanup of a bridge that also rejects the request to list its flows,
-				// because picot cannot have installed flows on such a bridge.
-				err = nil
+	}
+	// Without the Open_vSwitch database, it is unknown which routers are on the other program's bridge.
+	known, unknown := set(ports), s == nil && slices.Contains(foreign, true)
+	u.theirs = func(port string) bool { return unknown || known[port] }
+	return errors.Join(append(errs, err)...)
+}
+
+// cleanBridge cleans one bridge, and reports whether another program suppresses flooding on it. The session s
+// is nil if the Open_vSwitch database is down.
+func (u *cleanup) cleanBridge(ctx context.Context, s *db.Session, br topology.Bridge) (foreign bool, err error) {
+	d := u.c.topology.newDriver(br.Name)
+	var in flows.Input
+	var replace bool
+	// Reading all flows is too slow for br-int, which has no patch ports of this kind.
+	if topology.HasGateways(br, u.c.cfg.Node) || s == nil && br.Name != "br-int" {
+		st, readErr := d.Flows(ctx)
+		foreign = st.HandedOver() || st.Blank() && u.stopped != nil && u.stopped.topology.foreignBridges()[br.Name]
+		if u.stopped != nil && u.c.cfg.Mode == flows.Own && !foreign {
+			if !slices.ContainsFunc(st.Own, flows.Steering) {
+				return false, readErr
+			}
+			if in, replace = u.stopped.floodingInput(br.Name); !replace {
+				return false, errNoFlooding
 			}
 		}
-		if err != nil {
-			errs = append(errs, fmt.Errorf("bridge %s: %w", br, err))
+	}
+	var desired flows.Set
+	var bits map[uint32]bool
+	var host *flows.HostEntry
+	if replace {
+		desired, bits, host = flows.Render(in), flows.NoFlood(in), flows.Host(in)
+	}
+	if s == nil {
+		_, err = d.Apply(ctx, desired, nil)
+	} else {
+		_, err = u.c.apply(ctx, br.Name, d, desired, bits, host)
+	}
+	if errors.Is(err, bridge.ErrUnreachable) && s != nil && !topology.HasGateways(br, u.c.cfg.Node) && readNotes(s, br.Name).none() {
+		return foreign, nil // a broken bridge of another program
+	}
+	if errors.Is(err, bridge.ErrRejected) && (s == nil || readNotes(s, br.Name).none()) {
+		if _, e := d.Flows(ctx); errors.Is(e, bridge.ErrRejected) {
+			// Ignore the failed cleanup of a bridge that also rejects the request to list its flows,
+			// because picot cannot have installed flows on such a bridge.
+			err = nil
 		}
 	}
-	return errors.Join(errs...)
+	return foreign, err
 }
 
 const (
@@ -121,19 +190,20 @@ const (
 	cleanTimeout = 2 * time.Minute
 )
 
-// cleanTable removes the rows that picot inserted for this node's routers.
-func (c *Controller) cleanTable(ctx context.Context, d *db.DB, table string) (err error) {
+// cleanTable removes the rows that picot inserted for this node's routers. It waits until the bridges
+// are clean, because a router can resolve the addresses of the removed rows only when flooding is back.
+func (u *cleanup) cleanTable(ctx context.Context, d *db.DB, table string) (err error) {
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("remove rows of %s: %w: repeat the cleanup when the database answers", table, err)
+			err = fmt.Errorf("remove rows of %s: %w: run picot gateway cleanup when the database answers", table, err)
 		}
 	}()
-	wait, cancel := context.WithTimeout(ctx, connectTimeout)
-	defer cancel()
-	s, err := waitForSession(wait, d)
+	c := u.c
+	s, err := u.connect(ctx, d)
 	if err != nil {
 		return err
 	}
+	<-u.bridgesDone
 	res, err := s.Transact(ctx, ovsdb.Operation{Op: ovsdb.OperationSelect, Table: table, Columns: []string{"_uuid", "logical_port"}})
 	if err != nil {
 		return err
@@ -143,6 +213,15 @@ func (c *Controller) cleanTable(ctx context.Context, d *db.DB, table string) (er
 		port, _ := r["logical_port"].(string)
 		return !db.Owned(id.GoUUID) || port != wakePort && !topology.IsRouterPort(port, c.cfg.Node)
 	})
+	own := len(rows)
+	rows = slices.DeleteFunc(rows, func(r ovsdb.Row) bool {
+		port, _ := r["logical_port"].(string)
+		return u.theirs(port)
+	})
+	if left := own - len(rows); left > 0 {
+		c.cfg.Log.Warn("bindings of picot are left to the program that now suppresses flooding", "table", table, "rows", left,
+			"fix", "run picot gateway cleanup if that program stops suppressing flooding")
+	}
 	outcomes, err := s.Batch(ctx, len(rows), c.cfg.Batch, func(i int) (ovsdb.Operation, bool) {
 		return ovsdb.Operation{Op: ovsdb.OperationDelete, Table: table, Where: []ovsdb.Condition{ovsdb.NewCondition("_uuid", ovsdb.ConditionEqual, rows[i]["_uuid"])}}, true
 	})

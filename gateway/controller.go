@@ -104,7 +104,8 @@ func watchSources(ports []string) []db.Table {
 	return []db.Table{rows, bindings}
 }
 
-// Run runs the reconcilers until ctx ends. On the host side of a DPU it only waits for ctx.
+// Run runs the reconcilers until ctx ends. On the host side of a DPU it only waits for ctx. Flows and
+// bindings stay in place: call [Controller.Release] afterwards unless another controller continues the work.
 func (c *Controller) Run(ctx context.Context) {
 	if c.cfg.Role == flows.DPUHost {
 		<-ctx.Done()

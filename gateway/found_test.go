@@ -71,10 +71,50 @@ func TestLabLeavesTheWorkToAnotherOwner(t *testing.T) {
 		}
 		return nil
 	})
+	// the other owner returns, and may rely on every row that it finds
+	before = r.allStatic()
 	r.Script("flows", "gate-on")
 	r.until("picot stands down again", func() error {
-		if after := r.allStatic(); after != before {
-			return fmt.Errorf("have:\n%s\nwant:\n%s", after, before)
+		if st := r.c.Status(); st.StaticLeft != 1 || len(st.Problems) != 0 {
+			return fmt.Errorf("%+v", st)
+		}
+		return nil
+	})
+	// a restart of the switch empties the table, which does not mean that the other owner has gone
+	r.Script("flows", "normal")
+	d := r.c.topology.newDriver("br-ex")
+	r.stop()
+	if err := r.c.Release(t.Context()); err != nil {
+		t.Error(err)
+	}
+	if after := r.allStatic(); after != before {
+		t.Errorf("static rows before:\n%s\nafter:\n%s", before, after)
+	}
+	for _, step := range []struct {
+		flows     string
+		stoodDown bool
+	}{{"gate-on", true}, {"normal", true}, {"gate-off", false}} {
+		r.Script("flows", step.flows)
+		done, err := d.Apply(t.Context(), flows.Render(r.c.flowInput(r.c.groups.Load().Groups[0], 0, true)), nil)
+		if err != nil || done.StoodDown != step.stoodDown {
+			t.Errorf("flows %s: picot stands down: %t, want %t: %v", step.flows, done.StoodDown, step.stoodDown, err)
+		}
+	}
+}
+
+// A bridge that has only picot's flows keeps working when picot ends.
+func TestLabOwnModeFloodsAfterRelease(t *testing.T) {
+	t.Parallel()
+	r := newLab(t, ovn.Options{UDNs: 1}, "rest", func(c *Config) { c.Mode, c.CTMark = flows.Own, labMark })
+	r.start(labNodes())
+	r.stop()
+	if err := r.c.Release(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	r.forget()
+	r.until("a follower resolves the external host by itself", func() error {
+		if !r.Ping("1", ovn.ExtIP4, 1) {
+			return fmt.Errorf("flows:\n%s", r.ownFlows("br-ex"))
 		}
 		return nil
 	})

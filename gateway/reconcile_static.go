@@ -34,6 +34,7 @@ type staticReconciler struct {
 	learnedChanged atomic.Bool // true if the southbound database has changed since the method verify last read it
 
 	last atomic.Pointer[staticPass]
+	left atomic.Int64 // the number of picot's rows on bridges where another program suppresses flooding
 }
 
 // staticPass holds the result of the static reconciler's last run, for Status.
@@ -64,7 +65,7 @@ func (s *staticReconciler) reconcile(ctx context.Context, _ bool) error {
 	s.nodes.SetNodes(in.Nodes)
 	plan := static.Input{Rows: staticRows(sess), IPv4: c.cfg.IPv4, IPv6: c.cfg.IPv6}
 	plan.Ports = s.ports(g, in, plan.Rows, routerPorts(sess))
-	ops := static.Plan(plan)
+	ops := s.withhold(g, plan, static.Plan(plan))
 	// Delete obsolete Static_MAC_Binding rows before updating or inserting any.
 	i := slices.IndexFunc(ops, func(op static.Op) bool { return op.Kind != static.Delete })
 	if i < 0 {
@@ -156,7 +157,7 @@ func (s *staticReconciler) ports(g *groups, in *Inputs, rows []static.Row, live 
 		if !live[r.Port] && r.Port != wakePort {
 			role = static.Gone
 		}
-		if r.Ours && !done[r.Port] && s.isLocalPort(r.Port) && (!gate || !live[r.Port]) {
+		if r.Ours && !done[r.Port] && s.isLocalPort(r.Port) && (!gate && g != nil || !live[r.Port]) {
 			done[r.Port] = true
 			out = append(out, static.Port{Name: r.Port, Role: role})
 		}
@@ -167,7 +168,10 @@ func (s *staticReconciler) ports(g *groups, in *Inputs, rows []static.Row, live 
 	for _, t := range g.Groups {
 		addresses := s.addresses(t, in, rows)
 		add := func(m topology.Member, role static.Role) {
-			if g.foreign[t.Bridge] || !g.useStatic || m.Deleting || going[m.Port] {
+			if g.foreign[t.Bridge] && role == static.Follower {
+				role = static.Source // this role adds no rows, and withhold drops the other writes
+			}
+			if !g.useStatic || m.Deleting || going[m.Port] {
 				role = static.Empty
 			}
 			if !in.Synced && role == static.Follower {

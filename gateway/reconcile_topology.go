@@ -104,7 +104,7 @@ func (t *topologyReconciler) reconcile(ctx context.Context, periodic bool) error
 	})
 	for _, g := range state.Groups {
 		if st, ok := read[g.Bridge]; ok {
-			t.setForeign(g.Bridge, c.cfg.DisableUDNARPNDPFlood && st.Steered(c.flowInput(g, 0, true).MAC.String()))
+			t.recallOwner(g, st)
 		}
 	}
 	t.publish(state)
@@ -275,7 +275,9 @@ func (t *topologyReconciler) apply(ctx context.Context, br string, in flows.Inpu
 		return err
 	}
 	d.input, d.applied = in, true
-	t.setForeign(br, done.StoodDown)
+	if down, known := d.driver.StoodDown(); known {
+		t.setForeign(br, down)
+	}
 	var problem error
 	if in.Mode == flows.Own && in.Gate && done.Flooded && !done.StoodDown {
 		problem = errFlooded
@@ -323,7 +325,7 @@ func (t *topologyReconciler) clean(ctx context.Context, br string) error {
 func (t *topologyReconciler) newDriver(br string) *bridge.Driver {
 	cfg := t.c.cfg
 	return bridge.New(bridge.Options{
-		Bridge: br, Socket: filepath.Join(cfg.OVSRunDir, br+".mgmt"), Ofctl: cfg.Ofctl, Log: cfg.Log,
+		Bridge: br, Socket: filepath.Join(cfg.OVSRunDir, br+".mgmt"), Ofctl: cfg.Ofctl, Log: cfg.Log, Overlay: cfg.Mode == flows.Overlay,
 		Found: func(ctx context.Context, f bridge.Found) error { return t.c.note(ctx, br, f) }})
 }
 

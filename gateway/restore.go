@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -132,7 +131,7 @@ func (c *Controller) apply(ctx context.Context, br string, d *bridge.Driver, des
 		if err != nil {
 			return bridge.Changes{}, err
 		}
-		if slices.ContainsFunc(st.Foreign, flows.Steering) {
+		if st.HandedOver() {
 			// Another program now suppresses flooding, and relies on the NO_FLOOD bits that picot set on the
 			// bridge's ports. Leave the bits set until that program's flows are gone. Keep the record of
 			// their original values, so that they can be restored then.

@@ -20,6 +20,9 @@ type Status struct {
 	Databases  []DatabaseStatus `json:"databases,omitempty"`
 	Groups     []GroupStatus    `json:"groups,omitempty"`
 	Problems   []string         `json:"problems,omitempty"`
+	// StaticLeft is the number of static bindings that picot wrote and has left to another program, which
+	// now suppresses flooding.
+	StaticLeft int64 `json:"staticLeftToAnotherProgram,omitempty"`
 	// These fields measure, in milliseconds, how long the controller took from the latest change until it had
 	// written all resulting MAC_Binding rows (MirrorLag) or Static_MAC_Binding rows (StaticLag). The Max
 	// fields hold the longest such time so far.
@@ -87,6 +90,7 @@ func (c *Controller) Status() Status {
 		return st
 	}
 	st.OVNVersion, st.Static = g.ovnVersion, g.useStatic && st.Gate
+	st.StaticLeft = c.static.left.Load()
 	dynamic, fixed := c.mirror.last.Load(), c.static.last.Load()
 	for _, t := range g.Groups {
 		gs := GroupStatus{Bridge: t.Bridge, Default: t.Default}
@@ -147,6 +151,9 @@ func (s Status) Print(out io.Writer) error {
 		if g.ExtraProbes {
 			fmt.Fprintf(w, "note: bridge %s has so many copied bindings that OVN probes its next hops about four times as often as without picot\n", g.Bridge)
 		}
+	}
+	if s.StaticLeft > 0 {
+		fmt.Fprintf(w, "note: %d static bindings of picot are left to the other program, which must maintain them\n", s.StaticLeft)
 	}
 	for _, p := range s.Problems {
 		fmt.Fprintf(w, "problem\t%s\n", p)

@@ -7,29 +7,38 @@ import (
 	"log/slog"
 	"os"
 	"time"
+
+	"picot.dev/picot/internal/retry"
 )
 
-// restartDelay is the pause between a crash of the OVN gateway and its next start.
+// restartDelay is the minimum time between two starts of the OVN gateway.
 const restartDelay = 5 * time.Second
 
 // RunForever is like [Run], but restarts the child after every crash until ctx ends. The OVN gateway
 // uses it, because a container that ends makes the agent's pod unready, and a rollout deletes an
 // unready pod before the new agent has taken over its ports.
-func RunForever(ctx context.Context, log *slog.Logger) {
-	restartForever(ctx, log, func(ctx context.Context) error { return runChild(ctx, os.Args[1:], nil) })
+//
+// RunForever calls abandoned after each crash that no immediate restart follows: if the child ran for less
+// than 5 s, or if ctx has ended.
+func RunForever(ctx context.Context, log *slog.Logger, abandoned func()) {
+	restartForever(ctx, log, func(ctx context.Context) error { return runChild(ctx, os.Args[1:], nil) }, abandoned)
 }
 
-func restartForever(ctx context.Context, log *slog.Logger, run func(context.Context) error) {
-	for {
+func restartForever(ctx context.Context, log *slog.Logger, run func(context.Context) error, abandoned func()) {
+	for ctx.Err() == nil {
+		next := time.Now().Add(restartDelay)
 		err := run(ctx)
 		if ctx.Err() != nil {
+			if err != nil {
+				abandoned()
+			}
 			return
 		}
-		log.Error("the OVN gateway ended and will be restarted", "error", err, "after", restartDelay)
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(restartDelay):
+		pause := max(0, time.Until(next))
+		log.Error("the OVN gateway ended and will be restarted", "error", err, "after", pause.Round(time.Millisecond))
+		if pause > 0 {
+			abandoned()
+			retry.Sleep(ctx, time.Until(next))
 		}
 	}
 }

@@ -32,7 +32,8 @@ external ARP and NDP packets to the gateway routers of all OVN networks; see doc
 It is independent of the agent, and unrelated to spec.gateway, the router of a picot Network.
 
 If another OVN gateway runs with the same --run-dir, this one waits until the other one ends.
-Flows and bindings stay after the end; "picot gateway cleanup" removes them.
+When it ends, it restores flooding and removes its static bindings, unless another one is
+waiting to continue. After SIGKILL, "picot gateway cleanup" removes what is left.
 
 With --in-cluster the OVN gateway is restarted inside its container after a crash, so that
 the pod of the agent stays ready.`,
@@ -60,7 +61,7 @@ the pod of the agent stays ready.`,
 		}
 		signal.Ignore(syscall.SIGPIPE, syscall.SIGHUP)
 		if c.InCluster && !supervise.IsChild() {
-			supervise.RunForever(cmd.Context(), c.Log)
+			supervise.RunForever(cmd.Context(), c.Log, func() { daemon.Release(cmd.Context(), c) })
 			return nil
 		}
 		return daemon.Run(cmd.Context(), c)
@@ -75,7 +76,10 @@ func gatewayCleanupCommand(g *gatewayFlags) *cobra.Command {
 		Short: "Remove the flows and bindings that a stopped OVN gateway left behind",
 		Long: `Remove the flows and MAC bindings that the OVN gateway of this node wrote, and restore the
 NO_FLOOD bits that it changed. Give the same node name, directories and databases as to
-picot gateway. If a database is down, the command cleans the rest and names that database.`,
+picot gateway. If a database is down, the command cleans the rest and names that database.
+
+If another program suppresses flooding on a bridge, the bindings and NO_FLOOD bits of that bridge
+stay, because the program may rely on them. The command prints how many bindings it left.`,
 		Args: cobra.NoArgs,
 	}
 	dryRun := cmd.Flags().Bool("dry-run", false, "only list what would be removed")
@@ -84,6 +88,7 @@ picot gateway. If a database is down, the command cleans the rest and names that
 		if err != nil {
 			return err
 		}
+		c.Log = slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))
 		if err := daemon.Cleanup(cmd.Context(), c, *dryRun); err != nil {
 			return err
 		}

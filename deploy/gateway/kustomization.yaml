@@ -12,6 +12,11 @@ patches:
       name: picot-agent
       namespace: picot-system
       annotations: {picot.dev/ovn-gateway: "true"} # deploy/monitoring looks for it
+    spec:
+      template:
+        spec:
+          # A gateway without a successor removes its static bindings before it ends.
+          terminationGracePeriodSeconds: 90
 - target: {kind: DaemonSet, name: picot-agent}
   patch: |
     - op: add

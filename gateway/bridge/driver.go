@@ -38,6 +38,9 @@ type Options struct {
 	Timeout time.Duration
 	// Refresh is the mean interval at which Watch checks the bridge without an event; 0 means 30 s.
 	Refresh time.Duration
+	// Overlay is true if another program writes the bridge's other flows. If that program suppressed flooding
+	// before a restart of the switch, the driver waits for its flows instead of taking over the empty table.
+	Overlay bool
 	// Found, if set, is called before the driver changes NO_FLOOD bits or the host's MAC table entry, so that
 	// the caller can save the current settings. If Found returns an error, the driver leaves the settings
 	// unchanged.
@@ -100,7 +103,7 @@ type Driver struct {
 	noFlood   map[uint32]bool // the desired NO_FLOOD bit of each OpenFlow port, as passed to the last Apply
 	placed    flows.Set       // picot's installed flows: the desired flows that collide with no flow of another program
 	stoodDown bool            // true if the last Apply found that another program suppresses ARP and NDP flooding
-	known     bool            // true once a call of Apply has succeeded; stoodDown is valid only then
+	known     bool            // true if the last successful Apply had ARP and NDP flows; stoodDown is valid only then
 	host      *flows.HostEntry
 }
 
@@ -150,9 +153,17 @@ func (d *Driver) reconcile(ctx context.Context) (Changes, error) {
 		return Changes{}, err
 	}
 	p := plan(have, d.desired)
+	if d.stoodDown && d.opt.Overlay && len(d.desired) > 0 && have.Blank() {
+		p = plan(have, nil)
+		p.changes.StoodDown = true
+	}
 	c := p.changes
 	var set, clear []uint32
-	if !c.StoodDown {
+	if c.StoodDown {
+		// The other program may have chosen a router whose port picot has excluded from flooding. That
+		// router must receive broadcast ARP. All other bits stay, because the program relies on them.
+		clear = slices.DeleteFunc(have.foreignSources(), func(n uint32) bool { return !d.noFlood[n] || !have.Ports[n].NoFlood })
+	} else {
 		set, clear, c.Missing = bits(have.Ports, d.noFlood)
 	}
 	if len(set)+len(clear) > 0 && d.opt.Found != nil {
@@ -193,7 +204,9 @@ func withoutFlows(c Changes) Changes {
 
 // logChanges logs when another program starts or stops suppressing flooding, and when flows collide.
 func (d *Driver) logChanges(c Changes) {
-	if c.StoodDown != d.stoodDown {
+	// The driver can detect such a program only while it has ARP and NDP flows to install itself.
+	d.known = slices.ContainsFunc(d.desired, flows.Steering)
+	if d.known && c.StoodDown != d.stoodDown {
 		if c.StoodDown {
 			d.opt.Log.Warn("another owner steers ARP and NDP on this bridge: standing down")
 		} else {
@@ -201,14 +214,14 @@ func (d *Driver) logChanges(c Changes) {
 		}
 		d.stoodDown = c.StoodDown
 	}
-	d.known = true
 	if len(c.Held) > 0 && !c.Empty() {
 		d.opt.Log.Warn("flows left out, another owner holds their keys", "flows", len(c.Held), "first", c.Held[0].String())
 	}
 }
 
 // StoodDown reports whether the driver installs no flows because another program already suppresses ARP and
-// NDP flooding on the bridge. The result "known" is false until an Apply has succeeded.
+// NDP flooding on the bridge. The result "known" is true only after a successful Apply of flows that
+// suppress flooding.
 func (d *Driver) StoodDown() (down, known bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

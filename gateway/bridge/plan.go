@@ -79,6 +79,34 @@ func (s State) Steered(mac string) bool {
 	return slices.ContainsFunc(s.Foreign, func(f flows.Flow) bool { return flows.Steering(f) && flows.Field(f.Match, "dl_dst") == mac })
 }
 
+// HandedOver is like Steered, for callers that do not know the routers' MAC address. It takes the address
+// from picot's flows, and accepts any address if they do not show it.
+func (s State) HandedOver() bool {
+	if slices.ContainsFunc(s.Own, flows.Steering) {
+		return steered(s.Foreign, s.Own)
+	}
+	return slices.ContainsFunc(s.Foreign, flows.Steering)
+}
+
+// Blank reports whether other programs have no flows on the bridge, apart from the one default flow with
+// which Open vSwitch starts. Such a table does not show who suppresses flooding.
+func (s State) Blank() bool { return len(s.Foreign) <= 1 }
+
+// foreignSources returns the ports to which the flows of another program direct ARP and NDP.
+func (s State) foreignSources() []uint32 {
+	var ports []uint32
+	for _, f := range s.Foreign {
+		var port uint32
+		if !flows.Steering(f) {
+			continue
+		}
+		if _, err := fmt.Sscanf(f.Actions, "output:%d", &port); err == nil && !slices.Contains(ports, port) {
+			ports = append(ports, port)
+		}
+	}
+	return ports
+}
+
 func (p difference) touches() bool {
 	return len(p.changes.Added)+len(p.changes.Replaced)+len(p.changes.Deleted) > 0
 }

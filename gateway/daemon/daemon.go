@@ -6,6 +6,7 @@
 // The OVN gateway shares nothing with the agent but the parent of its run directory, so a crash of
 // one process does not affect the other. Only one OVN gateway works on a node at a time: during a
 // rollout the new process waits until the old process ends. Flows and bindings stay in between.
+// The last process to end makes the bridges flood again.
 package daemon
 
 import (
@@ -65,8 +66,9 @@ type daemon struct {
 	source     atomic.Pointer[ovnkube.Update] // the latest Kubernetes objects from the API server or manifests; never nil
 }
 
-// Run runs the OVN gateway until ctx ends, and then returns nil. Flows and bindings stay in place.
-// If another OVN gateway has the same run directory, Run first waits for that process to end.
+// Run runs the OVN gateway until ctx ends, and then returns nil. If another OVN gateway has the same run
+// directory, Run first waits for that process to end. In the end Run calls [gateway.Controller.Release],
+// unless another OVN gateway is running or waiting.
 func Run(ctx context.Context, c Config) error {
 	if err := c.Validate(); err != nil {
 		return err
@@ -81,6 +83,11 @@ func Run(ctx context.Context, c Config) error {
 	if err != nil {
 		return err
 	}
+	present, err := announce(c.RunDir)
+	if err != nil {
+		return err
+	}
+	defer leave(ctx, c, controller, present)
 	lock, err := waitForLock(ctx, c.RunDir, c.Log)
 	if lock == nil {
 		return err

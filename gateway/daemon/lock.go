@@ -80,6 +80,7 @@ func Cleanup(ctx context.Context, c Config, dryRun bool) error {
 	if dryRun {
 		return nil
 	}
+	defer os.Remove(presenceFile(c.RunDir))
 	ctx, cancel := context.WithTimeout(ctx, cleanupTimeout)
 	defer cancel()
 	return errors.Join(gateway.Cleanup(ctx, c.Config), removeSocket(c.RunDir))

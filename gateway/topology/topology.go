@@ -200,10 +200,18 @@ func classifyPorts(in Input, br Bridge) (members []Member, localnets []Ingress) 
 
 // HasGateways reports whether a bridge has a patch port to one of the node's gateway routers. It judges only
 // by the ports' names, and does not consult the northbound database.
-func HasGateways(br Bridge, node string) bool {
-	return slices.ContainsFunc(br.Ports, func(p Port) bool {
-		return p.Localnet != "" && p.Name == PatchPort(p.Localnet) && isGatewayLocalnet(p.Localnet, br.Name, node)
-	})
+func HasGateways(br Bridge, node string) bool { return len(RouterPorts(br, node)) > 0 }
+
+// RouterPorts returns the ports of the node's gateway routers that are attached to a bridge. Like
+// HasGateways, it judges only by the names of the patch ports.
+func RouterPorts(br Bridge, node string) []string {
+	var out []string
+	for _, p := range br.Ports {
+		if p.Name == PatchPort(p.Localnet) && isGatewayLocalnet(p.Localnet, br.Name, node) {
+			out = append(out, routerPortPrefix+"GR_"+strings.TrimPrefix(p.Localnet, br.Name+"_"))
+		}
+	}
+	return out
 }
 
 // isSecondary reports whether picot must leave a bridge alone, although the names of its patch ports are those

@@ -16,7 +16,8 @@ import (
 )
 
 func TestGatewayRunsNextToTheAgent(t *testing.T) {
-	s := newSite(t)
+	t.Parallel()
+	s := newSite(t, ovn.Options{UDNs: networks})
 	a, b := testnet.New(t, "a"), testnet.New(t, "b")
 	for _, pod := range []struct {
 		ns                *testnet.NS
@@ -29,7 +30,7 @@ func TestGatewayRunsNextToTheAgent(t *testing.T) {
 		s.Run("ip", "-n", s.NodeNS(), "link", "set", pod.device, "up")
 	}
 	s.start("agent", "--node-name=node1", "--manifests="+s.manifests, "--run-dir="+s.runDir, "--bpffs="+testnet.BPFFS(t), "--allow-generic-xdp", "--takeover=never")
-	kill := s.startGateway()
+	process := s.startGateway()
 	s.ready()
 
 	steering := func() (n int) {
@@ -44,7 +45,7 @@ func TestGatewayRunsNextToTheAgent(t *testing.T) {
 	if flows == 0 {
 		t.Error("no steering flows on br-ex")
 	}
-	asked := s.Run(s.picot, "gateway", "flows", "--bridge", "br-ex", "--run-dir", s.runDir)
+	asked := s.Run(picot, "gateway", "flows", "--bridge", "br-ex", "--run-dir", s.runDir)
 	if n := strings.Count(asked, "\n"); n < flows {
 		t.Errorf("picot gateway flows prints %d flows, %d are installed:\n%s", n, flows, asked)
 	}
@@ -85,15 +86,15 @@ func TestGatewayRunsNextToTheAgent(t *testing.T) {
 	ping("at first")
 
 	before := s.rows()
-	kill()
+	testnet.Must(t, process.Kill())
 	ping("after a crash of the OVN gateway")
 	if st, err := control.Status(t.Context(), s.runDir); err != nil || !st.Ready || st.GatewayReady == nil || *st.GatewayReady {
 		t.Errorf("after a crash of the OVN gateway: %+v: %v", st, err)
 	}
-	if once := s.Run(s.picot, append([]string{"gateway", "flows", "--bridge", "br-ex"}, s.flags...)...); once != asked {
+	if once := s.Run(picot, append([]string{"gateway", "flows", "--bridge", "br-ex"}, s.flags...)...); once != asked {
 		t.Errorf("without a running OVN gateway other flows are printed:\n%s\nwith one:\n%s", once, asked)
 	}
-	kill = s.startGateway()
+	process = s.startGateway()
 	s.ready()
 	if after := s.rows(); after != before {
 		t.Errorf("rows were written again:\n%s\n%s", before, after)
@@ -119,11 +120,11 @@ func TestGatewayRunsNextToTheAgent(t *testing.T) {
 	})
 	ping("without the southbound database")
 
-	cleanup := slices.Concat([]string{"netns", "exec", s.NodeNS(), s.picot, "gateway", "cleanup"}, s.flags)
+	cleanup := slices.Concat([]string{"netns", "exec", s.NodeNS(), picot, "gateway", "cleanup"}, s.flags)
 	if out, err := s.Try("ip", cleanup...); err == nil || !strings.Contains(out, "is running") {
 		t.Errorf("cleanup while the OVN gateway runs: %v\n%s", err, out)
 	}
-	kill()
+	testnet.Must(t, process.Kill())
 	if out, err := s.Try("ip", cleanup...); err == nil || !strings.Contains(out, "OVN_Southbound") {
 		t.Errorf("the dead database is not reported: %v\n%s", err, out)
 	}

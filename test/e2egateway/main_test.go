@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -24,25 +25,40 @@ import (
 
 const networks = 10
 
+// picot is the path of the program under test.
+var picot string
+
+func TestMain(m *testing.M) { os.Exit(run(m)) }
+
+func run(m *testing.M) int {
+	dir, err := os.MkdirTemp("", "picot-e2egateway-")
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
+	defer os.RemoveAll(dir)
+	picot = filepath.Join(dir, "picot")
+	if out, err := exec.Command("go", "build", "-o", picot, "../../cmd/picot").CombinedOutput(); err != nil {
+		fmt.Fprintf(os.Stderr, "building picot: %v\n%s", err, out)
+		return 1
+	}
+	return m.Run()
+}
+
 // site is the lab with an agent and an OVN gateway in the node's namespace.
 type site struct {
 	*ovn.Lab
 	t         *testing.T
-	picot     string
 	runDir    string
 	manifests string
 	flags     []string // for "picot gateway" and its subcommands
 }
 
-func newSite(t *testing.T) *site {
+func newSite(t *testing.T, o ovn.Options) *site {
 	t.Helper()
-	l := ovn.Start(t, ovn.Options{UDNs: networks})
+	l := ovn.Start(t, o)
 	l.Script("flows", "gate-off")
-	dir := t.TempDir()
-	s := &site{Lab: l, t: t, picot: filepath.Join(dir, "picot"), runDir: filepath.Join(dir, "run")}
-	if out, err := exec.Command("go", "build", "-o", s.picot, "../../cmd/picot").CombinedOutput(); err != nil {
-		t.Fatalf("building picot: %v\n%s", err, out)
-	}
+	s := &site{Lab: l, t: t, runDir: filepath.Join(l.Dir(), "picot")}
 	s.manifests = t.TempDir()
 	if err := os.WriteFile(filepath.Join(s.manifests, "all.yaml"), []byte(objects), 0o600); err != nil {
 		t.Fatal(err)
@@ -80,27 +96,26 @@ metadata: {name: b}
 spec: {network: red, nodeName: node1, mac: "02:00:00:00:00:0b", addresses: [10.7.0.11], segment: 1, interface: l2b}
 `
 
-// start runs picot in the node's namespace. The function that it returns ends picot as a crash does.
-func (s *site) start(args ...string) (kill func()) {
+// start runs picot in the node's namespace.
+func (s *site) start(args ...string) *lab.Agent {
 	s.t.Helper()
 	node, err := netns.Open(netns.Path(s.NodeNS()))
 	testnet.Must(s.t, err)
 	defer node.Close()
 	process := lab.NewAgent(lab.AgentOptions{
-		Name: "picot " + args[0], Picot: s.picot, Namespace: node, Args: args, LogFile: filepath.Join(s.t.TempDir(), "log"),
+		Name: "picot " + args[0], Picot: picot, Namespace: node, Args: args, LogFile: filepath.Join(s.t.TempDir(), "log"),
 	})
 	testnet.Must(s.t, process.Launch(s.t.Context()))
-	kill = func() { _ = process.Kill() }
 	s.t.Cleanup(func() {
-		if kill(); s.t.Failed() {
+		if _ = process.Kill(); s.t.Failed() {
 			s.t.Logf("picot %s:\n%s", args[0], process.Log())
 		}
 	})
-	return kill
+	return process
 }
 
-func (s *site) startGateway() (kill func()) {
-	return s.start(append([]string{"gateway", "--manifests=" + s.manifests}, s.flags...)...)
+func (s *site) startGateway(more ...string) *lab.Agent {
+	return s.start(slices.Concat([]string{"gateway", "--manifests=" + s.manifests}, s.flags, more)...)
 }
 
 // ready waits until data path and gateway are.
@@ -119,7 +134,7 @@ func (s *site) ready() {
 func (s *site) show() gateway.Status {
 	s.t.Helper()
 	var st gateway.Status
-	if err := json.Unmarshal([]byte(s.Run(s.picot, "show", "gateway", "-o", "json", "--run-dir", s.runDir)), &st); err != nil {
+	if err := json.Unmarshal([]byte(s.Run(picot, "show", "gateway", "-o", "json", "--run-dir", s.runDir)), &st); err != nil {
 		s.t.Fatal(err)
 	}
 	return st

@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"picot.dev/picot/gateway/flows"
+	db "picot.dev/picot/gateway/ovsdb"
+	"picot.dev/picot/gateway/static"
+)
+
+// Release makes the bridges flood ARP and NDP again and removes picot's static bindings, so that the routers
+// need no controller any more. Call it after Run has returned, or instead of Run.
+//
+// Unlike [Cleanup], Release keeps the copied bindings: with flooding, OVN updates and expires them like
+// learned ones. In own mode it installs the flows that flood, because the bridge has no others. Like Cleanup,
+// it leaves bindings and NO_FLOOD bits to another program that suppresses flooding.
+func (c *Controller) Release(ctx context.Context) error {
+	u := &cleanup{stopped: c, patience: connectTimeout}
+	// If Run has tried in vain to reach both databases, do not delay the end of the process for them.
+	if c.ovs != nil && neverReached(c.ovs) && neverReached(c.nb) {
+		u.patience = time.Second
+	}
+	return u.run(ctx, c.cfg)
+}
+
+func neverReached(d *db.DB) bool {
+	return d.Stats().Sessions.Load() == 0 && !errors.Is(d.Err(), db.ErrNotConnected) && !errors.Is(d.Err(), context.Canceled)
+}
+
+var errNoFlooding = errors.New("cannot restore flooding, because the routers or their VLAN are not known: start picot gateway without --disable-udn-arp-ndp-flood")
+
+// floodingInput describes a bridge on which all routers receive ARP and NDP. The result ok is false if the
+// controller has not found the bridge's routers and their VLAN.
+func (c *Controller) floodingInput(br string) (in flows.Input, ok bool) {
+	if g := c.groups.Load(); g != nil && g.vlan >= 0 {
+		for _, t := range g.Groups {
+			if t.Bridge == br {
+				in = c.flowInput(t, g.vlan, false)
+				return in, in.Validate() == nil
+			}
+		}
+	}
+	return in, false
+}
+
+// foreignPorts returns the router ports on the bridges where another program suppresses flooding.
+func (g *groups) foreignPorts() map[string]bool {
+	ports := map[string]bool{}
+	for _, t := range g.Groups {
+		if !g.foreign[t.Bridge] {
+			continue
+		}
+		if t.Source != nil {
+			ports[t.Source.Port] = true
+		}
+		for _, f := range t.Followers {
+			ports[f.Port] = true
+		}
+	}
+	return ports
+}
+
+// withhold returns ops without the writes for routers on bridges where another program suppresses flooding.
+// ovn-kubernetes adopts a row that it finds for its port and address, and does not write a deleted row again
+// (go-controller, package macbinding). Only the rows of deleted routers are still removed.
+//
+// picot cannot know whether the other program maintains the rows, so it reports those that are out of date.
+func (s *staticReconciler) withhold(g *groups, plan static.Input, ops []static.Op) []static.Op {
+	if g == nil {
+		return ops
+	}
+	theirs := g.foreignPorts()
+	for _, p := range plan.Ports {
+		if p.Role == static.Gone {
+			delete(theirs, p.Name)
+		}
+	}
+	var left int64
+	for _, r := range plan.Rows {
+		if r.Ours && theirs[r.Port] {
+			left++
+		}
+	}
+	if s.left.Swap(left) == 0 && left > 0 {
+		s.c.cfg.Log.Warn("static bindings of picot are left to the program that now suppresses flooding", "rows", left)
+	}
+	var problem error
+	withheld := func(op static.Op) bool { return theirs[op.Port] }
+	// Without static bindings of its own, picot plans to remove every row, which shows nothing about the row.
+	if i := slices.IndexFunc(ops, withheld); i >= 0 && s.c.cfg.DisableUDNARPNDPFlood && g.useStatic {
+		problem = fmt.Errorf("a binding that picot left to another program does not match the Nodes: "+
+			"unless that program corrects it, run ovn-nbctl static-mac-binding-del %s %s", ops[i].Port, ops[i].IP)
+	}
+	s.c.health.set("static bindings of another program", problem)
+	return slices.DeleteFunc(ops, withheld)
+}
