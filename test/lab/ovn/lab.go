@@ -245,8 +245,14 @@ func (l *Lab) VSCtl(args ...string) string {
 
 // Ping sends count pings from a network's pod to dst, and reports whether all were answered.
 func (l *Lab) Ping(net, dst string, count int) bool {
-	out, err := l.Try("ip", "netns", "exec", l.PodNS(net), "ping", "-c", strconv.Itoa(count), "-i", "0.2", "-W", "2", dst)
-	return err == nil && strings.Contains(out, " 0% packet loss")
+	// Each request gets its own process. After a first reply, ping waits only two round-trip times for the
+	// last one, which is too short on a busy machine.
+	for range count {
+		if _, err := l.Try("ip", "netns", "exec", l.PodNS(net), "ping", "-c", "1", "-W", "5", dst); err != nil {
+			return false
+		}
+	}
+	return true
 }
 
 // Pod creates the pod of one network in a lab that was started with NoPods.
