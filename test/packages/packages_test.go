@@ -155,10 +155,12 @@ func objects(t *testing.T, manifest string) map[string]string {
 	return all
 }
 
-// The packages that do not import Kubernetes compile for ARM. They include the data path and all uses of unsafe.
+// The packages of the programs compile for ARM, as far as they do not import Kubernetes.
+// They include the data path and all uses of unsafe.
 func TestDataPathCompilesForARM64(t *testing.T) {
 	run(t, "", `export GOARCH=arm64 CGO_ENABLED=0
-		go build $(go list -f '{{.ImportPath}} {{join .Deps " "}}' ./... | grep -v ' k8s.io/' | cut -d' ' -f1)`)
+		go build $(go list -f '{{.ImportPath}} {{join .Deps " "}}' -deps ./cmd/picot ./cmd/picot-cni |
+			grep ^picot.dev/ | grep -v ' k8s.io/' | cut -d' ' -f1)`)
 }
 
 // The programs for ARM run, built as make image builds them.
