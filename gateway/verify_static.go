@@ -165,6 +165,8 @@ func (s *staticReconciler) ask(ctx context.Context, t topology.Group, vlan uint1
 		}
 		frames = append(frames, frame)
 	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second) // a switch that hangs must not hold up the static bindings
+	defer cancel()
 	if err := s.c.topology.newDriver(t.Bridge).Send(ctx, ofport(t.Source.OFPort), frames); err != nil {
 		// The topology reconciler reports a switch that does not answer, and the requests are repeated.
 		s.c.cfg.Log.Debug("cannot ask for the addresses of other nodes", "err", err)
