@@ -73,9 +73,8 @@ func onLink(m topology.Member, ip netip.Addr) bool {
 	return slices.ContainsFunc(m.Networks, func(p netip.Prefix) bool { return p.Contains(ip) })
 }
 
-// verify compares the addresses of other nodes with the bindings of each source, and asks for the addresses
-// that a source has no binding for. It runs between the static reconciler's runs, and returns the delay until
-// its next call.
+// verify compares the addresses of other nodes with the bindings of each source, and sends the requests
+// that are due. It runs between the static reconciler's runs, and returns the delay until its next call.
 func (s *staticReconciler) verify(ctx context.Context) time.Duration {
 	c := s.c
 	g := c.groups.Load()
@@ -103,7 +102,7 @@ func (s *staticReconciler) verify(ctx context.Context) time.Duration {
 		if held := c.staticAddrs.Load(); held != nil && len(t.Followers) > 0 && t.Source.OFPort > 0 && g.vlan >= 0 {
 			// The source receives announcements for the addresses of its own static bindings, and would
 			// write no row for an answer that confirms one.
-			s.ask(ctx, t, uint16(g.vlan), v.Requests(time.Now(), maxRequests, (*held)[t.Source.Port]))
+			s.ask(ctx, t, uint16(g.vlan), v.Requests(time.Now(), t.Source.MaxAge, maxRequests, (*held)[t.Source.Port]))
 		}
 	}
 	var problem error

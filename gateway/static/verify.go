@@ -3,6 +3,7 @@
 package static
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 	"time"
@@ -32,11 +33,12 @@ type Verifier struct {
 	asked   map[netip.Addr]attempt
 }
 
-// attempt records the unanswered requests for one address.
+// attempt records the requests for one address.
 type attempt struct {
-	mac   string // the MAC address that was claimed when the requests were sent
-	count int
-	next  time.Time
+	mac     string // the learned MAC address, or else the claimed one
+	learned bool
+	count   int
+	next    time.Time
 }
 
 // Claim sets the addresses that Kubernetes objects give for the other nodes, and returns those that no learned
@@ -76,26 +78,36 @@ func (v *Verifier) Contradicted() (out []Address) {
 	return out
 }
 
-// Requests returns at most limit claimed addresses that the source has no binding for, and for which a request
-// is due. A request goes to the returned MAC address, or to all hosts if that is empty. Addresses in skip are
-// left out.
-func (v *Verifier) Requests(now time.Time, limit int, skip map[netip.Addr]bool) (out []Address) {
-	asked := map[netip.Addr]attempt{}
+// Requests returns at most limit claimed addresses for which a request is due. A request goes to the returned MAC
+// address, or to all hosts if that is empty. Addresses in skip are left out.
+//
+// An address that the source has a binding for gets a unicast request twice per maxAge, which is the age at
+// which the source's bindings expire, or 0 if they never do. The answers keep the binding, for which OVN 25.03
+// and later would otherwise send broadcast probes.
+func (v *Verifier) Requests(now time.Time, maxAge time.Duration, limit int, skip map[netip.Addr]bool) (out []Address) {
+	asked := make(map[netip.Addr]attempt, len(v.claims))
 	for _, a := range v.claims {
-		if _, ok := v.learned[a.IP]; ok || skip[a.IP] {
+		mac, learned := v.learned[a.IP]
+		if skip[a.IP] || learned && maxAge == 0 {
 			continue
 		}
+		a.MAC = cmp.Or(mac, a.MAC)
 		at := v.asked[a.IP]
-		if at.mac != a.MAC {
-			at = attempt{mac: a.MAC}
+		if at.mac != a.MAC || at.learned != learned {
+			at = attempt{mac: a.MAC, learned: learned}
+			if learned {
+				at.next = now.Add(time.Second) // OVN counts answers only after it has installed the binding's flows
+			}
 		}
 		if len(out) < limit && !now.Before(at.next) {
-			if at.count > 0 {
+			at.count++
+			at.next = now.Add(retry.Backoff{Min: askAgainMin, Max: askAgainMax}.Delay(at.count))
+			if learned {
+				at.next = now.Add(maxAge / 2)
+			} else if at.count > 1 {
 				a.MAC = ""
 			}
 			out = append(out, a)
-			at.count++
-			at.next = now.Add(retry.Backoff{Min: askAgainMin, Max: askAgainMax}.Delay(at.count))
 		}
 		asked[a.IP] = at
 	}

@@ -62,7 +62,7 @@ func TestRequestsAreUnicastFirstAndBackOff(t *testing.T) {
 	now := time.Now()
 	v.Claim(two)
 	for _, want := range [][]Address{two[:1], two[1:], nil} {
-		if got := v.Requests(now, 1, nil); !slices.Equal(got, want) {
+		if got := v.Requests(now, 0, 1, nil); !slices.Equal(got, want) {
 			t.Fatalf("%v, want %v", got, want)
 		}
 	}
@@ -70,13 +70,26 @@ func TestRequestsAreUnicastFirstAndBackOff(t *testing.T) {
 	var sent []Address
 	for range 600 {
 		now = now.Add(time.Second)
-		sent = append(sent, v.Requests(now, 9, nil)...)
+		sent = append(sent, v.Requests(now, 0, 9, nil)...)
 	}
 	if n := len(sent); n < 10 || n > 20 || !slices.Equal(slices.Compact(sent), []Address{{IP: two[0].IP}}) {
 		t.Errorf("%d requests in ten minutes: %v", n, sent)
 	}
 	v.Learn(nil)
-	if got := v.Requests(now, 9, map[netip.Addr]bool{two[0].IP: true}); !slices.Equal(got, two[1:]) {
+	if got := v.Requests(now, 0, 9, map[netip.Addr]bool{two[0].IP: true}); !slices.Equal(got, two[1:]) {
 		t.Errorf("after the binding has expired: %v", got)
+	}
+}
+
+func TestLearnedAddressIsAskedByUnicastTwicePerAge(t *testing.T) {
+	var v Verifier
+	v.Claim(two[:1])
+	v.Learn(map[netip.Addr]string{two[0].IP: macB})
+	var sent []Address
+	for i := range 600 {
+		sent = append(sent, v.Requests(time.Unix(int64(i), 0), 300*time.Second, 9, nil)...)
+	}
+	if !slices.Equal(sent, slices.Repeat([]Address{{two[0].IP, macB}}, 4)) {
+		t.Errorf("in ten minutes: %v", sent)
 	}
 }

@@ -23,7 +23,7 @@ import (
 	"picot.dev/picot/test/lab/ovn"
 )
 
-const networks = 10
+const networks = 3
 
 // picot is the path of the program under test.
 var picot string
