@@ -17,6 +17,13 @@ import (
 	"picot.dev/picot/k8s/client"
 )
 
+var servers apitest.Pool
+
+func TestMain(m *testing.M) {
+	defer servers.Close()
+	m.Run()
+}
+
 var serial atomic.Int32
 
 // unique returns a name that no other test has.
@@ -68,10 +75,11 @@ func listOptions() metav1.ListOptions { return metav1.ListOptions{} }
 
 func create(c *client.Client, o runtime.Object) error { return c.Create(ctx(), resource(o), o) }
 
-// server starts a server for one test.
-func server(t *testing.T, args ...string) *apitest.Server {
+// server returns a server for one test. The test must stop its clients before it ends, because a later test
+// may get the same server.
+func server(t *testing.T) *apitest.Server {
 	t.Helper()
-	return apitest.Start(t, apitest.Options{Args: args})
+	return servers.Get(t)
 }
 
 // label is the metadata of a binding.

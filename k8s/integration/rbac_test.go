@@ -28,10 +28,7 @@ import (
 // verbs that deploy/rbac grants to the agents are the verbs they use, no more.
 func TestGrantedVerbsAreUsed(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	policy, log := filepath.Join(dir, "policy.yaml"), filepath.Join(dir, "audit.log")
-	testnet.Must(t, os.WriteFile(policy, []byte("apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Metadata}]\n"), 0o600))
-	r := &rig{s: server(t, "--audit-policy-file="+policy, "--audit-log-path="+log)}
+	r := &rig{s: apitest.Start(t, apitest.Options{AuditPolicy: "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Metadata}]\n"})}
 	r.c = r.s.Client(t)
 	// The Lease is in deploy/rbac; an agent makes it only where another process
 	// deleted it. The policy has to be distinguished from that.
@@ -85,7 +82,7 @@ func TestGrantedVerbsAreUsed(t *testing.T) {
 	r.b.kill()
 	r.s.Stop(t)
 
-	used := auditedVerbs(t, log)
+	used := auditedVerbs(t, r.s.AuditLog)
 	granted := grantedVerbs(t)
 	for _, v := range granted {
 		if !slices.Contains(used, v) && !slices.Contains(rarelyUsed(), v) {
