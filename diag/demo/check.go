@@ -143,7 +143,31 @@ func (s *session) ready(ctx context.Context) (string, error) {
 		errs = append(errs, n.WaitReady(bounded, portsPerNode))
 		cancel()
 	}
+	if errors.Join(errs...) == nil {
+		errs = append(errs, s.waitBindings(ctx))
+	}
 	return fmt.Sprintf("%d agents, %d ports each, each has a next hop to the other", len(s.Nodes), portsPerNode), errors.Join(errs...)
+}
+
+// waitBindings waits until each agent knows the MAC and IP addresses of all pods. With an API server, an agent
+// is ready before the agents have written these bindings.
+func (s *session) waitBindings(ctx context.Context) error {
+	pods, addresses := slices.Concat(s.Red, s.Blue), 0
+	for _, p := range pods {
+		addresses += len(p.Addresses) + 1 // an agent also binds the pod's link-local address
+	}
+	for _, n := range s.Nodes {
+		_, err := n.WaitStatus(ctx, func(st status.Status) error {
+			if st.FDBSize < len(pods) || st.Neighbors < addresses {
+				return fmt.Errorf("the agent knows %d of %d MAC addresses and %d of %d IP addresses", st.FDBSize, len(pods), st.Neighbors, addresses)
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // The method account checks the frame counters of a node's agent. Every frame since the agent's start must be
