@@ -40,7 +40,7 @@ func TestChaosSettles(t *testing.T) {
 	length := *chaosFor
 	t.Logf("-chaos-seed %d -chaos %v", *chaosSeed, length)
 	s := newSite(t)
-	s.ctx = testnet.Within(t, length+5*time.Minute)
+	s.ctx = testnet.Within(t, length+wholeTest)
 	s.reachAll()
 	totals, before := map[*lab.Node]int{}, map[*lab.Node]held{}
 	for _, n := range s.Nodes() {

@@ -69,18 +69,19 @@ func Eventually(t testing.TB, within time.Duration, what string, check func() er
 	if !testing.Short() || within == 0 {
 		within = max(within, Patience)
 	}
-	deadline := time.Now().Add(within)
+	began := time.Now()
 	pause := 100 * time.Microsecond
 	for {
 		err := check()
 		if err == nil {
 			return
 		}
-		if time.Now().After(deadline) {
+		if time.Since(began) > within {
 			t.Fatalf("%s: not within %v: %v", what, within, err)
 		}
 		time.Sleep(pause)
-		pause = min(pause*3/2, 50*time.Millisecond)
+		// Many checks start a program or ask a server, so a long wait polls less often.
+		pause = min(pause*3/2, max(50*time.Millisecond, time.Since(began)/20), 250*time.Millisecond)
 	}
 }
 
