@@ -119,7 +119,11 @@ func New(c Config) (*Agent, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("rtnetlink: %w", err), owner.Close())
 	}
-	a, err := assemble(platform{devices: device.Netlink{}, routes: kernel, close: kernel.Close}, c, queues, owner)
+	programs := xdp.NewCache()
+	// Load the XDP programs in the background. An error can be ignored here, because the first attempt to
+	// attach a program reports it.
+	go func() { _ = programs.Warm() }()
+	a, err := assemble(platform{devices: device.Netlink{}, programs: programs, routes: kernel, close: kernel.Close}, c, queues, owner)
 	if err == nil && owner.Cold() {
 		err = a.newEngine()
 	}
@@ -152,9 +156,10 @@ func (a *Agent) newEngine() (err error) {
 
 // platform holds the agent's interfaces to the kernel. Tests replace them with fakes.
 type platform struct {
-	devices device.Kernel
-	routes  routes.Kernel
-	close   func()
+	devices  device.Kernel
+	programs *xdp.Cache // may be nil
+	routes   routes.Kernel
+	close    func()
 }
 
 // assemble creates an Agent and its components, except for the data path.
@@ -166,16 +171,12 @@ func assemble(base platform, c Config, queues []int, owner *upgrade.Owner) (*Age
 		routes: make(chan struct{}, 1), unpinned: make(chan string, 16), rewatch: make(chan struct{}, 1), requests: make(chan request), failed: make(chan error, 4),
 		reload: make(chan struct{}, 1), dhcp: dhcp.New(c.Log),
 	}
-	programs := xdp.NewCache()
-	// Load the XDP programs in the background. An error can be ignored here, because the first attempt to
-	// attach a program reports it.
-	go func() { _ = programs.Warm() }()
 	a.node = reconcile.New(reconcile.Config{
 		NodeName: c.NodeName, Uplinks: c.Uplinks, MaxPorts: c.MaxPorts, RunDir: c.RunDir, Function: c.Function,
 		Transport: c.Transport, UDPPort: c.UDPPort,
 		FixedSource: c.FixedSource, AllowGeneric: c.AllowGeneric, LocatorPool: c.locatorPool(), SweepGrace: c.SweepGrace, Owner: c.Owner,
 		PinDir: c.pinDir(), Queues: queues, MaxMTU: c.maxMTU, HashKey: owner.HashKey(), Learns: !c.fromManifests(),
-		Devices: base.devices, Routes: base.routes, Programs: programs, Log: c.Log,
+		Devices: base.devices, Routes: base.routes, Programs: base.programs, Log: c.Log,
 		Alive: a.alive, Published: a.onPublished, AttachTook: a.timings.Attach.Observe, ChangeTook: a.timings.Change.Observe,
 		NodeDown: a.nodeDown, Unready: a.podUnready,
 	})
