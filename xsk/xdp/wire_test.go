@@ -14,6 +14,7 @@ import (
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/asm"
+	"github.com/cilium/ebpf/btf"
 	"github.com/cilium/ebpf/link"
 	"golang.org/x/sys/unix"
 
@@ -21,6 +22,9 @@ import (
 )
 
 const patience = 20 * time.Second
+
+// kernelTypes is shared by the tests, because parsing the kernel's BTF is by far the slowest part of an Attach.
+var kernelTypes = btf.NewCache()
 
 // wire is a veth pair: pod in one namespace, port (the end under test) in
 // another. Frames are sent from pod by an AF_PACKET socket, and what passes
@@ -95,6 +99,10 @@ func (w *wire) attach(t *testing.T, o AttachOptions) *Program {
 }
 
 func (w *wire) try(o AttachOptions) (p *Program, err error) {
+	if o.Cache == nil {
+		o.Cache = NewCache() // it knows no program, as in a new process
+		o.Cache.types = kernelTypes
+	}
 	err = w.hostNS.Do(func() error {
 		p, err = Attach(o)
 		return err
