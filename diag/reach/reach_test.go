@@ -16,12 +16,11 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 
-// Each check of a pod succeeds on a good path in both families, also without capabilities,
-// and fails with what was seen on a path with a fault.
-func TestChecksSeeWhatIsWrong(t *testing.T) {
-	testnet.RequireRoot(t)
-	testnet.RequireTool(t, "ip6tables", "iptables")
-	client, server := testnet.New(t, "client"), testnet.New(t, "server")
+// served returns two connected namespaces. Serve runs in the second, and has answered at the given address,
+// which is 10.0.0.2 or fd00::2.
+func served(t *testing.T, at netip.Addr) (client, server *testnet.NS) {
+	t.Helper()
+	client, server = testnet.New(t, "client"), testnet.New(t, "server")
 	testnet.Veth(t, testnet.End{NS: client, Name: "net1"}, testnet.End{NS: server, Name: "net1"})
 	client.Addr(t, "net1", "10.0.0.1/24", "fd00::1/64")
 	server.Addr(t, "net1", "10.0.0.2/24", "fd00::2/64")
@@ -31,17 +30,25 @@ func TestChecksSeeWhatIsWrong(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- server.Do(func() error { return Serve(ctx) }) }()
-	defer func() {
+	t.Cleanup(func() {
 		cancel()
 		if err := <-ended; err != nil {
 			t.Error(err)
 		}
-	}()
-	addresses := []netip.Addr{netip.MustParseAddr("10.0.0.2"), netip.MustParseAddr("fd00::2")}
-	testnet.Eventually(t, 0, "the server listens", func() (err error) {
-		client.Run(t, func() { _, err = tryTCP(ctx, addresses[0]) })
+	})
+	testnet.Eventually(t, 0, "the server answers", func() (err error) {
+		client.Run(t, func() { _, err = tryUDP(ctx, at) })
 		return err
 	})
+	return client, server
+}
+
+// Each check of a pod succeeds on a good path in both families, also without capabilities,
+// and fails with what was seen on a path with a fault.
+func TestChecksSeeWhatIsWrong(t *testing.T) {
+	testnet.RequireRoot(t)
+	testnet.RequireTool(t, "ip6tables", "iptables")
+	addresses := []netip.Addr{netip.MustParseAddr("10.0.0.2"), netip.MustParseAddr("fd00::2")}
 	for _, x := range []struct{ name, filter, failing string }{
 		{"good path", "", ""},
 		{"lost packets", "-m statistic --mode nth --every 20 --packet 0", "ping: 5 of 100 packets were lost"},
@@ -52,6 +59,8 @@ func TestChecksSeeWhatIsWrong(t *testing.T) {
 	} {
 		for i, a := range addresses {
 			t.Run(x.name+" "+a.String(), func(t *testing.T) {
+				t.Parallel() // most of the time is spent waiting for answers that do not come
+				client, server := served(t, a)
 				if x.filter != "" {
 					rule := " INPUT " + x.filter + " -j DROP"
 					if i == 1 && x.name == "nothing" { // but Neighbor Discovery
@@ -59,11 +68,10 @@ func TestChecksSeeWhatIsWrong(t *testing.T) {
 					}
 					tables := []string{"iptables", "ip6tables"}[i]
 					server.Exec(t, "sh", "-c", tables+" -A"+rule)
-					defer server.Exec(t, "sh", "-c", tables+" -D"+rule)
 				}
 				var failing []string
 				client.Run(t, func() {
-					for _, r := range Try(ctx, a) {
+					for _, r := range Try(t.Context(), a) {
 						if r.Error != "" {
 							failing = append(failing, r.Check+": "+r.Error)
 						}
@@ -76,7 +84,7 @@ func TestChecksSeeWhatIsWrong(t *testing.T) {
 					return
 				}
 				client.Run(t, func() {
-					if r := Isolated(ctx, a); (r.Error == "") != (x.name == "nothing") {
+					if r := Isolated(t.Context(), a); (r.Error == "") != (x.name == "nothing") {
 						t.Errorf("isolation: %+v", r)
 					}
 				})
