@@ -138,8 +138,8 @@ planted: needs-test apiserver
 # 50 schedules for each cluster; the second test holds two million objects in memory (docs/scale.md).
 CLUSTERS ?= 200
 simulate:
-	$(GO) test ./agent -count=1 -v -timeout 2h -cpu 1 -run TestSimulation -seed $(SEED) -clusters $(CLUSTERS)
-	$(GO) test ./agent -count=1 -v -timeout 2h -run TestCostAtTheAPIServer -nodes 5000
+	PICOT_LONG=1 $(GO) test ./agent -count=1 -v -timeout 2h -cpu 1 -run TestSimulation -seed $(SEED) -clusters $(CLUSTERS)
+	PICOT_LONG=1 $(GO) test ./agent -count=1 -v -timeout 2h -run TestCostAtTheAPIServer -nodes 5000
 
 soak: needs-demo apiserver
 	$(GO) test ./test/e2ek8s -count=1 -v -timeout 1h -run TestSoak -soak 30m

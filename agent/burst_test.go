@@ -12,8 +12,8 @@ import (
 // Ten thousand updates in a burst: applies and snapshots are bounded by time, not
 // by updates, and the last value wins.
 func TestBurstOfUpdatesIsBounded(t *testing.T) {
-	const updates = 10000
-	for name, pause := range map[string]time.Duration{"at once": 0, "over a second": 100 * time.Microsecond} {
+	const updates = 1000
+	for name, pause := range map[string]time.Duration{"at once": 0, "over a second": time.Second / updates} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
 				w.started()

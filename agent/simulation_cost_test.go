@@ -17,18 +17,22 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apisim"
 )
 
-var costNodes = flag.Int("nodes", 20, "number of nodes of TestCostAtTheAPIServer")
+var (
+	costNodes   = flag.Int("nodes", testnet.Size(10, 20), "number of nodes of TestCostAtTheAPIServer")
+	podsPerNode = testnet.Size(20, 100)
+)
 
 // The cluster of docs/scale.md. A network spans 100 nodes, or all of a smaller cluster.
 const (
-	podsPerNode, networksPerNode = 100, 10
-	nodesPerNetwork              = 100
-	realAgents                   = 5
+	networksPerNode = 10
+	nodesPerNetwork = 100
+	realAgents      = 5
 )
 
 // costCluster has real agents on its first nodes. For the others the test writes what agents would.

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apisim"
 )
@@ -23,7 +24,6 @@ var (
 
 const (
 	simNodes, simNetworks = 50, 10
-	schedulesPerCluster   = 50
 
 	// The bounds of docs/scale.md.
 	settlesWithin  = 3 * time.Minute
@@ -52,7 +52,7 @@ func TestSimulation(t *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+*clusters; seed++ {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			simulate(t, seed, simNodes, func(s *simulation) {
-				for range schedulesPerCluster {
+				for range testnet.Size(20, 50) {
 					s.schedule(&sum)
 				}
 				sum.simulated += time.Since(s.began)

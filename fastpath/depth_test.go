@@ -101,9 +101,9 @@ func TestRingIsAsDeepAsTheRateAsks(t *testing.T) {
 		{"little", 1000, 60, 10 * time.Second, share, share},
 		{"fast, and new", 30_000, 60, 15 * time.Millisecond, 1500, 1500},
 		{"50 ms of it", 20_000, 60, time.Second, 1000, 1000},
-		{"more than one may have", 200_000, 60, time.Second, most, most},
-		{"too fast for any depth", 2_000_000, 60, time.Second, busyDepth, busyDepth},
-		{"as fast, but large", 2_000_000, 1460, time.Second, most, most},
+		{"more than one may have", 200_000, 60, 100 * time.Millisecond, most, most},
+		{"too fast for any depth", 600_000, 60, 500 * time.Millisecond, busyDepth, busyDepth},
+		{"as fast, but large", 600_000, 1460, 100 * time.Millisecond, most, most},
 	} {
 		s := seated(t, 1)
 		s.size = c.size

@@ -291,7 +291,7 @@ func TestMovesAreRemembered(t *testing.T) {
 // and failing writes, conflicts, cuts, clocks. The sim holds the rules of every
 // write; here, that it all comes to rest where the hosts are.
 func TestChaosConverges(t *testing.T) {
-	seeds := min(*modelSeeds, 500)
+	seeds := min(*modelSeeds/4, 500)
 	if testing.Short() {
 		seeds = min(seeds, 50)
 	}

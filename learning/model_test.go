@@ -13,6 +13,7 @@ import (
 
 	"picot.dev/picot/arpnd"
 	"picot.dev/picot/fastpath/observe"
+	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 )
@@ -638,7 +639,7 @@ func sinceStart(wall int64) int64 {
 	return (wall - simWall) / 1_000_000
 }
 
-var modelSeeds = flag.Int("seeds", 2000, "random walks of the model tests")
+var modelSeeds = flag.Int("seeds", testnet.Size(400, 2000), "random walks of the model tests")
 
 // Random events at quiescence: after each, the cluster holds what the model does.
 func TestModel(t *testing.T) {

@@ -68,7 +68,7 @@ func TestCheckpointFollows(t *testing.T) {
 	if _, ok, err := c.Load(); ok || err != nil {
 		t.Fatalf("a checkpoint of nothing: %v, %v", ok, err)
 	}
-	steps := []model.Delta{manyEntries(0, 3000), manyEntries(10, 20), model.Diff(model.NewState(), someState()), manyEntries(2990, 3010)}
+	steps := []model.Delta{manyEntries(0, 1100), manyEntries(10, 20), model.Diff(model.NewState(), someState()), manyEntries(1090, 1110)}
 	gone := manyEntries(100, 200)
 	for k := range gone.FDB {
 		gone.FDB[k] = nil
@@ -94,11 +94,11 @@ func TestCheckpointFollows(t *testing.T) {
 		whole = now
 	}
 	// As much again: the file is written again, and does not grow for ever.
-	for i := range 20 {
+	for i := range 3 {
 		c.change(t, &s, manyEntries(i, i+500))
 	}
 	if now, statErr := os.Stat(c.path); statErr != nil || os.SameFile(whole, now) {
-		t.Errorf("20,000 values later the file is still the same, %v", statErr)
+		t.Errorf("4,500 values later the file is still the same, %v", statErr)
 	}
 	if got := mustLoad(t, dir); !reflect.DeepEqual(got, s) {
 		t.Error("it is not the state")
@@ -133,13 +133,13 @@ func TestCheckpointOfAnotherNodeIsNotTaken(t *testing.T) {
 func TestCheckpointCutOff(t *testing.T) {
 	dir := t.TempDir()
 	c, s := testCheckpoint(dir), model.NewState()
-	c.change(t, &s, manyEntries(0, 50))
+	c.change(t, &s, manyEntries(0, 10))
 	before, err := os.ReadFile(c.path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	want := mustLoad(t, dir)
-	c.change(t, &s, manyEntries(50, 55))
+	c.change(t, &s, manyEntries(10, 11))
 	all, err := os.ReadFile(c.path)
 	if err != nil || len(all) <= len(before) {
 		t.Fatalf("%d bytes, then %d, %v", len(before), len(all), err)

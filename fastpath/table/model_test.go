@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 )
@@ -239,7 +240,7 @@ func step(t *testing.T, rng *rand.Rand, b *Builder, m *slowModel) {
 // Random changes, each snapshot compared with the model, and old snapshots
 // compared with what they were.
 func TestRandomAgainstModel(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range testnet.Size[uint64](4, 20) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		b, m := NewBuilder(), newModel()
 		type kept struct {
@@ -271,7 +272,7 @@ func TestRandomAgainstModel(t *testing.T) {
 // The same state in any order of arrival gives the same snapshot.
 func TestOrderOfArrivalDoesNotMatter(t *testing.T) {
 	var want map[string]string
-	for seed := range uint64(200) {
+	for seed := range testnet.Size[uint64](40, 200) {
 		b := NewBuilder()
 		var sets []func() error
 		for id := NetworkID(1); id <= 3; id++ {

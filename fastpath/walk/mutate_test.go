@@ -11,10 +11,11 @@ import (
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
+	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 )
 
-var mutations = flag.Int("mutations", 10_000_000, "frames of TestMutatedFrames")
+var mutations = flag.Int("mutations", testnet.Size(1_000_000, 10_000_000), "frames of TestMutatedFrames")
 
 // TestMutatedFrames sends frames mutated from valid ones of every kind through
 // the walk: none panics, each gets one verdict that makes sense, and every drop

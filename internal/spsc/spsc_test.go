@@ -7,6 +7,8 @@ import (
 	"runtime"
 	"slices"
 	"testing"
+
+	"picot.dev/picot/internal/lab/testnet"
 )
 
 func mustNew(t testing.TB, capacity int) *Ring[uint64] {
@@ -118,13 +120,13 @@ func TestAgainstModel(t *testing.T) {
 // whole (the two words of an element always match).
 func TestHostileInterleaving(t *testing.T) {
 	type element struct{ seq, check uint64 }
-	const total = 200_000
+	total := testnet.Size[uint64](20_000, 200_000)
 	for _, capacity := range []int{1, 2, 16, 256} {
 		r, err := New[element](capacity)
 		if err != nil {
 			t.Fatal(err)
 		}
-		start := ^uint32(0) - total/2
+		start := ^uint32(0) - uint32(total/2)
 		r.nextTail, r.seenHead, r.nextHead, r.seenTail = start, start, start, start
 		r.head.Store(start)
 		r.tail.Store(start)

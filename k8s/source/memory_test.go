@@ -12,18 +12,17 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
-// TestMemoryOfBindings holds the cache of 100,000 FDB entries and 200,000
-// neighbors to 150 MB for 100,000 bindings, counted as the live heap that the
-// projection adds, deltas not yet taken included.
+// TestMemoryOfBindings holds the cache of FDB entries, with two neighbors each, to 150 MB for 100,000
+// bindings, counted as the live heap that the projection adds, deltas not yet taken included.
 func TestMemoryOfBindings(t *testing.T) {
-	if testing.Short() {
-		t.Skip("300,000 objects are not for -short")
-	}
-	const entries, budget = 100_000, 150 << 20
+	// Maps grow by doubling, so they are equally full at both sizes.
+	entries := testnet.Size(100_000/32, 100_000)
+	budget := uint64(entries) * (150 << 20) / 100_000
 	p := newProjection("n1")
 	p.SetNetwork("red", network("red", 1, 1, "10.0.0.0/8", "fd00::/64"))
 	before := heap()
@@ -42,7 +41,7 @@ func TestMemoryOfBindings(t *testing.T) {
 	}
 	d.FDB, d.Neighbors = nil, nil
 	kept := heap() - before
-	per := kept / (3 * entries)
+	per := kept / uint64(3*entries)
 	t.Logf("%d bindings: %d MB kept (%d bytes each), %d MB with the first delta, %v to project", 3*entries, kept>>20, per, full>>20, took.Round(time.Millisecond))
 	if kept > 3*budget || full > 3*budget {
 		t.Errorf("over the budget of %d MB", 3*budget>>20)

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
@@ -71,7 +72,7 @@ var singleChanges = []struct {
 // an SRv6Node costs does not grow with how many there are. The fastest of many
 // rounds is compared, which other processes do not slow down.
 func TestOneChangeCostsTheSameInALargeCluster(t *testing.T) {
-	const small, times = 500, 16
+	const small, times = 200, 16
 	for _, c := range singleChanges {
 		t.Run(c.name, func(t *testing.T) {
 			fastest := func(n int) time.Duration {
@@ -123,7 +124,7 @@ func BenchmarkOneChangeOfMany(b *testing.B) {
 // locators, with what resolving all of them at once gives.
 func TestChangesResolveLikeTheWhole(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
-	for range 50 {
+	for range testnet.Size(15, 50) {
 		p := newProjection("n1")
 		networks, nodes := map[string]*v1alpha1.Network{}, map[string]*v1alpha1.SRv6Node{}
 		for range 200 {

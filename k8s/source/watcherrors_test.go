@@ -53,16 +53,16 @@ func TestDeafAfterABound(t *testing.T) {
 						return false
 					}
 				}
-				fail := func(times int) {
+				fail := func(times int, every time.Duration) {
 					for i := range times {
 						s.recordResult(context.Background(), c.fails, c.errs[i%len(c.errs)])
 						if c.between != nil {
 							s.recordResult(context.Background(), *c.between, nil)
 						}
-						time.Sleep(time.Second)
+						time.Sleep(every)
 					}
 				}
-				fail(119)
+				fail(119, time.Second)
 				if got := s.WatchErrors(WatchFailureTimeout); len(got) != 0 {
 					t.Errorf("deaf after 119 s: %q", got)
 				}
@@ -75,7 +75,7 @@ func TestDeafAfterABound(t *testing.T) {
 				if got := s.WatchErrors(WatchFailureTimeout); !told() || len(got) != 1 || !strings.HasPrefix(got[0], "networks.picot.dev: ") || !strings.Contains(got[0], c.remedy) {
 					t.Errorf("after 2 minutes: %q", got)
 				}
-				fail(24 * 3600)
+				fail(24*60, time.Minute)
 				if got := s.WatchErrors(WatchFailureTimeout); len(got) != 1 {
 					t.Errorf("after a day: %q", got)
 				}

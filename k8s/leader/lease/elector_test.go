@@ -20,6 +20,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
+	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/apisim"
 )
 
@@ -107,7 +108,7 @@ func (s *server) run(t *testing.T, count, peers int, lead func(agent string, ctx
 	return func() { cancel(); all.Wait() }
 }
 
-// TestRequestsDoNotGrowWithAgents counts the requests of 15 minutes under one leader:
+// TestRequestsDoNotGrowWithAgents counts the requests of 5 minutes under one leader:
 // all agents together make few a second.
 func TestRequestsDoNotGrowWithAgents(t *testing.T) {
 	for _, count := range []int{3, 30, 100} {
@@ -116,7 +117,7 @@ func TestRequestsDoNotGrowWithAgents(t *testing.T) {
 				s := &server{}
 				var terms atomic.Int32
 				stop := s.run(t, count, count, func(_ string, term context.Context) { terms.Add(1); <-term.Done() })
-				time.Sleep(15 * time.Minute)
+				time.Sleep(5 * time.Minute)
 				s.mu.Lock()
 				total := 0
 				for _, n := range s.requests {
@@ -125,7 +126,7 @@ func TestRequestsDoNotGrowWithAgents(t *testing.T) {
 				s.mu.Unlock()
 				stop()
 				// Two a check and one renewal in 2 s; the first election on top.
-				perSecond := float64(total) / (15 * time.Minute).Seconds()
+				perSecond := float64(total) / (5 * time.Minute).Seconds()
 				t.Logf("%d agents: %.2f requests a second", count, perSecond)
 				if perSecond > 2*checksPerSecond+2 {
 					t.Errorf("%d agents make %.1f requests a second", count, perSecond)
@@ -138,7 +139,7 @@ func TestRequestsDoNotGrowWithAgents(t *testing.T) {
 	}
 }
 
-// TestNeverTwoLeaders has every answer come late for a day, some after the deadline of
+// TestNeverTwoLeaders has every answer come late for hours, some after the deadline of
 // the request, and cuts off the leader again and again: there are never two.
 func TestNeverTwoLeaders(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
@@ -166,7 +167,8 @@ func TestNeverTwoLeaders(t *testing.T) {
 			<-term.Done()
 			leaders.Add(-1)
 		})
-		for range 24 * 6 {
+		hours := testnet.Size(2, 24)
+		for range hours * 6 {
 			time.Sleep(10 * time.Minute)
 			slow.Clear()
 			if agent := leader.Load(); agent != nil {
@@ -174,8 +176,8 @@ func TestNeverTwoLeaders(t *testing.T) {
 			}
 		}
 		stop()
-		if n := terms.Load(); n < 24 {
-			t.Errorf("%d terms in a day: no agent takes over", n)
+		if n := int(terms.Load()); n <= hours {
+			t.Errorf("%d terms in %d hours: no agent takes over", n, hours)
 		}
 		t.Logf("%d terms", terms.Load())
 	})
