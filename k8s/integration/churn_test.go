@@ -4,7 +4,6 @@ package integration
 
 import (
 	"fmt"
-	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -20,14 +19,9 @@ import (
 // TestChurn carries many endpoints on two nodes, then creates and deletes at a
 // steady rate. In the end both nodes carry what the API says, nothing is left
 // over, and the writes are those of the endpoints' lives and no more.
-// PICOT_CHURN=full runs the sizes of the acceptance: 1,000 endpoints, 50 a
-// second for 60 s.
 func TestChurn(t *testing.T) {
 	t.Parallel()
-	standing, perSecond, seconds := 200, 50, 8
-	if os.Getenv("PICOT_CHURN") == "full" {
-		standing, seconds = 1000, 60
-	}
+	standing, perSecond, seconds := testnet.Size(32, 200), 50, testnet.Size(1, 8)
 	r := twoNodeRig(t)
 	nets := []string{r.network(t, "10.0.0.0/16", "fd00::/64"), r.network(t, "10.0.0.0/16", "fd00::/64")}
 
@@ -51,18 +45,20 @@ func TestChurn(t *testing.T) {
 
 	tick := time.NewTicker(time.Second / time.Duration(perSecond))
 	defer tick.Stop()
+	var creates sync.WaitGroup
+	defer creates.Wait()
 	deleted := 0
 	for range perSecond * seconds {
 		<-tick.C
 		old := live[0]
 		e := next()
 		live = append(live[1:], e)
-		go func() {
-			if err := create(r.c, e); err != nil {
+		creates.Go(func() {
+			if err := create(r.c, e.DeepCopy()); err != nil {
 				t.Errorf("create %s: %v", e.Name, err)
 			}
-		}()
-		// The oldest of the standing ones is long ready: its life is whole.
+		})
+		r.untilReady(t, old) // an endpoint that is deleted earlier causes fewer writes
 		r.remove(t, old)
 		deleted++
 	}

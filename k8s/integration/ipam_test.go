@@ -24,7 +24,7 @@ import (
 	"picot.dev/picot/k8s/leader"
 )
 
-var allocations = flag.Int("allocations", 1000, "number of addresses of TestManyAllocationsAtOnce, a multiple of 8")
+var allocations = flag.Int("allocations", testnet.Size(120, 1000), "number of addresses of TestManyAllocationsAtOnce, a multiple of 8")
 
 // TestAllocation allocates addresses with the agents' own tokens.
 func TestAllocation(t *testing.T) {
@@ -335,8 +335,8 @@ func (r *rig) check(t *testing.T) {
 	}
 }
 
-// TestManyAllocationsAtOnce: 1,000 allocations by 8 nodes at once, in a range that
-// has 1,021 addresses: no address twice.
+// TestManyAllocationsAtOnce: 8 nodes allocate nearly all addresses of a range at once, and no
+// address twice.
 func TestManyAllocationsAtOnce(t *testing.T) {
 	t.Parallel()
 	nodes, all := 8, *allocations

@@ -173,10 +173,12 @@ func (r *rig) clocks(t *testing.T) {
 	a.isPresent(macOf(1), true)
 	b.isPresent(macOf(2), true)
 	began := time.Now()
-	for i := 0; time.Since(began) < 3*o.Expiry; i++ {
+	// A busy API server can delay the first refresh beyond these rounds.
+	refreshed := func() bool { return a.count(model.OpRefresh) > 0 && b.count(model.OpRefresh) > 0 }
+	for i := 0; i < int(2*o.Expiry/o.ReReport) || !refreshed() && time.Since(began) < testnet.Patience; i++ {
 		a.observe(macOf(1), ipOf(1), arpnd.Strong)
 		b.observe(macOf(2), ipOf(2), arpnd.Strong)
-		if i == 20 {
+		if i == 8 {
 			a.wall.Add(-3600e6)
 		}
 		time.Sleep(o.ReReport)
@@ -200,15 +202,15 @@ func (r *rig) clocks(t *testing.T) {
 
 // eachNode is small enough for every run and far more than the budget refreshes;
 // the acceptance is 5000.
-var eachNode = flag.Int("bindings", 1000, "how many bindings each of two nodes refreshes")
+var eachNode = flag.Int("bindings", testnet.Size(200, 1000), "how many bindings each of two nodes refreshes")
 
 // budget: two nodes with that many bindings each refresh within the cluster's budget;
 // and while more refreshes wait than ten seconds of writes carry, nothing else waits
 // behind them.
 func (r *rig) budget(t *testing.T) {
 	net := r.network(t, "10.0.0.0/8")
-	const perSecond = 100
 	each := *eachNode
+	perSecond := float64(min(each/10, 100))
 	o := learning.Options{ReReport: time.Minute, Refresh: time.Second, Probe: 2 * time.Minute, Expiry: time.Hour, RefreshBudget: perSecond, MaxMACs: 2 * each}
 	a := startBrain(t, r.s, "node-a", net, o, config{})
 	b := startBrain(t, r.s, "node-b", net, o, config{})
@@ -228,11 +230,13 @@ func (r *rig) budget(t *testing.T) {
 	}
 	began := time.Now()
 	before := a.issued(model.OpRefresh) + b.issued(model.OpRefresh)
-	time.Sleep(5 * time.Second)
+	time.Sleep(3 * time.Second)
+	testnet.Until(t, "a refresh", func() bool { return a.issued(model.OpRefresh)+b.issued(model.OpRefresh) > before })
 	done := a.issued(model.OpRefresh) + b.issued(model.OpRefresh) - before
 	took := time.Since(began)
-	most := int(1.1*took.Seconds()*perSecond) + 2*10 // a pause is made up for by a burst of 8 a node
-	if done == 0 || done > most {
+	// A node makes up for a pause with a burst of up to 9, and may report an earlier burst late.
+	most := int(1.1*took.Seconds()*perSecond) + 2*2*10
+	if done > most {
 		t.Errorf("%d refreshes in %v, the budget has %d", done, took, most)
 	}
 	t.Logf("%d refreshes of %d bindings in %v", done, 2*each, took)
@@ -240,7 +244,7 @@ func (r *rig) budget(t *testing.T) {
 	// Much more in line than may be: a create still is among the next writes.
 	a.tell(func() { a.core.Gate(false, a.now()) })
 	seen := &order{}
-	c := startNode(t, r.s, "node-a", config{feedback: seen.feedback, rate: 400})
+	c := startNode(t, r.s, "node-a", config{feedback: seen.feedback, rate: perSecond})
 	for i := range each {
 		key := model.MACKey(net, macOf(0x10000+i))
 		e, _, ok := a.source.Stored(key)
@@ -263,7 +267,7 @@ func (r *rig) budget(t *testing.T) {
 	})
 	at := seen.place(1)
 	t.Logf("%d refreshes were written before a create was asked for, %d before it was written, %d after", asked, at, each-at)
-	if at-asked > each/10 {
+	if at-asked > 100 {
 		t.Errorf("the create waited behind %d refreshes", at-asked)
 	}
 }

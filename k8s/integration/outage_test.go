@@ -126,9 +126,7 @@ spec: {policyName: refuse-one, validationActions: [Deny]}
 	for _, e := range good {
 		r.untilReady(t, e)
 	}
-	if n := r.a.writer.Len(writer.Static); n != 1 {
-		t.Errorf("%d keys are still tried, want the one refused", n)
-	}
+	testnet.Until(t, "only the refused key to be tried", func() bool { return r.a.writer.Len(writer.Static) == 1 })
 	r.s.Delete(t, "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings/refuse-one")
 	r.untilReady(t, bad)
 	r.bothAgreeA(t)

@@ -150,7 +150,8 @@ func namespacesOf(m *admissionv1.MatchResources) (names []string) {
 // TestOthersWriteWithoutTheLease deletes the election's Lease, then its namespace:
 // other users can still write. The agents' own writes stay held to their node.
 func TestOthersWriteWithoutTheLease(t *testing.T) {
-	s := server(t)
+	t.Parallel()
+	s := apitest.Start(t, apitest.Options{}) // not from the pool, because a server remembers a deleted namespace
 	a := agentClient(t, s, "node-a")
 	net := network(unique("net"), 77)
 	testnet.Must(t, create(s.Client(t), net))

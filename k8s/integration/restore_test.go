@@ -14,6 +14,7 @@ import (
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/apitest"
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/resolve"
 	"picot.dev/picot/learning"
@@ -24,7 +25,7 @@ import (
 // server lists, versions included, and writes a bounded number of times.
 func TestRestoreFromBackup(t *testing.T) {
 	t.Parallel()
-	r := &rig{s: server(t)}
+	r := &rig{s: apitest.Start(t, apitest.Options{})} // not from the pool, because its resource versions go back
 	r.c = r.s.Client(t)
 	net := r.network(t, "10.0.0.0/8")
 	o := learning.Options{ReReport: 100 * time.Millisecond, Refresh: 500 * time.Millisecond, Probe: 10 * time.Minute, Expiry: time.Hour}
