@@ -9,7 +9,7 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// Ten thousand updates in a burst: applies and snapshots are bounded by time, not
+// A thousand updates in a burst: applies and snapshots are bounded by time, not
 // by updates, and the last value wins.
 func TestBurstOfUpdatesIsBounded(t *testing.T) {
 	const updates = 1000

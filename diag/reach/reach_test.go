@@ -63,8 +63,8 @@ func TestChecksSeeWhatIsWrong(t *testing.T) {
 				client, server := served(t, a)
 				if x.filter != "" {
 					rule := " INPUT " + x.filter + " -j DROP"
-					if i == 1 && x.name == "nothing" { // but Neighbor Discovery
-						rule = " INPUT -m hl --hl-lt 255 -j DROP"
+					if a.Is6() { // the rule neither drops nor counts Neighbor Discovery, whose hop limit is 255
+						rule = " INPUT -m hl --hl-lt 255 " + x.filter + " -j DROP"
 					}
 					tables := []string{"iptables", "ip6tables"}[i]
 					server.Exec(t, "sh", "-c", tables+" -A"+rule)
