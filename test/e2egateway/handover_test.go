@@ -56,13 +56,17 @@ func (s *site) hostOf(network string) (ns, nodeIP, nodeMAC string) {
 
 // move gives the external hosts a MAC address, which their kernel announces once. They send no ARP requests,
 // from which a router could learn the address as well.
-func (s *site) move(mac string) {
+func (s *site) move(mac string) (began time.Time) {
 	s.t.Helper()
+	// A router ignores the announcement until the switch has the flows of its binding.
+	s.Run("ovn-nbctl", "--wait=hv", "--timeout=50", "sync")
+	began = time.Now()
 	for _, network := range []string{"1", "u2"} {
 		ns, nodeIP, nodeMAC := s.hostOf(network)
 		s.Run("ip", "netns", "exec", ns, "sh", "-ec", fmt.Sprintf("sysctl -w net.ipv4.conf.eth0.arp_notify=1; "+
 			"ip link set eth0 address %s; ip neigh replace %s lladdr %s dev eth0", mac, nodeIP, nodeMAC))
 	}
+	return began
 }
 
 // reach waits until each neighbour answers its follower.
@@ -84,8 +88,7 @@ func (s *site) recovery(newHost int) time.Duration {
 		ns, _, _ := s.hostOf(n.network)
 		s.Run("ip", "-n", ns, "addr", "add", n.ip+"/16", "dev", "eth0")
 	}
-	began := time.Now()
-	s.move(otherMAC)
+	began := s.move(otherMAC)
 	s.reach(slices.Concat(neighbours, added)...)
 	took := time.Since(began)
 	s.move(ovn.ExtMAC)
