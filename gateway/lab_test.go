@@ -259,7 +259,8 @@ func TestLabOverlayMirror(t *testing.T) {
 func TestLabOwnStaticAndRedesignation(t *testing.T) {
 	t.Parallel()
 	const n, ups = 4, 3
-	r := newLab(t, ovn.Options{UDNs: n, Uplinks: ups, Release: ovn.Installed}, "rest", func(c *Config) { c.Static, c.CTMark = StaticAlways, labMark })
+	r := newLab(t, ovn.Options{UDNs: n, Uplinks: ups, Release: ovn.Installed}, "rest",
+		func(c *Config) { c.Static, c.CTMark, c.Audit = StaticAlways, labMark, 2*time.Second })
 	n2 := annotated("node2", macA, "172.18.0.77/16", "fd00:18::77/64")
 	in := Inputs{Synced: true, Nodes: []static.Node{annotated("node1", ovn.NodeMAC, ovn.NodeIP4+"/16"), n2}}
 	in.Uplinks = []static.Uplink{{Name: "fast", Node: "node1", Bridge: "br-up1", MAC: ovn.UplinkMAC, Addresses: prefixes([]string{ovn.UplinkNodeIP4 + "/16"})},
@@ -361,6 +362,10 @@ func TestLabOwnStaticAndRedesignation(t *testing.T) {
 		if !r.Ping("u3", ovn.UplinkExtIP4, 1) {
 			t.Error("u3's first packet is lost: the new source does not serve the group")
 		}
+		if !r.Ping("u1", ovn.UplinkExtIP4, 1) {
+			t.Error("the pod of a network that is being deleted is cut off")
+		}
+		r.everyFollower("a copy of the source's static binding", "172.19.0.77", macB, "u1")
 	})
 	t.Run("unchanged input is no transaction", func(t *testing.T) {
 		time.Sleep(time.Second)

@@ -11,8 +11,9 @@ import "picot.dev/picot/gateway/topology"
 //
 // picot never removes anything without the mark. Settings that cannot carry a mark are restored instead; see
 // restore.go. If another program directs ARP and NDP to a bridge's source router, picot removes its own flows
-// from that bridge, and leaves its bindings and NO_FLOOD bits to that program; see handover.go. picot does update
-// the MAC_Binding rows that a follower learned itself, because without flooding the follower cannot.
+// from that bridge, and leaves its bindings and NO_FLOOD bits to that program; see handover.go. The one
+// exception is a MAC_Binding row that a follower learned itself. picot updates or deletes it, because without
+// flooding the follower cannot keep it correct.
 
 // wakePort is the port name of a dummy static binding that makes northd recompute. No router has such a port,
 // so northd ignores the binding.

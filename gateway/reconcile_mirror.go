@@ -116,7 +116,7 @@ func (m *mirrorReconciler) reconcile(ctx context.Context, _ bool) error {
 func (m *mirrorReconciler) input(s *db.Session, g *groups, fixed map[string]map[netip.Addr]bool) mirror.Input {
 	// Read the source's rows before the datapaths. If the rows vanished because their router was deleted, the
 	// router's datapath is then certain to be missing too.
-	sources := sourceRows(s)
+	sources := m.withStatic(sourceRows(s))
 	datapaths := map[string]string{}
 	for _, p := range db.Rows[db.PortBinding](s, db.TablePortBinding) {
 		datapaths[p.LogicalPort] = p.Datapath
@@ -174,8 +174,27 @@ func sourceRows(s *db.Session) []mirror.Row {
 	return rows
 }
 
+// withStatic adds the sources' static bindings that followers lack to the sources' rows. A learned row for the
+// same address wins, because it shows that the neighbour has another MAC address.
+func (m *mirrorReconciler) withStatic(rows []mirror.Row) []mirror.Row {
+	unshared := m.c.unshared.Load()
+	if unshared == nil {
+		return rows
+	}
+	for port, addresses := range *unshared {
+		for _, a := range addresses {
+			row := mirror.Row{Port: port, IP: a.IP.String(), MAC: a.MAC, Timestamp: time.Now().UnixMilli()}
+			if !slices.ContainsFunc(rows, func(r mirror.Row) bool { return r.Port == port && r.IP == row.IP }) {
+				rows = append(rows, row)
+			}
+		}
+	}
+	return rows
+}
+
 // sbGroups returns, for each bridge, the router port whose MAC bindings are copied and the ports that get the
-// copies. It leaves out routers that are missing from the northbound database or are being deleted.
+// copies. It leaves out routers that are missing from the northbound database. The router of a network that is
+// being deleted still gets copies, because the deletion waits for the network's last pod.
 func sbGroups(g *groups) []mirror.Group {
 	var out []mirror.Group
 	for _, t := range g.Groups {
@@ -184,7 +203,7 @@ func sbGroups(g *groups) []mirror.Group {
 		}
 		mg := mirror.Group{Source: t.Source.Port, MaxAge: t.Source.MaxAge, Probes: since2503(g.ovnVersion)}
 		for _, f := range t.Followers {
-			if f.Port != "" && !f.Deleting {
+			if f.Port != "" {
 				mg.Followers = append(mg.Followers, f.Port)
 			}
 		}

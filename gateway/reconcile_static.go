@@ -77,7 +77,9 @@ func (s *staticReconciler) reconcile(ctx context.Context, _ bool) error {
 		more, err = s.write(ctx, sess, ops[i:], &plan)
 		refused = errors.Join(refused, more)
 	}
-	s.notify(static.Held(plan.Rows))
+	held := static.Held(plan.Rows)
+	s.share(g, plan.Rows, held)
+	s.notify(held)
 	c.health.set("static", refused)
 	if err != nil {
 		return err

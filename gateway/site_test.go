@@ -611,11 +611,13 @@ func TestRedesignationSwitchesMirrorAndStaticTogether(t *testing.T) {
 		return fmt.Errorf("%+v", r.c.Status().Groups)
 	})
 	r.do(r.Learn("u2", "172.19.0.7", macC, time.Now()))
-	dyn["u2 172.19.0.7"], dyn["u3 172.19.0.7"] = macC, macC
+	// The pods of u1 may run for a long time yet. Its static binding is gone, so it gets a copy of the source's.
+	dyn["u1 172.19.0.3"] = macB
+	dyn["u1 172.19.0.7"], dyn["u2 172.19.0.7"], dyn["u3 172.19.0.7"] = macC, macC, macC
 	r.has("the new source's rows go to the rest", r.Dynamic, dyn)
 	// the old source goes
 	r.do(r.RemoveRouter("u1"), r.Unbind("u1"), r.RemovePatch("br-up1", topology.LocalnetPort("br-up1", "u1", "n1")))
-	delete(dyn, "u1 172.19.0.1")
+	maps.DeleteFunc(dyn, func(row, _ string) bool { return strings.HasPrefix(row, "u1 ") })
 	r.has("the old source is gone", r.Dynamic, dyn)
 	// u2 was a follower: the row it has is corrected and removed, not added
 	r.has("u2 keeps its row", r.Static, stat)

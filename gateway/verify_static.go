@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -32,6 +33,7 @@ const (
 type verifiedBridge struct {
 	static.Verifier
 	contested []static.Contested
+	unshared  static.Verifier // checks the static bindings of other owners that picot copies; see share
 }
 
 // addresses returns the addresses that get static bindings on the routers of a bridge. Until the Kubernetes
@@ -68,6 +70,43 @@ func (s *staticReconciler) addresses(t topology.Group, in *Inputs, rows []static
 	return v.Claim(slices.DeleteFunc(claims, func(a static.Address) bool { return unused(a.IP) }))
 }
 
+// share finds the static bindings that a source has and one of its followers lacks, and has them copied. The
+// follower could never resolve such an address otherwise, because the source writes no row for an answer that
+// agrees with its static binding.
+func (s *staticReconciler) share(g *groups, rows []static.Row, held map[string]map[netip.Addr]bool) {
+	if g == nil {
+		return
+	}
+	unshared := map[string][]static.Address{}
+	for _, t := range g.Groups {
+		v := s.verified[t.Bridge]
+		if v == nil || t.Source == nil {
+			continue
+		}
+		var unchecked []static.Address // picot has checked its own bindings while the source was a follower
+		for _, r := range rows {
+			if r.Port != t.Source.Port {
+				continue
+			}
+			ip, err := netip.ParseAddr(r.IP)
+			lacks := func(f topology.Member) bool { return onLink(f, ip) && !held[f.Port][ip] }
+			if err != nil || !slices.ContainsFunc(t.Followers, lacks) {
+				continue
+			}
+			a := static.Address{IP: ip, MAC: strings.ToLower(r.MAC)}
+			unshared[r.Port] = append(unshared[r.Port], a)
+			if !r.Ours {
+				unchecked = append(unchecked, a)
+			}
+		}
+		slices.SortFunc(unshared[t.Source.Port], func(a, b static.Address) int { return a.IP.Compare(b.IP) })
+		v.unshared.Claim(unchecked)
+	}
+	if old := s.c.unshared.Swap(&unshared); old == nil || !maps.EqualFunc(*old, unshared, slices.Equal) {
+		s.c.mirror.loop.kick()
+	}
+}
+
 // onLink reports whether an address is in a subnet of a router's external port.
 func onLink(m topology.Member, ip netip.Addr) bool {
 	return slices.ContainsFunc(m.Networks, func(p netip.Prefix) bool { return p.Contains(ip) })
@@ -89,21 +128,22 @@ func (s *staticReconciler) verify(ctx context.Context) time.Duration {
 	var problems []error
 	for _, t := range g.Groups {
 		v := s.verified[t.Bridge]
-		if v == nil || t.Source == nil || !g.useStatic {
+		if v == nil || t.Source == nil {
 			continue
 		}
-		if learned != nil && v.Learn(learned[t.Source.Port]) {
-			s.loop.kick()
+		if learned != nil {
+			v.unshared.Learn(learned[t.Source.Port])
+			if v.Learn(learned[t.Source.Port]) {
+				s.loop.kick()
+			}
 		}
 		if g.foreign[t.Bridge] {
 			continue
 		}
-		problems = append(problems, v.problems(t.Bridge)...)
-		if held := c.staticAddrs.Load(); held != nil && len(t.Followers) > 0 && t.Source.OFPort > 0 && g.vlan >= 0 {
-			// The source receives announcements for the addresses of its own static bindings, and would
-			// write no row for an answer that confirms one.
-			s.ask(ctx, t, uint16(g.vlan), v.Requests(time.Now(), t.Source.MaxAge, maxRequests, (*held)[t.Source.Port]))
+		if g.useStatic {
+			problems = append(problems, v.problems(t.Bridge)...)
 		}
+		s.ask(ctx, t, uint16(g.vlan), s.requests(g, t, v))
 	}
 	var problem error
 	if len(problems) > 0 {
@@ -111,6 +151,21 @@ func (s *staticReconciler) verify(ctx context.Context) time.Duration {
 	}
 	c.health.set("node addresses", problem)
 	return verifyInterval
+}
+
+// requests returns the addresses for which a request is due on a bridge, or none if picot cannot send there yet.
+func (s *staticReconciler) requests(g *groups, t topology.Group, v *verifiedBridge) []static.Address {
+	held := s.c.staticAddrs.Load()
+	if held == nil || len(t.Followers) == 0 || t.Source.OFPort <= 0 || g.vlan < 0 {
+		return nil
+	}
+	due := v.unshared.Requests(time.Now(), t.Source.MaxAge, maxRequests, nil)
+	if !g.useStatic {
+		return due
+	}
+	// The source receives announcements for the addresses of its own static bindings, and would write no row
+	// for an answer that confirms one.
+	return append(due, v.Requests(time.Now(), t.Source.MaxAge, maxRequests-len(due), (*held)[t.Source.Port])...)
 }
 
 // problems explains why addresses of other nodes have no static binding on a bridge.

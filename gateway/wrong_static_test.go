@@ -80,6 +80,14 @@ func TestLabARPWinsOverWrongNodes(t *testing.T) {
 
 	// A node changes its MAC address while its Node stays as it was, because the API server is down.
 	change := func(address, mac string) time.Duration {
+		// A router ignores the announcement until the switch has the flows of its binding.
+		r.until("the source has a binding", func() error {
+			if rows := r.sb(); rows[gr("0")+" "+address] == "" {
+				return fmt.Errorf("%v", rows)
+			}
+			return nil
+		})
+		r.Run("ovn-nbctl", "--wait=hv", "--timeout=50", "sync")
 		r.Run("ip", "-n", r.ExtNS(), "link", "set", "eth0", "address", mac)
 		// arping lingers for a second, which must not hide the time to the first answer.
 		r.Run("sh", "-c", "nsenter --net=/run/netns/"+r.ExtNS()+" arping -A -c 1 -I eth0 "+address+" >/dev/null 2>&1 &")
@@ -176,4 +184,24 @@ func TestLabSecondGatewayBridgeAndUnknownRouter(t *testing.T) {
 	r.firstAnswer("2", ovn.ExtIP4)
 	r.garp(ovn.ExtIP4, newMAC)
 	r.firstAnswer("2", ovn.ExtIP4)
+}
+
+// The source writes no row for an answer that agrees with its static binding. Followers reach such an address
+// all the same, and also one for which the source's static binding is wrong.
+func TestLabStaticBindingOnlyAtTheSource(t *testing.T) {
+	t.Parallel()
+	r := newLab(t, ovn.Options{UDNs: 1}, "gate-off", func(c *Config) { c.Mode = flows.Overlay })
+	r.Run("ip", "-n", r.ExtNS(), "addr", "add", "172.18.0.10/16", "dev", "eth0")
+	bindings := map[string]string{ovn.ExtIP4: ovn.ExtMAC, ovn.ExtIP6: ovn.ExtMAC, "172.18.0.10": macA}
+	for address, mac := range bindings {
+		r.Run("ovn-nbctl", "--wait=hv", "--timeout=50", "static-mac-binding-add", gr("0"), address, mac)
+	}
+	before := r.allStatic()
+	r.start(Inputs{Synced: true})
+	for address := range bindings {
+		r.firstAnswer("1", address)
+	}
+	if after := r.allStatic(); after != before {
+		t.Errorf("static bindings:\n%s\nwant:\n%s", after, before)
+	}
 }

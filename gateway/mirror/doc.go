@@ -16,7 +16,7 @@
 //	source timestamp changes              followers' timestamps are updated; aging.go says when
 //	source row will soon expire           it is renewed if a follower uses its own row for the address
 //	source has no row for an address      followers' rows are deleted, also those that they learned themselves
-//	follower has a static binding         the follower gets no copy for that address
+//	follower has a static binding         the follower gets no copy; a row that it learned is still corrected
 //
 // A timestamp written at a follower is the current time in milliseconds. It is never 0, because northd
 // deletes such a row, and never earlier than the timestamp that it replaces.

@@ -311,12 +311,15 @@ func TestMirrorStaticRowTakesThePlaceOfTheMirroredOne(t *testing.T) {
 	delete(fixed, "f1")
 	want(t, settle(t, m, f, in), map[Kind]int{Insert: 1})
 
-	// what the router learned by itself is its own
+	// A row that the router learned itself stays, and follows the neighbour as it would with flooding.
 	f.rows["learned"] = Row{"learned", "f3", "10.0.0.1", macB, "dp-f3", 5}
 	m.Load([]string{"f3"}, []Row{f.rows["learned"]})
 	fixed["f3"] = map[netip.Addr]bool{netip.MustParseAddr("10.0.0.1"): true, netip.MustParseAddr("10.0.0.2"): true}
 	in.Groups = one("f1", "f2", "f3")
-	want(t, settle(t, m, f, in), nil)
+	want(t, settle(t, m, f, in), map[Kind]int{Change: 1})
+	if got := f.rows["learned"].MAC; got != macA {
+		t.Errorf("the learned row has %q, want %s", got, macA)
+	}
 }
 
 func TestMirrorIPv6TextIsNormalised(t *testing.T) {

@@ -104,14 +104,18 @@ func (p *plan) follower(port string, bs []binding, s schedule) (found int) {
 		if exists {
 			found++
 		}
-		if fixed[b.ip] {
-			if exists && p.in.Ours(have.uuid) {
-				p.put(Op{Kind: Delete, Port: port, IP: b.ip, UUID: have.uuid})
-			}
-			continue
+		if !fixed[b.ip] {
+			p.totals.Desired++
 		}
-		p.totals.Desired++
-		if exists && have.mac == b.mac && have.datapath == path {
+		switch {
+		case fixed[b.ip] && exists && p.in.Ours(have.uuid):
+			p.put(Op{Kind: Delete, Port: port, IP: b.ip, UUID: have.uuid})
+			continue
+		case fixed[b.ip] && (!exists || have.mac == b.mac):
+			// A row that the router learned itself is corrected even under a static binding. The router uses it
+			// if the static binding lacks override_dynamic_mac, or is removed.
+			continue
+		case exists && have.mac == b.mac && have.datapath == path:
 			p.refresh(port, b, have, s)
 			continue
 		}
@@ -152,7 +156,7 @@ func (p *plan) orphans(source, port string, bs []binding) {
 		case p.in.Skip(source, ip, have.mac):
 			// picot does not manage this row. Forget it, so that later calls need not look for orphans.
 			delete(p.rows[port], ip)
-		case (fixed[ip] || fixedAtSource[ip]) && !p.in.Ours(have.uuid):
+		case fixed[ip] && !p.in.Ours(have.uuid), fixedAtSource[ip] && !fixed[ip]:
 			// With a static binding the follower does not need announcements, or the source accepts them.
 		default:
 			p.put(Op{Kind: Delete, Port: port, IP: ip, UUID: have.uuid})
