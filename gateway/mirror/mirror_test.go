@@ -265,6 +265,12 @@ func TestMirrorReAddUpsertsFollowersThatExpiredAlone(t *testing.T) {
 	}
 }
 
+// OVN learns a multicast MAC address from an ARP reply like any other.
+func TestMulticastMACIsCopied(t *testing.T) {
+	m, f := fresh("f1")
+	want(t, settle(t, m, f, input(t0, one("f1"), src("10.0.0.1", "03:bf:0a:00:00:01", t0))), map[Kind]int{Insert: 1})
+}
+
 func TestMirrorSkips(t *testing.T) {
 	m, f := fresh("f1")
 	in := input(t0, one("f1"),
@@ -278,7 +284,6 @@ func TestMirrorSkips(t *testing.T) {
 		src("fe80::1%eth0", macA, t0),    // zone
 		src("224.0.0.1", macA, t0),       // group
 		src("10.0.0.1", "nonsense", t0),  // bad MAC
-		src("10.0.0.2", "01:00:5e:00:00:01", t0),
 		src("10.0.0.3", "00:00:00:00:00:00", t0),
 		Row{"x", "foreign", "10.0.0.4", macA, "d", 1},
 		src("10.0.0.5", macA, t0))
@@ -290,7 +295,7 @@ func TestMirrorSkips(t *testing.T) {
 	if _, ok := f.get("f1", "10.0.0.5"); !ok {
 		t.Error("the one good row is missing")
 	}
-	if m.Totals().Skipped != 12 {
+	if m.Totals().Skipped != 11 {
 		t.Errorf("skipped %d", m.Totals().Skipped)
 	}
 }

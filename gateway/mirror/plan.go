@@ -179,7 +179,8 @@ func (m *Mirror) bindings(in Input) (_ map[string][]binding, skipped int) {
 		}
 		ip, okIP := parseIP(r.IP)
 		mac, err := packet.ParseMAC(r.MAC)
-		if !okIP || err != nil || mac.IsGroup() || mac.IsZero() || in.Skip(r.Port, ip, mac.String()) {
+		// A multicast MAC address is valid here: clustered firewalls and load balancers answer ARP with one.
+		if !okIP || err != nil || mac.IsZero() || in.Skip(r.Port, ip, mac.String()) {
 			skipped++
 			continue
 		}
