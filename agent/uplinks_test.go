@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"picot.dev/picot/agent/linkmon"
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/internal/control/status"
@@ -220,6 +222,25 @@ func TestFailedAttachIsNoFaultWhileUDPServes(t *testing.T) {
 		s.devices.Fail(attach, 0)
 		s.pass(2 * lastRetry)
 		s.wantUplink(uplinkName, "")
+	})
+}
+
+// A lack of file descriptors passes, so it neither leaves the node with UDP for good nor detaches a working uplink.
+func TestUplinkOutlastsALackOfFileDescriptors(t *testing.T) {
+	inSite(t, func(s *site) {
+		const attach, keep = "attach " + uplinkName, "keep " + uplinkName
+		s.devices.FailWith(attach, 2, unix.EMFILE)
+		s.boot()
+		s.pass(time.Minute)
+		s.wantUplink(uplinkName, "")
+		attached, kept := s.devices.Tries(attach), s.devices.Tries(keep)
+		s.devices.FailWith(keep, 2, unix.EMFILE)
+		s.pass(5 * time.Minute)
+		s.wantHealthy()
+		if s.devices.Tries(keep) <= kept+2 || s.devices.Tries(attach) != attached {
+			t.Errorf("the agent checked the uplink %d times and attached it %d times, want more than 2 and 0",
+				s.devices.Tries(keep)-kept, s.devices.Tries(attach)-attached)
+		}
 	})
 }
 

@@ -200,7 +200,7 @@ func (u *uplinks) fail(now time.Time, x *uplink, err error) {
 // removed them.
 func (u *uplinks) repair(now time.Time, x *uplink) {
 	repaired, err := x.program.Keep()
-	if errors.Is(err, xdp.ErrLost) || errors.Is(err, xdp.ErrUnsure) {
+	if errors.Is(err, xdp.ErrLost) || errors.Is(err, xdp.ErrUnsure) && !outOfFiles(err) {
 		u.log.Error("uplink is attached from scratch", "device", x.name, "error", err)
 		x.socketsLost, x.programLost = true, true
 		return

@@ -143,7 +143,7 @@ func (u *uplinks) attachIfUseful(now time.Time, x *uplink, l linkmon.Link, self 
 	}
 	err := u.attach(x, l, self)
 	// The kernel frees the queues of an earlier agent's sockets with a delay, so EBUSY passes by itself.
-	busy := errors.Is(err, unix.EBUSY)
+	busy := errors.Is(err, unix.EBUSY) || outOfFiles(err)
 	x.unfit, x.failedOn = err != nil && !busy, attempt{}
 	switch {
 	case err == nil:
@@ -162,6 +162,9 @@ func (u *uplinks) attachIfUseful(now time.Time, x *uplink, l linkmon.Link, self 
 	}
 	return nil
 }
+
+// outOfFiles reports whether an operation failed for lack of file descriptors, which says nothing about the device.
+func outOfFiles(err error) bool { return errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE) }
 
 // attempt holds the properties of a device on which attaching depends. After a failure that is no fault, the
 // agent tries again only when one of them has changed, because each attempt may reset the card.

@@ -38,7 +38,8 @@ type Kernel struct {
 	log     []string
 	tries   map[string]int
 	fail    map[string]int
-	calls   int // the number of operations attempted on the simulated kernel, including failed ones
+	cause   map[string]error // the error with which each operation in "fail" fails
+	calls   int              // the number of operations attempted on the simulated kernel, including failed ones
 }
 
 // dev is a simulated network device.
@@ -76,7 +77,7 @@ type link struct {
 func New() *Kernel {
 	return &Kernel{
 		devices: map[int]*dev{}, pins: map[string]*link{}, ports: map[int]*sockets{}, uplinks: map[int]*sockets{},
-		tries: map[string]int{}, fail: map[string]int{},
+		tries: map[string]int{}, fail: map[string]int{}, cause: map[string]error{},
 	}
 }
 
@@ -99,7 +100,14 @@ func (k *Kernel) DeleteDevice(ifindex int) {
 
 // Fail makes the next n attempts of the named operation return ErrInjected. If n is negative, all further
 // attempts fail; if n is 0, the operation works again.
-func (k *Kernel) Fail(op string, n int) { k.mu.Lock(); k.fail[op] = n; k.mu.Unlock() }
+func (k *Kernel) Fail(op string, n int) { k.FailWith(op, n, ErrInjected) }
+
+// FailWith is like Fail, with another error.
+func (k *Kernel) FailWith(op string, n int, err error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.fail[op], k.cause[op] = n, err
+}
 
 // Tries returns how often the named operation was attempted, including attempts that failed.
 func (k *Kernel) Tries(op string) int { k.mu.Lock(); defer k.mu.Unlock(); return k.tries[op] }
@@ -136,7 +144,7 @@ func (k *Kernel) try(op string) error {
 	if n > 0 {
 		k.fail[op] = n - 1
 	}
-	return fmt.Errorf("%s: %w", op, ErrInjected)
+	return fmt.Errorf("%s: %w", op, k.cause[op])
 }
 
 // mutate performs one change of the simulated kernel by calling do, and records it for Mutations. If a test
