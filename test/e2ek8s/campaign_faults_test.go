@@ -86,9 +86,12 @@ func (c *campaign) blocked(protocol string) func() func() {
 	return c.shell(c.Underlay(), block(protocol), undo)
 }
 
+// podGroup is a setting of the pods' devices that is not the default, and that picot changes and has to restore.
+const podGroup = "group 5"
+
 // plug is the command that gives the pod a new device.
 func (p *witness) plug(device string) string {
-	return fmt.Sprintf("ip link add %s %s type veth peer name eth0 netns %s address %s %[2]s; nsenter --net=%[5]s ip link set eth0 up",
+	return fmt.Sprintf("ip link add %s "+podGroup+" %s type veth peer name eth0 netns %s address %s %[2]s; nsenter --net=%[5]s ip link set eth0 up",
 		device, "mtu 1446 numtxqueues 1 numrxqueues 1", filepath.Base(p.Netns()), p.MAC, p.Netns())
 }
 
@@ -134,7 +137,7 @@ func (c *campaign) faults(p *witness) []fault {
 		{"device renamed", p.Name, atPod(p).uncounted(1), c.shell(n, set+" name x"+p.Name, "ip link set x"+p.Name+" name "+p.Device)},
 		{"device moved", p.Name, atPod(p).uncounted(1), c.shell(n, set+" netns "+filepath.Base(c.UnderlayNetns()),
 			// No agent can restore the settings of a device that has left the node.
-			router+"link set "+p.Device+" promisc off arp on group default; "+router+"link set "+p.Device+" netns "+filepath.Base(n.Netns()))},
+			router+"link set "+p.Device+" promisc off arp on "+podGroup+"; "+router+"link set "+p.Device+" netns "+filepath.Base(n.Netns()))},
 		{"foreign XDP program", p.Name, atPod(p).uncounted(1), func() func() { return c.foreignProgram(p) }},
 		{"pins deleted", p.Name, harm{}, func() func() {
 			_ = os.RemoveAll(filepath.Join(c.BPFFS(), n.Name, p.Device)) // the agent restores them meanwhile
@@ -166,7 +169,7 @@ func (c *campaign) faults(p *witness) []fault {
 			go func() { done <- n.TakeOver(ctx) }()
 			return func() { c.upgrades = append(c.upgrades, done) } // it may wait for the API server
 		}},
-		{"no file descriptors", agent, harm{}, limit(unix.RLIMIT_NOFILE)},
+		{"no file descriptors", agent, atNode(n), limit(unix.RLIMIT_NOFILE)},
 		{"log and checkpoint cannot grow", agent, harm{}, limit(unix.RLIMIT_FSIZE)},
 		{"API server unreachable", "API server", harm{}, func() func() { c.way.Cut(); return c.way.Restore }},
 		{"API server stopped", "API server", harm{}, func() func() { return testnet.Pause(c.t, c.server.PID) }},

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -83,20 +82,26 @@ func (d drops) addTraffic(place string, t status.Traffic) {
 	}
 }
 
-var rulePackets = regexp.MustCompile(`counter packets (\d+)`)
+// numberAfter returns the number that follows a label in the output of a command, or 0 without the label.
+func numberAfter(label, output string) (n int) {
+	_, rest, _ := strings.Cut(output, label)
+	_, _ = fmt.Sscanf(rest, "%d", &n)
+	return n
+}
 
 // readDrops reads the counters of the agents and their sockets, of all devices, of the router's rule and of the senders.
 func (c *campaign) readDrops() drops {
 	c.ledger.Lock()
 	d := maps.Clone(c.ledger.refused)
 	c.ledger.Unlock()
-	d["router: rule"], _ = strconv.Atoi(rulePackets.FindStringSubmatch(c.sh(c.Underlay(), "nft list chain ip6 faults forward"))[1])
+	d["router: rule"] = numberAfter("counter packets ", c.sh(c.Underlay(), "nft list chain ip6 faults forward"))
 	hosts := map[string]*lab.Host{"router": c.Underlay()}
 	for _, p := range c.pods {
 		hosts[p.Name] = p.Host
 	}
 	for _, n := range c.members() {
 		hosts[n.Name] = n.Host
+		d[n.Name+" up0: another host's MAC"] = numberAfter(`"otherhost":`, c.sh(n, "ip -s -s -j link show up0"))
 		s, err := n.WaitStatus(c.t.Context(), func(status.Status) error { return nil })
 		testnet.Must(c.t, err)
 		for _, p := range s.Ports {

@@ -80,13 +80,14 @@ func (c *campaign) uninstall(n *lab.Node) {
 // showKernel prints what [testnet.NodeState] does not. It mounts sysfs to see the devices of its network namespace there.
 const showKernel = `ip -6 neigh show nud all | awk '/managed/ { print "managed neighbour", $1 }'
 	nft -s list ruleset
-	tc qdisc show | grep -v -e noqueue -e noop || true
+	ethtool -k '*' | awk '/^Features for/ { device = $3 } NF { print device, $0 }'
+	tc qdisc show | while read -r _ kind _ _ device rest; do
+		case $kind in noqueue | noop) continue ;; esac # these have no filters
+		echo "$device $kind $rest"
+		for hook in root ingress egress; do tc filter show dev $device $hook; done
+	done
 	unshare -m sh -ec 'mount -t sysfs sysfs /sys; cd /sys/class/net
-		grep . */gro_flush_timeout */napi_defer_hard_irqs */threaded
-		ls -d */queues/*
-		for d in *; do
-			{ ethtool -k $d; tc filter show dev $d ingress; tc filter show dev $d egress; } | sed "s/^/$d /"
-		done'`
+		grep . */gro_flush_timeout */napi_defer_hard_irqs */threaded; printf "%s\n" */queues/*'`
 
 // incidental matches the parts of a node's state that differ after a fault has replaced a device or its program, and
 // the link-local addresses, which follow from the MACs.

@@ -91,6 +91,7 @@ func (c *campaign) addWitnesses() {
 			pod := c.addPod(at.node, at.name, func(o *lab.PodOptions) {
 				o.Name, o.Network, o.Segment, o.NoEndpoint = network+"-"+at.name, network, at.segment, at.node == c.visitor
 			})
+			c.sh(at.node, "ip link set "+pod.Device+" "+podGroup)
 			c.pods = append(c.pods, &witness{Pod: pod, network: network, segment: at.segment})
 		}
 	}
