@@ -13,6 +13,7 @@ import (
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
 
+	"picot.dev/picot/agent/portguard"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 )
@@ -144,5 +145,13 @@ func (c *campaign) checkKernel(n *lab.Node) error {
 			}
 		}
 	}
-	return changed(want, c.kernelOf(n))
+	// A port that has had the driver af_packet keeps two of its settings until it is no longer a port (docs/operations.md).
+	kept := strings.NewReplacer("NOARP,", "", fmt.Sprint("group ", portguard.WorkloadGroup), podGroup)
+	now := c.kernelOf(n)
+	for i, line := range now {
+		if strings.Contains(line, " xdp ") {
+			now[i] = kept.Replace(line)
+		}
+	}
+	return changed(want, now)
 }
