@@ -182,8 +182,17 @@ func TestLabSecondGatewayBridgeAndUnknownRouter(t *testing.T) {
 	}
 	r.firstAnswer("1", ovn.ExtIP4)
 	r.firstAnswer("2", ovn.ExtIP4)
+	r.Run("ovn-nbctl", "--wait=hv", "--timeout=50", "sync") // the announcement needs the flows of the binding
 	r.garp(ovn.ExtIP4, newMAC)
 	r.firstAnswer("2", ovn.ExtIP4)
+
+	r.stop()
+	if err := r.c.Release(t.Context()); err != nil || r.ownFlows("br-ex") != "" || len(r.nb()) != 0 {
+		t.Errorf("after Release: error %v, flows %q, static bindings %v", err, r.ownFlows("br-ex"), r.nb())
+	}
+	if got := r.Run("ovs-ofctl", "dump-flows", "unix:"+r.Mgmt("br-up1")); !strings.Contains(got, "actions=FLOOD") {
+		t.Errorf("Release has changed the second bridge:\n%s", got)
+	}
 }
 
 // The source writes no row for an answer that agrees with its static binding. Followers reach such an address
