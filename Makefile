@@ -1,8 +1,8 @@
 # Each target installs the Debian packages that it uses, and lists them first (scripts/install-deps).
 GO ?= go
 export GO
-# The programs of scripts/tools. Unlike go tool, go run heeds GOFLAGS, so that in CI they share their
-# compiled packages with the tests.
+# The programs of scripts/tools start with go run, because go tool ignores GOFLAGS. In CI they thus share
+# their compiled packages with the tests.
 NFPM = $(GO) run -modfile=scripts/tools/packages.mod github.com/goreleaser/nfpm/v2/cmd/nfpm
 HELM ?= $(GO) run -modfile=scripts/tools/packages.mod helm.sh/helm/v4/cmd/helm
 LINT = $(GO) run -modfile=scripts/tools/go.mod github.com/golangci/golangci-lint/v2/cmd/golangci-lint
@@ -27,7 +27,7 @@ needs-%:
 apiserver:
 	@scripts/build-apiserver >/dev/null
 
-# The other programs of test/lab/cluster, built in the same way.
+# The other Kubernetes programs of test/lab/cluster, built once into the user's cache.
 kubernetes: apiserver
 	@scripts/build-apiserver ./kube >/dev/null
 	@scripts/build-apiserver k8s.io/kubernetes/cmd/kubectl >/dev/null
@@ -96,7 +96,7 @@ cluster-down:
 test-cluster: needs-cluster needs-test-cluster
 	PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 90m
 
-# Installs picot on such a cluster, starts pods on both nodes, and upgrades it once under their traffic.
+# Installs picot on a real cluster, starts pods on both nodes, and upgrades it once under their traffic.
 test-cluster-short: needs-cluster needs-test-cluster kubernetes
 	PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 30m -run '^TestInstallAndUpgrade$$'
 
@@ -111,7 +111,7 @@ profile:
 test: needs-test apiserver ovn
 	scripts/test core
 
-# Everything, in the large sizes (testnet.Long). test-rest is what make test leaves out, in the usual sizes.
+# test-all runs all tests in their large sizes (testnet.Long). test-rest runs the tests that make test leaves out.
 test-all: needs-test needs-test-rest apiserver ovn
 	PICOT_LONG=1 scripts/test all
 
@@ -162,7 +162,7 @@ check-format:
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -d $$(git ls-files '*.go'); exit 1; }
 	$(GO) mod tidy -diff
 
-# Its linter govet has the checks of go vet.
+# golangci-lint includes the checks of go vet.
 lint: check-format
 	$(LINT) run ./...
 

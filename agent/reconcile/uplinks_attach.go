@@ -142,7 +142,8 @@ func (u *uplinks) attachIfUseful(now time.Time, x *uplink, l linkmon.Link, self 
 		}
 	}
 	err := u.attach(x, l, self)
-	// The kernel frees the queues of an earlier agent's sockets with a delay, so EBUSY passes by itself.
+	// The kernel frees the queues of an earlier agent's sockets with a delay, so EBUSY is temporary.
+	// So is a lack of file descriptors.
 	busy := errors.Is(err, unix.EBUSY) || outOfFiles(err)
 	x.unfit, x.failedOn = err != nil && !busy, attempt{}
 	switch {
@@ -163,7 +164,7 @@ func (u *uplinks) attachIfUseful(now time.Time, x *uplink, l linkmon.Link, self 
 	return nil
 }
 
-// outOfFiles reports whether an operation failed for lack of file descriptors, which says nothing about the device.
+// outOfFiles reports whether an operation failed for lack of file descriptors, which is not a fault of the device.
 func outOfFiles(err error) bool { return errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE) }
 
 // attempt holds the properties of a device on which attaching depends. After a failure that is no fault, the

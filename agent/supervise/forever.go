@@ -18,8 +18,8 @@ const restartDelay = 5 * time.Second
 // uses it, because a container that ends makes the agent's pod unready, and a rollout deletes an
 // unready pod before the new agent has taken over its ports.
 //
-// RunForever calls abandoned after each crash that no immediate restart follows: if the child ran for less
-// than 5 s, or if ctx has ended.
+// RunForever restarts the child at once, unless the child ran for less than 5 s or ctx has ended. After a crash
+// in these two cases it calls abandoned, so that the caller can clean up for the child.
 func RunForever(ctx context.Context, log *slog.Logger, abandoned func()) {
 	restartForever(ctx, log, func(ctx context.Context) error { return runChild(ctx, os.Args[1:], nil) }, abandoned)
 }

@@ -21,7 +21,7 @@ const nodePrefix = "node-"
 // UplinkDevice is the name of the uplink in a node, unless [NodeOptions] names another.
 const UplinkDevice = "up0"
 
-// maxPorts is the agents' --max-ports, unless NodeOptions.Args has another. With the agent's own default, the
+// maxPorts is the agents' --max-ports, unless NodeOptions.Args sets it. With the agent's own default, the
 // kernel would spend most of a short test on allocating and freeing 300 MiB of frame memory.
 const maxPorts = "32"
 
@@ -144,7 +144,8 @@ func (n *Node) build() error {
 	return n.WriteSRv6Node()
 }
 
-// WriteSRv6Node writes the node's SRv6Node as the manifest node-NAME. AddNode has done that already.
+// WriteSRv6Node writes the node's SRv6Node as the manifest node-NAME. AddNode calls it, so a test needs it only
+// after removing that manifest.
 func (n *Node) WriteSRv6Node() error {
 	o := n.lab.options
 	spec := []string{fmt.Sprintf("locator: %q", n.Locator)}

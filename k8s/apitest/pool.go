@@ -19,8 +19,8 @@ import (
 	"picot.dev/picot/internal/lab/testnet"
 )
 
-// Pool lends API servers to tests, one test at a time each, because a new server costs about six seconds of
-// CPU time. Any goroutine may call Get. Call Close after the last test has ended.
+// Pool reuses API servers between tests, because a new server costs about six seconds of CPU time. Only one
+// test uses a server at a time. Any goroutine may call Get. Call Close after the last test has ended.
 type Pool struct {
 	Options Options // the options of all servers
 
@@ -35,7 +35,7 @@ type pooled struct {
 }
 
 // Get is like [Start], but may return a server that an earlier test has used. That server holds exactly the
-// objects of a new one, and its audit log is empty. Only its metrics and resource versions continue.
+// objects of a new one, and its audit log is empty. Only its metrics and resource versions are not reset.
 func (p *Pool) Get(t testing.TB) *Server {
 	t.Helper()
 	if testing.Short() || os.Getenv("PICOT_TEST_KUBECONFIG") != "" {
@@ -139,7 +139,7 @@ type keyValue struct {
 	Value []byte `json:"value,omitempty"`
 }
 
-// restore undoes the differences between the entries that etcd has now and the installed ones.
+// restore returns etcd to its state before the first test. The argument holds etcd's current entries.
 func (s *pooled) restore(now map[string][]byte) error {
 	changes := map[string]string{} // the call of etcd's API for each key
 	for key := range now {

@@ -42,7 +42,7 @@ type Server struct {
 type Options struct {
 	// Args are additional flags for kube-apiserver, such as --audit-log-path=FILE.
 	Args []string
-	// AuditPolicy, if set, is the YAML text of a policy by which the server writes Server.AuditLog.
+	// AuditPolicy is an audit policy in YAML. If it is set, the server writes an audit log to Server.AuditLog.
 	AuditPolicy string
 	// Bare starts the server without picot's CRDs, roles and policies.
 	Bare bool
@@ -98,7 +98,7 @@ func (s *Server) start(t testing.TB, binary string, port int) {
 	}
 	s.cmd = exec.Command(binary, args...)
 	if !testnet.Long() {
-		// Fewer garbage collections save a quarter of the server's CPU time. Long runs need the memory.
+		// Fewer garbage collections save a quarter of the server's CPU time, but cost too much memory in long runs.
 		s.cmd.Env = append(os.Environ(), "GOGC=300")
 	}
 	s.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}

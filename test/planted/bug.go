@@ -82,7 +82,7 @@ func (b bug) apply(root, dir string) (overlay string, err error) {
 	}
 	git := exec.Command("git", "apply")
 	git.Dir, git.Stdin = dir, bytes.NewReader(b.patch)
-	// If dir is inside a repository and git finds that, it skips the patch's files without an error.
+	// Keep git from finding a repository above dir. It would then skip the patch's files without an error.
 	git.Env = append(os.Environ(), "GIT_DIR="+os.DevNull)
 	if out, err := git.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("git apply: %w: %s", err, strings.Join(strings.Fields(string(out)), " "))

@@ -76,7 +76,7 @@ func (c checkout) try(ctx context.Context, b bug, t test) result {
 	if without.verdict != survived {
 		return result{failsWithout, without.detail, without.output}
 	}
-	// The output does not tell t.Error from t.Log. So the assertion is taken to be the first message from a
+	// t.Error and t.Log print the same format. So assume that the failed assertion is the first message from a
 	// line of code that printed nothing in the run without the patch.
 	for _, message := range with.messages {
 		place, _, _ := strings.Cut(message, ": ")

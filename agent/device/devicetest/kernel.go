@@ -102,7 +102,7 @@ func (k *Kernel) DeleteDevice(ifindex int) {
 // attempts fail; if n is 0, the operation works again.
 func (k *Kernel) Fail(op string, n int) { k.FailWith(op, n, ErrInjected) }
 
-// FailWith is like Fail, with another error.
+// FailWith is like Fail, but the attempts return err.
 func (k *Kernel) FailWith(op string, n int, err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 )
 
-// Build puts a program of picot's cmd folder, such as "picot", into dir, and returns the program's path.
+// Build compiles a program of picot's cmd folder, such as "picot", into dir, and returns the program's path.
 //
 // Linking picot takes about ten seconds. Unlike go build, go run keeps the linked program in Go's cache, so
 // all tests share it. Build makes go run copy the program instead of running it.

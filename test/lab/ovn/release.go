@@ -18,7 +18,7 @@ import (
 type Release string
 
 const (
-	// Newest is the release that ovn-kubernetes ships, or a later one.
+	// Newest is the release in Debian unstable: 26.03, which ovn-kubernetes ships, or a later one.
 	Newest Release = "26.03"
 	// Installed is the release of the machine's own packages, which is 23.03 on Debian 12.
 	Installed Release = "installed"
