@@ -5,6 +5,7 @@ package e2ek8s
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -40,8 +41,8 @@ func TestWatchExpired(t *testing.T) {
 	floods := c.floods(a, pods[1], pods[2])
 	written := len(c.writes())
 
-	for _, n := range c.Nodes() { // refused, clients continue their watches later; else they list again
-		testnet.Must(t, n.Refuse())
+	for _, n := range c.Nodes() {
+		c.interruptWatches(n)
 	}
 	c.way.Cut()
 	testnet.Must(t, c.uproot(remoteMAC, remoteIPs...))
@@ -74,11 +75,7 @@ func TestWatchExpired(t *testing.T) {
 		for _, mac := range []string{pods[3].MAC, remoteMAC} {
 			c.eventually(20*time.Second, n.Name+" to forget "+mac, func() error { return c.knows(n, mac, false) })
 		}
-		if expired := strings.Count(n.Log(), "too old resource version"); expired == 0 {
-			t.Errorf("%s: no watch was refused with 410: the test tests nothing", n.Name)
-		} else {
-			t.Logf("%s: %d watches refused with 410", n.Name, expired)
-		}
+		testnet.Until(t, "a watch of "+n.Name+" to be refused with 410", func() bool { return strings.Contains(n.Log(), "too old resource version") })
 	}
 	for _, f := range floods {
 		f.end(t)
@@ -86,6 +83,38 @@ func TestWatchExpired(t *testing.T) {
 	c.wantWritesSince(written, "the time after the cut", map[string]int{
 		"patch networkendpoints": 2, "patch networkendpoints/status": 1, "create fdbentries": 1, "create neighbors": 2,
 		"delete fdbentries": 1, "delete neighbors": 2,
+	})
+}
+
+// interruptWatches cuts a node off from the API server in such a way that its agent will resume a watch later.
+//
+// client-go resumes a watch only if its next connection is refused. After any other error it lists again, which
+// happens now and then on a busy machine. Then interruptWatches lets the agent reconnect, and tries again.
+func (c *cluster) interruptWatches(n *lab.Node) {
+	c.t.Helper()
+	way := c.way[1+slices.Index(c.Nodes(), n)]
+	c.eventually(0, n.Name+" to keep a watch for later", func() error {
+		before := len(n.Log())
+		testnet.Must(c.t, n.Refuse())
+		way.Cut()
+		for range 50 {
+			if strings.Contains(n.Log()[before:], `"Watch failed - backing off" reflector=networkendpoints`) {
+				return nil
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+		c.t.Logf("%s lists again instead of resuming its watch", n.Name)
+		before = len(n.Log())
+		way.Restore()
+		testnet.Must(c.t, n.Reach())
+		for range 300 {
+			if strings.Contains(n.Log()[before:], `"Caches populated" type=*v1alpha1.NetworkEndpoint reflector=networkendpoints`) {
+				break
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+		time.Sleep(2 * time.Second) // client-go also lists again if a watch ends in its first second
+		return errGone
 	})
 }
 
