@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"picot.dev/picot/agent/reconcile"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/xsk/xdp"
@@ -100,6 +102,21 @@ func (w *world) unrepaired(i int, more ...string) {
 	if m.after != nil {
 		m.after(w)
 	}
+}
+
+// A check that cannot run for lack of file descriptors does not show that the program is gone.
+func TestPortOutlastsALackOfFileDescriptors(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.started()
+		kept := w.devices.Tries("keep v1")
+		w.devices.FailWith("keep v1", 2, unix.EMFILE)
+		w.pass(aRefresh + lastRetry)
+		w.want("two checks could not run")
+		w.healed()
+		if checks := w.devices.Tries("keep v1") - kept; checks < 3 {
+			t.Errorf("the agent checked the port %d times, want at least 3", checks)
+		}
+	})
 }
 
 // What can never be repaired is named, and closed: by its program, or, where frames

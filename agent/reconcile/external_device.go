@@ -8,10 +8,9 @@ import (
 	"io"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/linkmon"
+	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/fastpath"
 )
 
@@ -47,7 +46,7 @@ type spareGuard struct {
 // maintainDevice checks the device of a port for which this node is selected, and restores picot's state on it.
 func (s *externals) maintainDevice(x *externalPort) error {
 	err := s.ports.checkExternal(x.link())
-	if errors.Is(err, unix.EINTR) {
+	if routes.IsTransient(err) {
 		return err
 	}
 	ifindex := s.ports.links[x.spec.Device].Index

@@ -8,10 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/linkmon"
+	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/model"
@@ -42,11 +41,11 @@ func (s *externals) checkDevice(now time.Time, x *externalPort) {
 	}
 	x.checkAt = now.Add(checkEvery)
 	err, fault := s.maintainDevice(x), ""
-	if errors.Is(err, unix.EINTR) {
-		return // some device changed while the kernel listed the addresses, which happens whenever pods start
-	}
-	if err == nil && now.Before(x.retry.due) {
+	switch transient := routes.IsTransient(err); {
+	case (err == nil || transient) && now.Before(x.retry.due):
 		err = x.retry.err
+	case transient:
+		return // for example, a pod started while the kernel listed the addresses
 	}
 	if err != nil {
 		fault = err.Error()

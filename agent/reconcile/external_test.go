@@ -34,15 +34,15 @@ type edgeNode struct {
 	total  int
 }
 
-// interruptedKernel fails as a list of addresses does when another device changes meanwhile.
+// interruptedKernel cannot list a device's addresses while err is set.
 type interruptedKernel struct {
 	*devicetest.Kernel
-	interrupted bool
+	err error
 }
 
 func (k *interruptedKernel) NodeUse(ifindex int, own []netip.Addr) (device.Use, error) {
-	if k.interrupted {
-		return device.Use{}, unix.EINTR
+	if k.err != nil {
+		return device.Use{}, k.err
 	}
 	return k.Kernel.NodeUse(ifindex, own)
 }
@@ -144,15 +144,28 @@ func TestAHolderAnnouncesOnlyInsideMACsAtALimitedRate(t *testing.T) {
 
 func TestAnInterruptedCheckOfTheDeviceChangesNothing(t *testing.T) {
 	n := newEdgeNode(t, 0, model.Delta{})
-	n.kernel.interrupted = true
-	n.run(2 * checkEvery)
-	if !n.active() || slices.Contains(n.kernel.Mutations(), "unguard eth1") {
-		t.Fatalf("the port is open: %v, after %v", n.active(), n.kernel.Mutations())
+	for _, err := range []error{unix.EINTR, unix.EMFILE, unix.ENOBUFS} {
+		n.kernel.err = err
+		n.run(2 * checkEvery)
+		if done := n.kernel.Mutations(); !n.active() || slices.Contains(done, "unguard eth1") {
+			t.Fatalf("%v: the port is open: %v, after %v", err, n.active(), done)
+		}
 	}
-	n.kernel.interrupted = false
+	n.kernel.err = nil
 	n.kernel.Use(2, true)
 	if n.run(2 * checkEvery); n.active() {
 		t.Error("the port stays open on a device that the node uses")
+	}
+}
+
+// A holder that cannot open its port must leave it to another node, even if it cannot check the device either.
+func TestAHolderWithoutFileDescriptorsReportsAClosedPort(t *testing.T) {
+	n := newEdgeNode(t, 0, model.Delta{})
+	x := n.externals.all["red"]
+	n.externals.close(n.now, x)
+	n.kernel.err = unix.EMFILE
+	if n.run(2 * checkEvery); x.fault == "" || n.holds {
+		t.Errorf("the fault is %q, and the node holds the port: %t", x.fault, n.holds)
 	}
 }
 

@@ -47,6 +47,9 @@ type nodes struct {
 	ipv6    map[int]bool
 	guarded bool         // true if picot's routes and rules were needed at the last lookup; see needsGuard
 	links   map[int]bool // the result of nativeLinks
+	// mainTable holds the prefixes that the main routing table had when it was last read, without the default
+	// routes. It is nil before the first read.
+	mainTable prefixSet
 	// noSourceSince is the time since which the kernel has had no source address for some node, or zero.
 	noSourceSince time.Time
 
@@ -149,6 +152,7 @@ func (n *nodes) sync(now time.Time) (next time.Time) {
 	results, err := resolve(now, slices.Collect(maps.Values(targets)))
 	n.failed = errors.Join(n.failed, err)
 	n.logChange("next hops", err)
+	n.retryIfTransient(now, n.failed)
 	for _, retry := range []func() (time.Time, bool){n.driver.NextRetry, n.resolver.NextRetry} {
 		if t, ok := retry(); ok {
 			n.scheduleLookup(t)
@@ -183,16 +187,22 @@ func (n *nodes) startOver() map[string]bool {
 // makePlans replaces the plans of the named nodes, and deletes the plans of those that no longer exist.
 func (n *nodes) makePlans(now time.Time, names map[string]bool) {
 	var existing []*model.Node
+	previous := map[netip.AddrPort]routes.Path{}
 	for name := range names {
+		if old := n.plans[name]; old != nil {
+			for _, a := range old.addresses {
+				previous[a.AddrPort] = a.path
+			}
+		}
 		delete(n.plans, name)
 		if node, ok := n.tables.state.Nodes[name]; ok {
 			n.plans[name] = &plan{route: routes.NodeRoute{Locator: node.Locator}}
 			existing = append(existing, &node)
 		}
 	}
-	paths := n.askKernel(existing)
+	paths := n.askKernel(now, existing, previous)
 	n.awaitSource(now, paths)
-	locators, native := n.locatorSet(), n.newNativePlanner(paths)
+	locators, native := n.locatorSet(), n.newNativePlanner(now, paths)
 	for _, node := range existing {
 		p := n.plans[node.Name]
 		p.addresses, p.noAddress = n.reachableAddresses(node, paths, locators)
@@ -218,6 +228,16 @@ func (n *nodes) scheduleLookup(t time.Time) {
 	if n.next.IsZero() || t.Before(n.next) {
 		n.next = t
 	}
+}
+
+// retryIfTransient schedules another lookup if err shows that the kernel could not answer for the moment. It
+// reports whether it has done so.
+func (n *nodes) retryIfTransient(now time.Time, err error) bool {
+	transient := routes.IsTransient(err)
+	if transient {
+		n.scheduleLookup(now.Add(earlyRetry))
+	}
+	return transient
 }
 
 // syncRoutes updates picot's routes and rules for the named nodes. If all is true, names contains every node.

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -62,22 +63,29 @@ type nativePlanner struct {
 	*nodes
 	paths    map[netip.AddrPort]routes.Path // the result of askKernel
 	suitable map[int]bool                   // whether each device could be an uplink
-	// mainRoutes returns the prefixes that the main table routes, without the default routes.
-	mainRoutes func() (prefixSet, error)
+	// mainRoutes returns the result of readMainTable.
+	mainRoutes func() prefixSet
 }
 
-func (n *nodes) newNativePlanner(paths map[netip.AddrPort]routes.Path) nativePlanner {
-	return nativePlanner{nodes: n, paths: paths, suitable: map[int]bool{}, mainRoutes: sync.OnceValues(func() (prefixSet, error) {
-		list, err := n.config.Routes.Routes(unix.RT_TABLE_MAIN)
-		n.logChange("main table", err)
-		set := prefixSet{}
-		for _, r := range list {
-			if !r.Unreachable && !routes.IsDefault(r.Prefix) {
-				set[r.Prefix] = true
-			}
+func (n *nodes) newNativePlanner(now time.Time, paths map[netip.AddrPort]routes.Path) nativePlanner {
+	return nativePlanner{nodes: n, paths: paths, suitable: map[int]bool{}, mainRoutes: sync.OnceValue(func() prefixSet { return n.readMainTable(now) })}
+}
+
+// readMainTable updates and returns n.mainTable. After an error it keeps the previous result.
+func (n *nodes) readMainTable(now time.Time) prefixSet {
+	list, err := n.config.Routes.Routes(unix.RT_TABLE_MAIN)
+	n.logChange("main table", err)
+	if err != nil {
+		n.retryIfTransient(now, err)
+		return n.mainTable
+	}
+	n.mainTable = prefixSet{}
+	for _, r := range list {
+		if !r.Unreachable && !routes.IsDefault(r.Prefix) {
+			n.mainTable[r.Prefix] = true
 		}
-		return set, err
-	})}
+	}
+	return n.mainTable
 }
 
 // plan fills the fields of p that concern native SRv6. It needs p.addresses.
@@ -186,7 +194,7 @@ func (n nativePlanner) planDirect(node *model.Node, p *plan) {
 	} else {
 		return
 	}
-	if routed, err := n.mainRoutes(); err == nil && !routed.covers(node.Locator.Addr()) {
+	if routed := n.mainRoutes(); routed != nil && !routed.covers(node.Locator.Addr()) {
 		p.route.NextHop, p.route.Uplink = hop, link
 	}
 }
@@ -239,7 +247,7 @@ func (n *nodes) nativeHops(node *model.Node, p *plan, res routes.Result) (hops [
 	case len(res.NextHops) > 0:
 		why = "its route leads over no uplink"
 	default:
-		why = "the kernel's neighbour table cannot be read"
+		why = "the kernel's routes or neighbours cannot be read"
 	}
 	if p.ignoredHop != "" {
 		why = p.ignoredHop + ", and " + why

@@ -26,8 +26,9 @@ type address struct {
 }
 
 // askKernel returns the kernel's path to each address and each global spec.nextHop of the given nodes. A next
-// hop is stored under this node's UDP port.
-func (n *nodes) askKernel(list []*model.Node) map[netip.AddrPort]routes.Path {
+// hop is stored under this node's UDP port. If the kernel cannot answer for the moment, an address keeps its
+// previous path.
+func (n *nodes) askKernel(now time.Time, list []*model.Node, previous map[netip.AddrPort]routes.Path) map[netip.AddrPort]routes.Path {
 	var to []netip.AddrPort
 	for _, node := range list {
 		to = append(to, node.UDPAddresses(n.config.UDPPort)...)
@@ -39,6 +40,9 @@ func (n *nodes) askKernel(list []*model.Node) map[netip.AddrPort]routes.Path {
 	to = slices.Compact(to)
 	paths := make(map[netip.AddrPort]routes.Path, len(to))
 	for i, p := range n.config.Routes.Paths(to...) {
+		if last, known := previous[to[i]]; n.retryIfTransient(now, p.Err) && known {
+			p = last
+		}
 		paths[to[i]] = p
 	}
 	return paths

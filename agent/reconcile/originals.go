@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"picot.dev/picot/agent/device"
+	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/xsk/xdp"
 )
 
@@ -31,11 +32,14 @@ type record struct {
 // OriginalsIn returns the store of original device settings in the given run directory.
 func OriginalsIn(runDir string) Originals { return Originals{filepath.Join(runDir, "devices")} }
 
-func bootID() string {
-	// Ignore a read error. The boot ID is then empty after every boot, so the agent also accepts device
+func bootID() (string, error) {
+	id, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	if routes.IsTransient(err) {
+		return "", fmt.Errorf("read the boot ID: %w", err)
+	}
+	// Ignore a lasting error. The boot ID is then empty after every boot, so the agent also accepts device
 	// settings that it saved before a reboot.
-	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	return strings.TrimSpace(string(id))
+	return strings.TrimSpace(string(id)), nil
 }
 
 // path returns the file that holds a device's record. The name is escaped like the name of a pin, because a
@@ -56,20 +60,26 @@ func (b Originals) load(name string, ifindex int) (s device.Settings, ok bool, e
 	if err != nil {
 		return s, false, fmt.Errorf("read its recorded settings: %w", err)
 	}
-	return r.Settings, r.IfIndex == ifindex && r.Boot == bootID(), nil
+	boot, err := bootID()
+	return r.Settings, r.IfIndex == ifindex && r.Boot == boot, err
 }
 
 // save records the current settings of a device unless a record exists. fresh reports whether it wrote a new
 // record.
 func (b Originals) save(k device.Kernel, name string, ifindex int) (fresh bool, err error) {
-	if _, ok, err := b.load(name, ifindex); ok && err == nil {
-		return false, nil
+	// Keep a record that cannot be read for the moment, because the device may already have a port's settings.
+	if _, ok, err := b.load(name, ifindex); ok || routes.IsTransient(err) {
+		return false, err
 	}
 	s, err := k.Settings(ifindex)
 	if err != nil {
 		return false, err
 	}
-	text, err := json.Marshal(record{Boot: bootID(), IfIndex: ifindex, Settings: s})
+	boot, err := bootID()
+	if err != nil {
+		return false, err
+	}
+	text, err := json.Marshal(record{Boot: boot, IfIndex: ifindex, Settings: s})
 	if err == nil {
 		err = os.MkdirAll(b.Dir, 0o700)
 	}

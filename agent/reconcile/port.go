@@ -196,7 +196,9 @@ func (p *ports) repairPort(a *port) error {
 func (p *ports) repairProgram(a *port) error {
 	repaired, err := a.program.Keep()
 	p.repairs += logRepairs(p.log, a.link.Name, repaired)
-	if errors.Is(err, xdp.ErrLost) || errors.Is(err, xdp.ErrUnsure) {
+	// Without a file descriptor the check could not run, so it is only repeated. A lack of memory does not count,
+	// because it can also make the replacement of a foreign program fail.
+	if errors.Is(err, xdp.ErrLost) || errors.Is(err, xdp.ErrUnsure) && !outOfFiles(err) {
 		a.programLost = true
 		return errors.Join(err, ignoreNoDevice(p.kernel.Down(a.link.Index)))
 	}

@@ -11,6 +11,7 @@ import (
 
 	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/linkmon"
+	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
@@ -200,7 +201,7 @@ func (u *uplinks) fail(now time.Time, x *uplink, err error) {
 // removed them.
 func (u *uplinks) repair(now time.Time, x *uplink) {
 	repaired, err := x.program.Keep()
-	if errors.Is(err, xdp.ErrLost) || errors.Is(err, xdp.ErrUnsure) && !outOfFiles(err) {
+	if errors.Is(err, xdp.ErrLost) || errors.Is(err, xdp.ErrUnsure) && !routes.IsTransient(err) {
 		u.log.Error("uplink is attached from scratch", "device", x.name, "error", err)
 		x.socketsLost, x.programLost = true, true
 		return

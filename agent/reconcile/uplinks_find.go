@@ -71,7 +71,9 @@ func (u *uplinks) find(now time.Time, self *model.Node) (next time.Time) {
 		s.due = now.Add(lastRetry)
 	}
 	u.followOverride(self)
-	u.readPaths()
+	if !u.readPaths() {
+		s.due = Earliest(s.due, now.Add(rereadAfter))
+	}
 	for _, x := range u.all {
 		s.due = Earliest(s.due, u.follow(now, x, u.pick(x, self)))
 		x.checked = false
@@ -160,27 +162,33 @@ func (u *uplinks) addressesToLookUp(n *model.Node) (all []netip.Addr) {
 	return all
 }
 
-// readPaths looks up the routes to a sample of the other nodes.
-func (u *uplinks) readPaths() {
+// readPaths looks up the routes to a sample of the other nodes. If the kernel cannot answer for the moment, it
+// keeps the previous routes and returns false.
+func (u *uplinks) readPaths() bool {
 	s := &u.survey
-	s.paths, s.pathUp = nil, false
+	var paths []routes.Path
+	up := false
 	searching := slices.ContainsFunc(u.all, func(x *uplink) bool { return !x.unused && !x.selector.IsName() })
 	for _, n := range s.peers.sample {
 		if p, ok := u.firstPath(u.addressesToLookUp(&n)...); ok {
 			for _, l := range u.ports.links {
-				s.pathUp = s.pathUp || l.Index == p.Link && l.Up
+				up = up || l.Index == p.Link && l.Up
 				if l.Index == p.Link {
 					p.MTU = lastingMTU(p, l)
 				}
 			}
-			s.paths = append(s.paths, p)
+			paths = append(paths, p)
+		} else if p.Err != nil {
+			return false
 		} else if searching && len(n.Addresses) == 0 {
 			hops, _ := u.config.Routes.Lookup(u.nodes.targets(map[string]bool{n.Name: true})[n.Name], u.config.Owner.Mark)
 			for _, h := range hops { // without a route to the node's locator, hops is empty
-				s.paths = append(s.paths, routes.Path{Link: h.Link})
+				paths = append(paths, routes.Path{Link: h.Link})
 			}
 		}
 	}
+	s.paths, s.pathUp = paths, up
+	return true
 }
 
 // lastingMTU returns the MTU of the device l by which the path p leaves, less the headers of IPsec. It ignores
@@ -193,11 +201,12 @@ func lastingMTU(p routes.Path, l linkmon.Link) int {
 	return l.MTU - headers
 }
 
-// firstPath returns the route to the first of the addresses that has one.
+// firstPath returns the route to the first of the addresses that has one. The path has an error only if the
+// kernel cannot answer for the moment.
 func (u *uplinks) firstPath(addresses ...netip.Addr) (routes.Path, bool) {
 	for _, a := range addresses {
-		if p := u.config.Routes.Paths(netip.AddrPortFrom(a, u.config.UDPPort))[0]; p.Err == nil {
-			return p, true
+		if p := u.config.Routes.Paths(netip.AddrPortFrom(a, u.config.UDPPort))[0]; p.Err == nil || routes.IsTransient(p.Err) {
+			return p, p.Err == nil
 		}
 	}
 	return routes.Path{}, false

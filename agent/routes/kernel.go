@@ -4,7 +4,11 @@ package routes
 
 import (
 	"cmp"
+	"errors"
 	"net/netip"
+	"slices"
+
+	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/internal/packet"
 )
@@ -39,6 +43,13 @@ type Kernel interface {
 	Rules() ([]Rule, error)
 	AddRule(Rule) error
 	DeleteRule(Rule) error
+}
+
+// IsTransient reports whether the kernel could not answer because file descriptors or memory were lacking, or
+// because a concurrent change interrupted it. Such an error does not mean that the requested object is gone.
+func IsTransient(err error) bool {
+	return slices.ContainsFunc([]error{unix.EMFILE, unix.ENFILE, unix.ENOMEM, unix.ENOBUFS, unix.EINTR},
+		func(transient error) bool { return errors.Is(err, transient) })
 }
 
 // Hop is one next hop of a FIB entry.

@@ -37,7 +37,8 @@ type Path struct {
 	RouteMTU int
 	OnLink   bool // true if the route has no gateway
 	// IPsec is true if an outbound xfrm policy matches the source and destination addresses, for any protocol,
-	// port or fwmark. It is also true if the policies cannot be read.
+	// port or fwmark. It is also true if the policies cannot be read, unless that error is transient and so
+	// is returned in Err.
 	IPsec bool
 }
 
@@ -56,6 +57,9 @@ func (k *Netlink) Paths(to ...netip.AddrPort) []Path {
 		// A router does not forward packets with a link-local source (RFC 4291 section 2.5.6).
 		if errors.Is(err, unix.EADDRNOTAVAIL) || p.Source.Is6() && p.Source.IsLinkLocalUnicast() && !p.OnLink {
 			err = ErrNoSource
+		}
+		if err == nil && IsTransient(policyErr) {
+			err = fmt.Errorf("list IPsec policies: %w", policyErr)
 		}
 		if err != nil {
 			paths[i].Err = fmt.Errorf("find route to %s: %w", dst.Addr(), err)

@@ -52,6 +52,8 @@ type Resolver struct {
 	hops map[netip.Addr][]Hop // the next hops of each destination address, as of the last route lookup
 	uses map[NeighborKey]int  // for each neighbour, the number of stored next hops that lead through that neighbour
 
+	results map[netip.Addr]Result // the last result for each target that the kernel could be asked about
+
 	// inUse is the set of neighbours that are next hops. It is atomic because any goroutine may read it
 	// through the method Relevant.
 	inUse atomic.Pointer[map[NeighborKey]struct{}]
@@ -59,15 +61,19 @@ type Resolver struct {
 
 // NewResolver returns a Resolver without targets.
 func NewResolver(k Kernel, o Owner) *Resolver {
-	return &Resolver{kernel: k, owner: o, hops: map[netip.Addr][]Hop{}, uses: map[NeighborKey]int{}, managed: delta.New(delta.Options[NeighborKey, struct{}]{
-		Compare: NeighborKey.compare,
-		Equal:   func(struct{}, struct{}) bool { return true },
-	})}
+	return &Resolver{
+		kernel: k, owner: o, hops: map[netip.Addr][]Hop{}, uses: map[NeighborKey]int{}, results: map[netip.Addr]Result{},
+		managed: delta.New(delta.Options[NeighborKey, struct{}]{
+			Compare: NeighborKey.compare,
+			Equal:   func(struct{}, struct{}) bool { return true },
+		}),
+	}
 }
 
 // Resolve replaces the set of targets, which are the SIDs of other nodes, and returns a Result for each. It
-// releases the neighbours that no target needs any more. It returns an error, and changes nothing, only if it
-// cannot read the neighbour table.
+// releases the neighbours that no target needs any more. It returns an error only if it cannot read the
+// neighbour table, or if another read fails with a transient error (see [IsTransient]). The results are then
+// the previous ones, so that working next hops stay in use.
 func (r *Resolver) Resolve(now time.Time, targets []netip.Addr) (map[netip.Addr]Result, error) {
 	return r.resolve(now, targets, true)
 }
@@ -79,6 +85,19 @@ func (r *Resolver) Add(now time.Time, targets []netip.Addr) (map[netip.Addr]Resu
 }
 
 func (r *Resolver) resolve(now time.Time, targets []netip.Addr, all bool) (map[netip.Addr]Result, error) {
+	results, err := r.lookUp(now, targets, all)
+	if err != nil {
+		return maps.Clone(r.results), err
+	}
+	if all {
+		clear(r.results)
+	}
+	maps.Copy(r.results, results)
+	return results, nil
+}
+
+// lookUp asks the kernel for the next hops of the targets. If all is true, it forgets all other targets.
+func (r *Resolver) lookUp(now time.Time, targets []netip.Addr, all bool) (map[netip.Addr]Result, error) {
 	table, err := r.kernel.Neighbors()
 	if err != nil {
 		return nil, err
@@ -87,27 +106,36 @@ func (r *Resolver) resolve(now time.Time, targets []netip.Addr, all bool) (map[n
 	for _, n := range table {
 		known[n.NeighborKey] = n
 	}
+	results, hops := make(map[netip.Addr]Result, len(targets)), make([][]Hop, len(targets))
+	for i, dst := range targets {
+		switch found, err := r.kernel.Lookup(dst, r.owner.Mark); {
+		case IsTransient(err):
+			return nil, err
+		case err != nil:
+			results[dst] = Result{Err: err}
+		default:
+			slices.SortFunc(found, func(a, b Hop) int { return a.key().compare(b.key()) })
+			hops[i] = found
+		}
+	}
 	if all {
 		clear(r.hops)
 		clear(r.uses)
 	}
-	results := make(map[netip.Addr]Result, len(targets))
-	for _, dst := range targets {
-		found, err := r.kernel.Lookup(dst, r.owner.Mark)
-		if err != nil {
-			results[dst] = Result{Err: err}
-			found = nil
-		}
-		slices.SortFunc(found, func(a, b Hop) int { return a.key().compare(b.key()) })
-		r.setHops(dst, found)
+	for i, dst := range targets {
+		r.setHops(dst, hops[i])
 	}
-
 	r.keepAlive(now, known)
 
 	links := map[int]linkAnswer{}
 	for _, dst := range targets {
 		if found := r.hops[dst]; len(found) > 0 {
 			results[dst] = r.assemble(dst, found, known, links)
+		}
+	}
+	for _, l := range links {
+		if IsTransient(l.err) {
+			return nil, l.err
 		}
 	}
 	return results, nil

@@ -55,6 +55,7 @@ type Kernel struct {
 
 	log   []string
 	fail  map[Op]int
+	cause map[Op]error // the error with which each operation in "fail" fails
 	count map[Op]int
 }
 
@@ -74,13 +75,20 @@ func New() *Kernel {
 		fib: map[netip.Addr][]routes.Hop{}, paths: map[netip.Addr]routes.Path{}, links: map[int]routes.Link{},
 		local:     map[int][]netip.Addr{Loopback: {netip.IPv6Loopback()}},
 		neighbors: map[routes.NeighborKey]routes.Neighbor{}, routes: map[routeKey]routes.Route{},
-		rules: map[routes.Rule]struct{}{}, count: map[Op]int{}, fail: map[Op]int{},
+		rules: map[routes.Rule]struct{}{}, count: map[Op]int{}, fail: map[Op]int{}, cause: map[Op]error{},
 	}
 }
 
 // FailNext makes the next n calls of an operation fail. A negative n makes all calls fail, and 0 ends the
 // failures.
-func (k *Kernel) FailNext(op Op, n int) { k.mu.Lock(); k.fail[op] = n; k.mu.Unlock() }
+func (k *Kernel) FailNext(op Op, n int) { k.FailWith(op, n, ErrInjected) }
+
+// FailWith is like FailNext, with another error.
+func (k *Kernel) FailWith(op Op, n int, err error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.fail[op], k.cause[op] = n, err
+}
 
 // SetHops sets the next hops that Lookup returns for an address. Without hops the address has no route.
 func (k *Kernel) SetHops(dst netip.Addr, hops ...routes.Hop) {
@@ -154,7 +162,7 @@ func (k *Kernel) begin(op Op) error {
 	if n > 0 {
 		k.fail[op] = n - 1
 	}
-	return fmt.Errorf("%s: %w", op, ErrInjected)
+	return fmt.Errorf("%s: %w", op, k.cause[op])
 }
 
 // mutate runs one mutation under the lock and logs it.

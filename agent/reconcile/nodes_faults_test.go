@@ -1,0 +1,47 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package reconcile
+
+import (
+	"fmt"
+	"reflect"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/agent/routes"
+	"picot.dev/picot/agent/routes/routestest"
+	"picot.dev/picot/internal/model"
+)
+
+// A read that the kernel cannot answer for the moment says nothing about the path to a node.
+func TestPathsToANodeOutlastAFailedRead(t *testing.T) {
+	for op, errno := range map[routestest.Op]unix.Errno{
+		routestest.Paths: unix.EMFILE, routestest.Neighbors: unix.EINTR, routestest.Lookup: unix.ENOBUFS,
+		routestest.Link: unix.ENOMEM, routestest.Routes: unix.EINTR, routestest.Rules: unix.ENOBUFS,
+	} {
+		t.Run(fmt.Sprint(op, ": ", errno), func(t *testing.T) {
+			p := newPair(t, model.Auto, true)
+			want := p.lookUp()
+			p.ups.find(p.now, p.self)
+			if len(want.hops) != 1 || len(want.udp) != 1 || p.UnderlayMTU() != 1600 || len(p.ups.survey.paths) != 1 {
+				t.Fatalf("got %+v and %+v, want both transports", want, p.ups.survey.paths)
+			}
+			p.kernel.Mutations()
+			p.kernel.FailWith(op, -1, errno)
+			for _, event := range []func(){func() { p.nodes.changed[p.peer.Name] = true }, p.OnRoutes, p.OnRoutes} {
+				event()
+				p.ups.find(p.now, p.self)
+				if got, changes := p.after(0), p.kernel.Mutations(); !reflect.DeepEqual(got, want) || len(changes) > 0 || len(p.ups.survey.paths) != 1 {
+					t.Fatalf("got %+v and %+v after the changes %q, want %+v", got, p.ups.survey.paths, changes, want)
+				}
+			}
+			// The agent must ask again by itself, because it has missed the changes of that time.
+			p.kernel.FailWith(op, 0, nil)
+			p.kernel.SetPath(peer4, routes.Path{})
+			if got := p.after(earlyRetry); len(got.hops)+len(got.udp) > 0 {
+				t.Errorf("got %+v, although the route is gone", got)
+			}
+		})
+	}
+}
