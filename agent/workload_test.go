@@ -97,3 +97,33 @@ func TestSettingsAreRestoredWhenThePortGoes(t *testing.T) {
 		})
 	}
 }
+
+// Networks or segments whose numbers differ only in a high bit must not become one.
+func TestTablesHaveEveryBitOfNetworkIDsAndSegments(t *testing.T) {
+	const id, segment = 1<<24 - 1, 1<<24 - 2
+	s := good()
+	for name, n := range s.Networks {
+		n.ID = id
+		s.Networks[name] = n
+	}
+	for key, e := range s.Endpoints {
+		e.Segment = segment
+		s.Endpoints[key] = e
+	}
+	for _, b := range s.FDB {
+		b.Segment = segment
+	}
+	inWorld(t, func(w *world) {
+		w.start()
+		w.listLinks()
+		w.say(all(s))
+		w.pass(time.Second)
+		w.ask(func() {
+			tables := w.agent.node.Snapshot()
+			p := tables.Ports[1]
+			if got := tables.FDB(p.Net, p.MAC.Uint64()).Segment(); p.Network != id || p.Segment != segment || got != segment {
+				t.Errorf("the port has the network %#x and the segment %#x, and its FDB entry has the segment %#x", p.Network, p.Segment, got)
+			}
+		})
+	})
+}

@@ -73,6 +73,7 @@ func newRig(t *testing.T, c Config) *rig {
 		if c.Free != len(e.places) {
 			t.Errorf("frames not free after Stop: %+v", c)
 		}
+		wantChunksBack(t, e)
 	})
 	return r
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/agent/linkmon"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/xsk/xdp"
 )
@@ -74,4 +75,36 @@ func TestPinOfAnotherNamespaceChangesNoDevice(t *testing.T) {
 		t.Fatalf("in the other namespace: got the error %v, and its device is up: %t", err, up)
 	}
 	testnet.Must(t, own.Do(remove))
+}
+
+// The node may begin to use a port's device at any time after the agent has checked it.
+func TestDeviceThatTheNodeBeginsToUseKeepsItsAddressesAndStaysUp(t *testing.T) {
+	for _, address := range []string{"192.0.2.1/24", "2001:db8::1/64"} {
+		ns, dir := testnet.New(t, "used"), testnet.BPFFS(t)
+		ns.IP(t, "link add pod up type veth peer name inside")
+		ns.Sysctl(t, "net.ipv6.conf.pod.disable_ipv6", "0")
+		ns.IP(t, "address add "+address+" dev pod")
+		k, index := Netlink{}, ns.Link(t, "pod").Attrs().Index
+		ns.Run(t, func() {
+			p, err := xdp.Attach(xdp.AttachOptions{IfIndex: index, Kind: xdp.Workload, Queues: 1, PinDir: dir, Name: "pod", Mode: xdp.TC})
+			testnet.Must(t, err)
+			if !strings.Contains(address, ":") { // Silence disables IPv6, which removes those addresses
+				testnet.Must(t, k.Silence(index))
+			}
+			pins, err := k.Pins(dir)
+			testnet.Must(t, err, p.Close(), k.RemovePin(pins[0]))
+		})
+		if got := ns.IP(t, "address show dev pod up"); !strings.Contains(got, address) {
+			t.Errorf("the device is down or has lost the address %s: %q", address, got)
+		}
+	}
+}
+
+// picot deletes the VLAN devices that it takes for its own.
+func TestOnlyTheExactNameMakesAVLANDevicePicots(t *testing.T) {
+	for name, want := range map[string]bool{"picot2.100": true, "eth0.100": false, "picot3.100": false, "picot2.10": false, "picot2.1000": false} {
+		if got := IsOwnVLAN(linkmon.Link{Name: name, Parent: 2, VLAN: 100}); got != want {
+			t.Errorf("VLAN 100 on device 2 with the name %s: got %t", name, got)
+		}
+	}
 }

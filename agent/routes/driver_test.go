@@ -121,6 +121,12 @@ func TestDriverRepairsExactlyWhatIsWrong(t *testing.T) {
 		{"an old locator", func(k *routestest.Kernel) { k.PlantRoute(old) }, []string{"delete-route 2001:db8:dead::/64 table 28778"}},
 		{"an old rule", func(k *routestest.Kernel) { k.PlantRule(oldRule) }, []string{"delete-rule 42 table 28778"}},
 		{"foreign ones", func(k *routestest.Kernel) { k.PlantRoute(foreign); k.PlantRule(foreignRule) }, nil},
+		{"picot's protocol in tables of others", func(k *routestest.Kernel) {
+			k.PlantRule(routes.Rule{Priority: 100, Protocol: 3, Table: 500})
+			for _, table := range []int{254, 500} {
+				k.PlantRoute(routes.Route{Table: table, Prefix: old.Prefix, Metric: owner.Metric, Protocol: owner.Protocol, Unreachable: true})
+			}
+		}, nil},
 		{"all of it, made before broken", func(k *routestest.Kernel) {
 			k.LoseRoute(node2)
 			k.PlantRoute(old)

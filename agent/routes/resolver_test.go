@@ -118,6 +118,9 @@ func TestResolverLeavesForeignNeighborsAlone(t *testing.T) {
 	if m := k.Mutations(); len(m) != 0 {
 		t.Errorf("touched: %q", m)
 	}
+	if left, err := owner.Find(k); err != nil || len(left.Neighbors) > 0 {
+		t.Errorf("a cleanup would change %+v, %v", left.Neighbors, err)
+	}
 }
 
 func TestResolverFaults(t *testing.T) {

@@ -82,7 +82,7 @@ func TestUplinkPassesTheHostsOwnTraffic(t *testing.T) {
 		ipv4,
 		inside[:14+39],                // an IPv6 header one byte short
 		tagged(inside, 0x8100, 5),     // a VLAN of the host
-		tagged(inside, 0x88a8, 0x105), // a provider VLAN
+		tagged(inside, 0x88a8, 0x800), // a provider VLAN, with only the highest bit of the ID
 	}
 	w.send(t, passed...)
 	wantCounters(t, p, Counters{Passed: 5})

@@ -3,6 +3,8 @@
 package server
 
 import (
+	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -53,6 +55,73 @@ func TestGCDeletesOnlyTheEndpointThatItSaw(t *testing.T) {
 			testnet.Must(t, s.collect(t.Context(), &cniapi.Request{ID: cniapi.ConfigID("red")}))
 			if left := len(apisim.All[*v1alpha1.NetworkEndpoint](api)); (left == 1) != replaced {
 				t.Errorf("the endpoint was replaced: %t; %d endpoints are left", replaced, left)
+			}
+		})
+	}
+}
+
+// Each way of deleting endpoints must leave alone those of other pods, configurations, nodes and users.
+func TestOnlyTheEndpointsOfEndedPodsAreDeleted(t *testing.T) {
+	ids := map[string]string{
+		"ended": cniapi.ID("red", "ended", "net1"), "running": cniapi.ID("red", "running", "net1"), "blue": cniapi.ID("blue", "ended", "net1"),
+		"elsewhere": cniapi.ID("red", "elsewhere", "net1"), "manual": "",
+	}
+	// sweep runs one sweep for each argument, which is the result of looking for the device of the endpoint "ended".
+	missing, unreadable := errors.New("missing"), errors.New("too many open files")
+	sweep := func(results ...error) func(*testing.T, *Server) {
+		return func(t *testing.T, s *Server) {
+			var before map[string]bool
+			for _, result := range results {
+				s.o.Exists = func(device string) (bool, error) {
+					if device != cniapi.DeviceName("ended", "net1") && device != cniapi.DeviceName("manual", "net1") || result == nil {
+						return true, nil
+					}
+					if errors.Is(result, missing) {
+						return false, nil
+					}
+					return false, result
+				}
+				before = s.sweep(t.Context(), before)
+			}
+		}
+	}
+	for _, c := range []struct {
+		name    string
+		run     func(*testing.T, *Server)
+		deleted []string
+	}{
+		{"GC", func(t *testing.T, s *Server) {
+			testnet.Must(t, s.collect(t.Context(), &cniapi.Request{ID: cniapi.ConfigID("red"), Valid: []string{ids["running"]}}))
+		}, []string{"ended"}},
+		{"DEL", func(t *testing.T, s *Server) {
+			testnet.Must(t, s.detach(t.Context(), &cniapi.Request{ID: ids["ended"], Pod: cniapi.Pod{Namespace: "default"}}))
+		}, []string{"ended"}},
+		{"new pods need the names", func(t *testing.T, s *Server) {
+			for _, name := range []string{"ended", "elsewhere", "manual"} {
+				_, _ = s.deleteOlder(t.Context(), types.NamespacedName{Namespace: "default", Name: name}, func() {})
+			}
+		}, []string{"ended"}},
+		{"the device is missing twice", sweep(missing, missing), []string{"ended"}},
+		{"the device returns in between", sweep(missing, nil, missing), nil},
+		{"the devices cannot be read", sweep(unreadable, unreadable), nil},
+	} {
+		apisim.Test(t, func(t *testing.T) {
+			api := apisim.New()
+			for name, id := range ids {
+				a := &cniapi.Attachment{Endpoint: name, Network: "red", Device: cniapi.DeviceName(name, "net1"), MAC: "02:00:00:00:00:01"}
+				e := endpointOf(&cniapi.Request{ID: id, Pod: cniapi.Pod{Namespace: "default"}}, a, &podWithUID("first").ObjectMeta, "node", 0)
+				if e.UID, e.Finalizers = types.UID(name), nil; name == "elsewhere" {
+					e.Spec.NodeName = "other"
+				}
+				api.Put(e)
+			}
+			s, _ := serverOn(t, api)
+			c.run(t, s)
+			left := apisim.All[*v1alpha1.NetworkEndpoint](api)
+			for name := range ids {
+				if there := slices.ContainsFunc(left, func(e *v1alpha1.NetworkEndpoint) bool { return e.Name == name }); there == slices.Contains(c.deleted, name) {
+					t.Errorf("%s: the endpoint %q exists: %t", c.name, name, there)
+				}
 			}
 		})
 	}
