@@ -78,6 +78,15 @@ func (s *stepped) run(workers ...*worker) {
 	if workers == nil {
 		workers = s.workers
 	}
+	// Limit the receive rate that adjustDepth measures. On a fast machine it could otherwise exceed
+	// smallFrameLimit, and the fill ring would shrink below its share.
+	for _, w := range workers {
+		for _, k := range w.socks {
+			if k != nil && k.received > k.receivedBefore+burst {
+				k.receivedBefore = k.received - burst
+			}
+		}
+	}
 	for range 2 + fillRingSize/burst {
 		for _, w := range workers {
 			w.loadSnapshot()
