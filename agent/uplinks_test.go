@@ -225,7 +225,7 @@ func TestFailedAttachIsNoFaultWhileUDPServes(t *testing.T) {
 	})
 }
 
-// A lack of file descriptors passes, so it neither leaves the node with UDP for good nor detaches a working uplink.
+// A lack of file descriptors is temporary. It must neither leave the node on UDP nor detach a working uplink.
 func TestUplinkOutlastsALackOfFileDescriptors(t *testing.T) {
 	inSite(t, func(s *site) {
 		const attach, keep = "attach " + uplinkName, "keep " + uplinkName

@@ -98,7 +98,7 @@ func TestSettingsAreRestoredWhenThePortGoes(t *testing.T) {
 	}
 }
 
-// Networks or segments whose numbers differ only in a high bit must not become one.
+// Networks or segments whose numbers differ only in a high bit must stay separate.
 func TestTablesHaveEveryBitOfNetworkIDsAndSegments(t *testing.T) {
 	const id, segment = 1<<24 - 1, 1<<24 - 2
 	s := good()

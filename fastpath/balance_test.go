@@ -16,8 +16,8 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// The tests in this file send frames along every way through an engine with two workers, and check that the frames,
-// the counters and the chunks add up.
+// The tests in this file send frames between the ports and uplinks of an engine with two workers, and check that the
+// frames, the counters and the chunks add up. A way is a pair of an ingress and an egress device.
 
 // end is a port or an uplink at which a way begins or ends.
 type end struct {
@@ -81,8 +81,8 @@ func (e *end) replug(txRing int) {
 	s.Must(s.AddPort(e.port.id.Index(), 0, Place{Worker: e.number, Shard: e.number}, xs))
 }
 
-// send offers the way's first device a frame of each length, and runs the workers. It returns the frames that the
-// device has taken, without outer headers, and their bytes with those headers.
+// send delivers a frame of each length to the ingress device, and runs the workers. It returns the frames that the
+// device accepted, without outer headers, and their total size with those headers.
 func (w way) send(t *testing.T, v6 bool, lengths []int) (frames [][]byte, size uint64) {
 	from, to, headers := MACD, MACD, packet.EthernetLen+20+8
 	if w.from.port != nil {
@@ -112,7 +112,7 @@ func (w way) send(t *testing.T, v6 bool, lengths []int) (frames [][]byte, size u
 	return frames, size
 }
 
-// arrived returns the frames that the way's last device has sent, like the method send.
+// arrived returns the frames that the egress device has sent, in the same form as the method send.
 func (w way) arrived() (frames [][]byte, size uint64) {
 	for _, frame := range w.to.kernel.Sent() {
 		if size += uint64(len(frame)); w.to.port == nil {

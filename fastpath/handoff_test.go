@@ -141,7 +141,7 @@ func TestUnsentICMPErrorIsNoSecondDrop(t *testing.T) {
 	r.UseQueues(0, 1)
 	r.uplinks[0].Delete()
 	tooLong := Outer(t, UDPFrame(MACA, MACD, true, 5, 1600), nil, uint32(Red), 7)
-	// The first error shows the worker that its socket is gone.
+	// The worker notices that its socket is gone only when it sends the first ICMP error.
 	for i := range 3 {
 		r.deliver(r.uplinks[1], tooLong)
 		testnet.Until(t, "the workers are done with the frame", func() bool { return r.UplinkCounters(0).RX > uint64(i) && r.Audit().Handoff == 0 })

@@ -12,8 +12,8 @@ import (
 	"picot.dev/picot/internal/lab/testnet"
 )
 
-// Ports A and C have the same MAC in two networks. Each must get exactly the frames of its own network, whatever
-// their length and transport.
+// Ports A and C have the same MAC in two networks. Each must get exactly the frames of its own network, for every
+// length and transport.
 func TestFramesOfEveryLengthFromTheUnderlayReachTheirOwnNetwork(t *testing.T) {
 	const headers, longest, step = 42, 1514, 32
 	for _, transport := range []string{"native", "udp"} {

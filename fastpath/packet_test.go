@@ -236,7 +236,7 @@ func TestHandoverKeepsThePacketSocket(t *testing.T) {
 	r.Must(next.Stop())
 }
 
-// The counters count segments, also when the kernel refuses a whole packet of them.
+// When the kernel refuses an offloaded packet, each of its segments counts as a drop.
 func TestEachSegmentOfARefusedPacketIsADrop(t *testing.T) {
 	const segments = 20
 	r := newRig(t, Config{Workers: 1, UplinkQueues: []int{1}})

@@ -53,7 +53,8 @@ func TestRestoreUndoesEveryChangeToAPort(t *testing.T) {
 	}
 }
 
-// Each network namespace has its own interface indexes, so a pin's index may be that of a foreign device.
+// Each network namespace has its own interface indexes, so the index in a pinned link may belong to an
+// unrelated device.
 func TestPinOfAnotherNamespaceChangesNoDevice(t *testing.T) {
 	const index = 50
 	own, other, dir := testnet.New(t, "own"), testnet.New(t, "other"), testnet.BPFFS(t)
@@ -100,7 +101,7 @@ func TestDeviceThatTheNodeBeginsToUseKeepsItsAddressesAndStaysUp(t *testing.T) {
 	}
 }
 
-// picot deletes the VLAN devices that it takes for its own.
+// picot deletes its own VLAN devices, so it must not mistake another one for its own.
 func TestOnlyTheExactNameMakesAVLANDevicePicots(t *testing.T) {
 	for name, want := range map[string]bool{"picot2.100": true, "eth0.100": false, "picot3.100": false, "picot2.10": false, "picot2.1000": false} {
 		if got := IsOwnVLAN(linkmon.Link{Name: name, Parent: 2, VLAN: 100}); got != want {

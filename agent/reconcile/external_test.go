@@ -169,7 +169,7 @@ func TestAHolderWithoutFileDescriptorsReportsAClosedPort(t *testing.T) {
 	}
 }
 
-// The guard would cut the node off from a device on which an administrator has configured an address.
+// The guard blocks the node's own traffic on a device. So it must go when an administrator gives the device an address.
 func TestADeviceIsGuardedOnlyWhileTheNodeDoesNotUseIt(t *testing.T) {
 	n := newEdgeNode(t, 0, model.Delta{})
 	for _, step := range []struct {

@@ -14,7 +14,7 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// A read that the kernel cannot answer for the moment says nothing about the path to a node.
+// A transient error in a read of the kernel must not change the paths to a node.
 func TestPathsToANodeOutlastAFailedRead(t *testing.T) {
 	for op, errno := range map[routestest.Op]unix.Errno{
 		routestest.Paths: unix.EMFILE, routestest.Neighbors: unix.EINTR, routestest.Lookup: unix.ENOBUFS,

@@ -196,8 +196,8 @@ func (p *ports) repairPort(a *port) error {
 func (p *ports) repairProgram(a *port) error {
 	repaired, err := a.program.Keep()
 	p.repairs += logRepairs(p.log, a.link.Name, repaired)
-	// Without a file descriptor the check could not run, so it is only repeated. A lack of memory does not count,
-	// because it can also make the replacement of a foreign program fail.
+	// If file descriptors are lacking, the check did not run, so keep the port and check again later. After a lack
+	// of memory the port is closed, because that error can also mean that a foreign program was not replaced.
 	if errors.Is(err, xdp.ErrLost) || errors.Is(err, xdp.ErrUnsure) && !outOfFiles(err) {
 		a.programLost = true
 		return errors.Join(err, ignoreNoDevice(p.kernel.Down(a.link.Index)))

@@ -81,7 +81,7 @@ func TestSlowElectionDoesNotUseUpTheWaitForTheSecret(t *testing.T) {
 	}
 }
 
-// A port has a guard while it is open, and loses it afterwards, however late it is closed.
+// The agent keeps the nftables rules of a UDP port while the port is open, and removes them whenever it closes.
 func TestOnlyUDPPortsInUseStayGuarded(t *testing.T) {
 	r, k := udpNode(model.Auto, 1)
 	testnet.Must(t, k.OpenUDP(5000, 0))

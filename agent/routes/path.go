@@ -37,8 +37,8 @@ type Path struct {
 	RouteMTU int
 	OnLink   bool // true if the route has no gateway
 	// IPsec is true if an outbound xfrm policy matches the source and destination addresses, for any protocol,
-	// port or fwmark. It is also true if the policies cannot be read, unless that error is transient and so
-	// is returned in Err.
+	// port or fwmark. It is also true if the policies cannot be read, but a transient error is returned in Err
+	// instead.
 	IPsec bool
 }
 

@@ -52,7 +52,7 @@ type Resolver struct {
 	hops map[netip.Addr][]Hop // the next hops of each destination address, as of the last route lookup
 	uses map[NeighborKey]int  // for each neighbour, the number of stored next hops that lead through that neighbour
 
-	results map[netip.Addr]Result // the last result for each target that the kernel could be asked about
+	results map[netip.Addr]Result // for each target, the result of the last lookup without a transient error
 
 	// inUse is the set of neighbours that are next hops. It is atomic because any goroutine may read it
 	// through the method Relevant.

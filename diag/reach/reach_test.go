@@ -16,8 +16,8 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 
-// served returns two connected namespaces. Serve runs in the second, and has answered at the given address,
-// which is 10.0.0.2 or fd00::2.
+// served connects two namespaces, runs Serve in the second, and waits until it answers at the given address,
+// which must be 10.0.0.2 or fd00::2.
 func served(t *testing.T, at netip.Addr) (client, server *testnet.NS) {
 	t.Helper()
 	client, server = testnet.New(t, "client"), testnet.New(t, "server")

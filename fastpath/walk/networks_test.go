@@ -92,7 +92,7 @@ func TestFramesFromAPortStayInTheirNetworkAndSegment(t *testing.T) {
 	}
 }
 
-// Each frame of a batch is of another network.
+// Each frame of a batch belongs to a different network.
 func TestFramesFromTheUnderlayStayInTheirNetworkAndSegment(t *testing.T) {
 	s, twins := newTwins(t)
 	w := walk.New(len(s.Ports), walk.DefaultLimits())

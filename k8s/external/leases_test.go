@@ -16,7 +16,7 @@ import (
 )
 
 // Two nodes read the same Lease, and both decide to take it. The second write must change nothing, whether or not
-// its node's cache already has the first.
+// the second node has already seen the first write.
 func TestOnlyTheFirstOfTwoNodesTakesALease(t *testing.T) {
 	for _, c := range []struct {
 		name   string

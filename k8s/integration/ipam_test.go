@@ -335,8 +335,8 @@ func (r *rig) check(t *testing.T) {
 	}
 }
 
-// TestManyAllocationsAtOnce: 8 nodes allocate nearly all addresses of a range at once, and no
-// address twice.
+// TestManyAllocationsAtOnce: 8 nodes allocate nearly all addresses of a range at once. No address
+// may be allocated twice.
 func TestManyAllocationsAtOnce(t *testing.T) {
 	t.Parallel()
 	nodes, all := 8, *allocations

@@ -234,7 +234,7 @@ func (r *rig) budget(t *testing.T) {
 	testnet.Until(t, "a refresh", func() bool { return a.issued(model.OpRefresh)+b.issued(model.OpRefresh) > before })
 	done := a.issued(model.OpRefresh) + b.issued(model.OpRefresh) - before
 	took := time.Since(began)
-	// A node makes up for a pause with a burst of up to 9, and may report an earlier burst late.
+	// After a pause each node sends a burst of up to 9 refreshes, and it may count an earlier burst late.
 	most := int(1.1*took.Seconds()*perSecond) + 2*2*10
 	if done > most {
 		t.Errorf("%d refreshes in %v, the budget has %d", done, took, most)

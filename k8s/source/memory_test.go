@@ -17,8 +17,8 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
-// TestMemoryOfBindings holds the cache of FDB entries, with two neighbors each, to 150 MB for 100,000
-// bindings, counted as the live heap that the projection adds, deltas not yet taken included.
+// The cache may use 150 MB per 100,000 bindings, including the deltas that the agent has not read yet. The test
+// measures the live heap, with two neighbors for each FDB entry.
 func TestMemoryOfBindings(t *testing.T) {
 	// Maps grow by doubling, so they are equally full at both sizes.
 	entries := testnet.Size(100_000/32, 100_000)

@@ -89,9 +89,9 @@ func TestGatewayRoutes(t *testing.T) {
 	}
 }
 
-// TestGatewayIsConfirmedByUnicast: NUD of the gateway, with timers 30 times as
-// short as usual: twenty seconds stand for ten minutes (a long run takes an hour's worth). Each probe is answered with
-// the router flag, so that the route through it stays.
+// A pod probes its gateway by unicast (neighbour unreachability detection). Each answer must have the router
+// flag, so that the pod keeps its route. The timers run 30 times as fast as usual, so the test covers ten
+// minutes, or an hour with PICOT_LONG=1.
 func TestGatewayIsConfirmedByUnicast(t *testing.T) {
 	t.Parallel()
 	d := newRouted(t)

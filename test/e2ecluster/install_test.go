@@ -52,8 +52,8 @@ func TestInstallationGuide(t *testing.T) {
 	}
 }
 
-// The first steps of the installation guide give pods on two nodes a network, and one upgrade loses none of their
-// packets. This is the test of make test-cluster-short.
+// After the first steps of the installation guide, pods on two nodes reach each other. An upgrade then loses none of
+// their packets. make test-cluster-short runs this test.
 func TestInstallAndUpgrade(t *testing.T) {
 	g := readGuide(t)
 	c := startOn(t, "dual-stack")
@@ -133,7 +133,7 @@ func (c *cluster) upgradeToBroken(t *testing.T) {
 // pingReply matches the sequence number in a line of ping's output.
 var pingReply = regexp.MustCompile(`seq=(\d+) `)
 
-// pingDuring has a pod ping one of the other node, 20 times a second, from before f starts until after it has returned.
+// pingDuring pings between pods on different nodes, 20 times a second, from before f starts until after it returns.
 // It fails the test if a request before the last answered one got no reply.
 func (c *cluster) pingDuring(t *testing.T, pods []pod, f func()) {
 	t.Helper()

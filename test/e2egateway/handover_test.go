@@ -54,8 +54,8 @@ func (s *site) hostOf(network string) (ns, nodeIP, nodeMAC string) {
 	return s.ExtNS(), ovn.NodeIP4, ovn.NodeMAC
 }
 
-// move gives the external hosts a MAC address, which their kernel announces once. They send no ARP requests,
-// from which a router could learn the address as well.
+// move changes the MAC address of the external hosts, which announce it once. The hosts send no ARP requests,
+// because a router would learn the new address from those too.
 func (s *site) move(mac string) (began time.Time) {
 	s.t.Helper()
 	// A router ignores the announcement until the switch has the flows of its binding.
@@ -80,7 +80,8 @@ func (s *site) reach(all ...neighbour) {
 	}
 }
 
-// recovery moves the known neighbours and adds new ones, and returns the time until the followers reach all.
+// recovery changes the MAC address of the known neighbours and adds new neighbours. It returns the time until the
+// followers reach all of them.
 func (s *site) recovery(newHost int) time.Duration {
 	s.t.Helper()
 	added := []neighbour{{"1", fmt.Sprint("172.18.1.", newHost)}, {"u2", fmt.Sprint("172.19.1.", newHost)}}
@@ -175,7 +176,7 @@ func TestStoppedGatewayIsAsGoodAsNone(t *testing.T) {
 	s.unchanged("after SIGTERM", stock)
 	t.Log("after SIGTERM, picot ends in", stopped, "and traffic recovers in", s.recovery(2))
 
-	// The DaemonSet is deleted during a rollout. The old process leaves the work to one that never begins.
+	// The DaemonSet is deleted during a rollout. The waiting process ends before it has taken over.
 	old = s.startGateway()
 	s.working()
 	next = s.startGateway()
@@ -199,7 +200,7 @@ func TestAnotherOwnerKeepsWhatItMayRelyOn(t *testing.T) {
 	s.working()
 	want := s.changes()
 	want.flows = ""
-	// The other owner replaces only the flows, and finds the bits and the static binding as it needs them.
+	// The other owner writes only flows. It relies on picot's NO_FLOOD bits and static binding.
 	replace := func(mode string) {
 		for _, br := range []string{"br-ex", "br-up1"} {
 			file := filepath.Join(t.TempDir(), "flows")

@@ -18,11 +18,11 @@ import (
 	"picot.dev/picot/internal/lab/testnet"
 )
 
-// harm describes the frames that a fault may cost. With the zero value it may cost none.
+// harm describes the flows that may lose frames during a fault. The zero value allows no loss.
 type harm struct {
 	hits func(*taggedFlow) bool
-	// gaps is 0 if a counter has to show each frame that the fault costs. Some faults destroy counters or queues
-	// with frames in them, as the death of an agent does. Such a fault may interrupt a flow this many times.
+	// gaps is how often the fault may interrupt a flow without a counted drop. It is 0, unless the fault destroys
+	// counters or queued frames, as killing an agent does.
 	gaps int
 }
 
@@ -54,7 +54,7 @@ type drops map[string]int
 // fullQueue matches the keys of the drops that a slow machine can cause without any fault.
 var fullQueue = regexp.MustCompile(`^(node|router).*: device$|: (socket|queue_delay|\w+_full|\w+_backlog|no_free_frame|no buffer space available)$`)
 
-// since returns the counters that have grown, by how much. A counter that is lower than before has begun again at 0.
+// since returns the increase of each counter that has grown. A counter that is lower than before has restarted at 0.
 func (d drops) since(before drops) drops {
 	grown := drops{}
 	for key, n := range d {
@@ -68,8 +68,8 @@ func (d drops) since(before drops) drops {
 	return grown
 }
 
-// addTraffic adds the drops of a port or uplink. It omits the reasons for which picot drops the flows that are not
-// allowed, and the pods' multicast.
+// addTraffic adds the drops of a port or uplink. It omits the expected drops: those of forbidden flows, and of
+// the pods' multicast.
 func (d drops) addTraffic(place string, t status.Traffic) {
 	for name, n := range t.Drops {
 		if r, _ := walk.ParseReason(name); r.Info().Severity != walk.Expected && r != walk.ReasonSegment && r != walk.ReasonSamePort {
@@ -127,7 +127,7 @@ func (c *campaign) linksOf(h *lab.Host) (links []netlink.Link) {
 	return links
 }
 
-// gaps returns the lengths of the runs of missing frames in the rounds from first to before end, the shortest first.
+// gaps returns the length of each run of missing frames in the rounds [first, end), in ascending order.
 func (f *taggedFlow) gaps(first, end int) (lengths []int) {
 	for round := first; round < end; round++ {
 		if f.arrived(round) {
@@ -142,15 +142,15 @@ func (f *taggedFlow) gaps(first, end int) (lengths []int) {
 	return lengths
 }
 
-// loss is the number of missing frames, by the explanation that they need.
+// loss counts missing frames by their possible cause.
 type loss struct {
 	unharmed  int // no fault explains them, so only a full queue can
 	harmed    int // a fault explains them, and some counter has to show them
 	uncounted int // they are in the gaps that faults may cause without a counter
 }
 
-// lossOf classifies the frames that are missing in the rounds from first to before end. It also returns a line for each
-// flow that needs a counter.
+// lossOf classifies the frames that are missing in the rounds [first, end). It also returns a description of each
+// flow whose loss must show in a counter.
 func (l *ledger) lossOf(first, end int, harms []harm) (sum loss, flows []string) {
 	l.Lock()
 	defer l.Unlock()
@@ -182,8 +182,8 @@ func (l *ledger) lossOf(first, end int, harms []harm) (sum loss, flows []string)
 	return sum, flows
 }
 
-// wantLossExplained checks the frames of the rounds from first to before end. "before" holds the counters from before
-// the first of them.
+// wantLossExplained fails the test if more frames are missing in the rounds [first, end) than the counters and the
+// faults explain. The argument "before" holds the counters at the start of these rounds.
 func (c *campaign) wantLossExplained(first, end int, before drops, harms []harm) {
 	var missing loss
 	c.eventually(20*time.Second, "a counted reason for each missing frame", func() error { // frames may be on their way

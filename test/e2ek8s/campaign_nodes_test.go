@@ -34,8 +34,8 @@ func (c *campaign) setAbsent(n *lab.Node) {
 	c.ledger.absent = n
 }
 
-// visitorHop is the address of the router through which the node n reaches the visitor's locator, and nothing else. So
-// the agent of n needs a neighbour entry only as long as the visitor is in the cluster.
+// visitorHop returns the next hop from the node n to the visitor, the node that joins and leaves. No other route uses
+// this next hop, so the agent of n must remove its neighbour entry when the visitor leaves.
 func visitorHop(n *lab.Node) string { return n.Router.Prev().String() }
 
 // routesOf returns the commands that add the routes of a node, as a routing daemon does.
@@ -60,7 +60,7 @@ func (c *campaign) join() {
 	c.setAbsent(nil)
 }
 
-// leave drains the visitor, and removes it from the cluster and picot from it.
+// leave deletes the visitor's endpoints, uninstalls picot there, and removes the visitor from the cluster.
 func (c *campaign) leave() {
 	for _, p := range c.podsOf(c.visitor) {
 		testnet.Must(c.t, p.RemoveEndpoint())
@@ -78,7 +78,8 @@ func (c *campaign) uninstall(n *lab.Node) {
 	c.eventually(20*time.Second, n.Name+" to be as before picot", func() error { return changed(c.pristine[n], c.kernelOf(n)) })
 }
 
-// showKernel prints what [testnet.NodeState] does not. It mounts sysfs to see the devices of its network namespace there.
+// showKernel is a script that prints the kernel state that [testnet.NodeState] omits. It mounts a new sysfs, because
+// sysfs shows the devices of the network namespace that mounted it.
 const showKernel = `ip -6 neigh show nud all | awk '/managed/ { print "managed neighbour", $1 }'
 	nft -s list ruleset
 	ethtool -k '*' | awk '/^Features for/ { device = $3 } NF { print device, $0 }'

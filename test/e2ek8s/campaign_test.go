@@ -127,7 +127,7 @@ func (c *campaign) useTransport(transport model.Transport) {
 }
 
 // schedule has two to four faults overlap, undoes them in another order, and checks the result. The seed decides on
-// the faults and the pauses between them. If visit is not nil, it makes the visitor join or leave meanwhile.
+// the faults and the pauses between them. The function visit, if set, adds or removes a node meanwhile.
 func (c *campaign) schedule(seed int, first, choices func(*witness) []fault, visit func()) {
 	r := rand.New(rand.NewPCG(uint64(seed), 0))
 	pause := func() { time.Sleep(time.Duration(r.ExpFloat64() * float64(150*time.Millisecond))) }
@@ -177,7 +177,7 @@ func (c *campaign) schedule(seed int, first, choices func(*witness) []fault, vis
 	c.quietPhase(4 * fewLengths)
 }
 
-// wantObjects waits until the agents' tables and the bindings in the API server are what the pods imply.
+// wantObjects waits until the agents' tables and the bindings in the API server match the pods.
 func (c *campaign) wantObjects() {
 	for _, n := range c.members() {
 		c.eventually(20*time.Second, "the agent of "+n.Name, func() error { return c.checkNode(n) })

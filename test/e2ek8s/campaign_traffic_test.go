@@ -22,9 +22,9 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// A tagged frame has the numbers of its flow and of its round. Its length and all other bytes follow from them.
-// A bridged one has the EtherType taggedType. A routed one is an IPv6 packet without a next header, which the
-// receiving kernel ignores.
+// In each round, every flow sends one frame. The frame's tag holds the numbers of the flow and the round, which
+// determine its length and all other bytes. A bridged frame has the EtherType taggedType. A routed frame is an IPv6
+// packet without a next header, which the receiving kernel ignores.
 const (
 	taggedType   = 0x88b5 // for local experiments (IEEE 802)
 	noNextHeader = 59
@@ -231,7 +231,7 @@ func (l *ledger) receive(to *witness, socket *os.File) {
 	}
 }
 
-// complete returns an error unless all allowed frames of the rounds from first to before end have arrived. It ends the
+// complete returns an error unless all allowed frames of the rounds [first, end) have arrived. It ends the
 // test if any frame has arrived elsewhere, changed, or twice.
 func (c *campaign) complete(first, end int) error {
 	l := &c.ledger
@@ -250,7 +250,7 @@ func (c *campaign) complete(first, end int) error {
 	return nil
 }
 
-// wantTraffic waits until short and long new frames of all allowed flows arrive. It returns the round after them.
+// wantTraffic waits until fewLengths consecutive new rounds have arrived completely. It returns the following round.
 func (c *campaign) wantTraffic() (end int) {
 	first := c.ledger.nextRound()
 	c.eventually(20*time.Second, "traffic", func() (err error) {
@@ -266,8 +266,8 @@ func (c *campaign) wantTraffic() (end int) {
 	return end
 }
 
-// quietPhase sends a number of rounds while there is no fault, and every frame has to arrive. A slow machine is no
-// reason to lose one: fewer frames are on their way at once than the shortest queue holds, the 256 of a veth.
+// quietPhase sends a number of rounds while there is no fault, and every frame has to arrive. Even a slow machine
+// loses none, because fewer frames are in flight than the shortest queue holds (256, in a veth).
 func (c *campaign) quietPhase(rounds int) {
 	const burst = 8
 	l := &c.ledger

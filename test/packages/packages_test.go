@@ -155,7 +155,7 @@ func objects(t *testing.T, manifest string) map[string]string {
 	return all
 }
 
-// The packages of the programs compile for ARM, as far as they do not import Kubernetes.
+// The programs' packages that do not import Kubernetes compile for ARM.
 // They include the data path and all uses of unsafe.
 func TestDataPathCompilesForARM64(t *testing.T) {
 	run(t, "", `export GOARCH=arm64 CGO_ENABLED=0

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// A change to the code or to a test's name must not leave a planted bug behind that nobody can try.
+// Every patch must still apply, and its tests must still exist, after a change to the code.
 func TestPatchesApplyAndNameExistingTests(t *testing.T) {
 	const root = "../.."
 	bugs, err := readBugs(".")
@@ -35,8 +35,8 @@ func TestPatchesApplyAndNameExistingTests(t *testing.T) {
 	}
 }
 
-// The tests of this module are in another package than the patched file, and one of them builds a program, as
-// picot's end-to-end tests do.
+// module holds the files of a small Go module. Like picot's end-to-end tests, its tests do not import the patched
+// package, and one of them builds the program.
 var module = map[string]string{
 	"go.mod":  "module example\n",
 	"main.go": "package main\n\nfunc main() { print(\"right\") }\n",

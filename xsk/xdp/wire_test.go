@@ -100,7 +100,7 @@ func (w *wire) attach(t *testing.T, o AttachOptions) *Program {
 
 func (w *wire) try(o AttachOptions) (p *Program, err error) {
 	if o.Cache == nil {
-		o.Cache = NewCache() // it knows no program, as in a new process
+		o.Cache = NewCache() // empty, as in a new process
 		o.Cache.types = kernelTypes
 	}
 	err = w.hostNS.Do(func() error {

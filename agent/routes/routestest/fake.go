@@ -83,7 +83,7 @@ func New() *Kernel {
 // failures.
 func (k *Kernel) FailNext(op Op, n int) { k.FailWith(op, n, ErrInjected) }
 
-// FailWith is like FailNext, with another error.
+// FailWith is like FailNext, but the calls return the given error.
 func (k *Kernel) FailWith(op Op, n int, err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

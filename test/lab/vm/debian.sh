@@ -1,8 +1,8 @@
 # shellcheck shell=bash
 # For the scripts that download packages without installing them.
 
-# debian_mirror prints the mirror of Debian's archive that this machine's apt sources name. Downloaded package
-# lists tell it from other archives. Without them it is the first source of the machine's release.
+# debian_mirror prints the URL of the Debian mirror in this machine's apt sources. It takes the first source whose
+# package list has the origin Debian. If apt has no lists yet, it takes the first source for the machine's release.
 debian_mirror() {
 	# shellcheck disable=SC2016 # apt expands it
 	local targets=(apt-get indextargets --format '$(REPO_URI)' 'Component: main' 'Identifier: Packages') release
@@ -14,7 +14,7 @@ debian_mirror() {
 }
 
 # use_suites SUITE...: reads the package lists of these Debian suites into the current directory, and
-# sets the options of apt for them. The machine's own lists stay as they are. Its settings of apt, such as
+# sets the options of apt for them. The machine's own lists stay as they are. Its apt settings, such as
 # a proxy or credentials, apply.
 use_suites() {
 	local suite mirror
