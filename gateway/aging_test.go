@@ -19,7 +19,7 @@ import (
 )
 
 // The source's row takes the timestamp of a follower that uses the same binding. A follower's row with
-// another MAC address is no sign of life.
+// another MAC address does not count.
 func TestSourceRowIsRenewedWhileAFollowerUsesIt(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, func(c *Config) { c.Audit, c.Cooldown, c.AgeThreshold = time.Hour, time.Hour, 2*time.Hour })
@@ -177,13 +177,13 @@ func (l agingLab) sourceRow(p labPath, column string) string {
 	return strings.TrimSpace(l.Run("ovn-sbctl", "--bare", "--columns="+column, "find", "MAC_Binding", "logical_port="+gr(p.source), `ip="`+p.ip+`"`))
 }
 
-// With picot, the followers' bindings stay as correct as without it, and OVN sends no more probes for them.
+// With picot, the followers' bindings stay as correct as without it, and OVN's probes for them do not multiply.
 func TestLabAgingIsNoWorseThanWithoutPicot(t *testing.T) {
 	t.Parallel()
 	stock, l := newAgingLab(t, false), newAgingLab(t, true)
 	stock.reach("without picot")
 	l.reach("at first")
-	// Without help, the source's rows get their last refresh before this time: OVN probes a new row within
+	// Unless picot renews them, the source's rows get their last refresh before this time: OVN probes a new row within
 	// two periods of 3/16 of the age, and counts the answer as use for one age.
 	lastRefresh := time.Now().Add(labAge * 25 / 16)
 	stopStock, stop := stock.talk(), l.talk()

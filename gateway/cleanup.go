@@ -145,7 +145,7 @@ func (u *cleanup) cleanBridge(ctx context.Context, s *db.Session, br topology.Br
 	d := u.c.topology.newDriver(br.Name)
 	var in flows.Input
 	var replace bool
-	// Reading all flows is too slow for br-int, which has no patch ports of this kind.
+	// Read the flows only of bridges that may have gateway routers. Reading those of br-int would be too slow.
 	if topology.HasGateways(br, u.c.cfg.Node) || s == nil && br.Name != "br-int" {
 		st, readErr := d.Flows(ctx)
 		foreign = st.HandedOver() || st.Blank() && u.stopped != nil && u.stopped.topology.foreignBridges()[br.Name]

@@ -30,7 +30,7 @@ type Controller struct {
 	// staticAddrs maps each router port to the IP addresses for which it has a Static_MAC_Binding row. It is
 	// nil until these rows have been read for the first time.
 	staticAddrs atomic.Pointer[map[string]map[netip.Addr]bool]
-	// unshared maps the router port of a source to those of its static bindings that a follower lacks.
+	// unshared holds, by the source's router port, the static bindings that a source has and a follower lacks.
 	unshared atomic.Pointer[map[string][]static.Address]
 
 	topology *topologyReconciler

@@ -22,7 +22,7 @@ import (
 // it leaves bindings and NO_FLOOD bits to another program that suppresses flooding.
 func (c *Controller) Release(ctx context.Context) error {
 	u := &cleanup{stopped: c, patience: connectTimeout}
-	// If Run has tried in vain to reach both databases, do not delay the end of the process for them.
+	// If Run could never connect to the Open_vSwitch and northbound databases, wait only briefly for them.
 	if c.ovs != nil && neverReached(c.ovs) && neverReached(c.nb) {
 		u.patience = time.Second
 	}
@@ -92,7 +92,7 @@ func (s *staticReconciler) withhold(g *groups, plan static.Input, ops []static.O
 	}
 	var problem error
 	withheld := func(op static.Op) bool { return theirs[op.Port] }
-	// Without static bindings of its own, picot plans to remove every row, which shows nothing about the row.
+	// If static bindings are turned off, picot plans to remove every row, even a correct one. Report none then.
 	if i := slices.IndexFunc(ops, withheld); i >= 0 && s.c.cfg.DisableUDNARPNDPFlood && g.useStatic {
 		problem = fmt.Errorf("a binding that picot left to another program does not match the Nodes: "+
 			"unless that program corrects it, run ovn-nbctl static-mac-binding-del %s %s", ops[i].Port, ops[i].IP)

@@ -492,7 +492,7 @@ func TestLabRestarts(t *testing.T) {
 	})
 }
 
-// With many networks (100 in a long run) an external reply costs a fraction of what it costs with flooding, and
+// With many networks (100 with PICOT_LONG=1) an external reply costs a fraction of what it costs with flooding, and
 // all routers get the binding.
 func TestLabManyNetworks(t *testing.T) {
 	t.Parallel()

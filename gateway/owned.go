@@ -9,11 +9,10 @@ import "picot.dev/picot/gateway/topology"
 //	flows                            "picot" in the cookie (gateway/flows)
 //	Static_MAC_Binding, MAC_Binding  "picot" in the row's UUID (gateway/ovsdb)
 //
-// picot never removes anything without the mark. Settings that cannot carry a mark are restored instead; see
+// picot removes nothing without the mark, except a MAC_Binding row that a follower learned itself: without
+// flooding, the follower cannot keep that row correct. Settings that cannot carry a mark are restored; see
 // restore.go. If another program directs ARP and NDP to a bridge's source router, picot removes its own flows
-// from that bridge, and leaves its bindings and NO_FLOOD bits to that program; see handover.go. The one
-// exception is a MAC_Binding row that a follower learned itself. picot updates or deletes it, because without
-// flooding the follower cannot keep it correct.
+// from that bridge, and leaves its bindings and NO_FLOOD bits to that program; see handover.go.
 
 // wakePort is the port name of a dummy static binding that makes northd recompute. No router has such a port,
 // so northd ignores the binding.

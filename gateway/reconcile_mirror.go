@@ -151,8 +151,8 @@ func (m *mirrorReconciler) apply(ctx context.Context, s *db.Session, in mirror.I
 }
 
 // wakeAt makes the reconciler run again at the given time, unless that time is zero. A run costs CPU time for
-// every copy. So that many timestamps that are due in turn do not cause a run each, the reconciler sleeps at
-// least 10 µs per copy. If work is already due, the reconciler runs again at once.
+// every copy, so the reconciler sleeps at least 10 µs per copy, and then handles all timestamps that are due in
+// one run. If work is already due, the reconciler runs again at once.
 func (m *mirrorReconciler) wakeAt(at time.Time) {
 	delay := time.Until(at)
 	switch {
@@ -174,8 +174,8 @@ func sourceRows(s *db.Session) []mirror.Row {
 	return rows
 }
 
-// withStatic adds the sources' static bindings that followers lack to the sources' rows. A learned row for the
-// same address wins, because it shows that the neighbour has another MAC address.
+// withStatic appends a row for each static binding that a source has and a follower lacks, so that it is copied.
+// A learned row for the same address wins, because it shows that the neighbour has another MAC address.
 func (m *mirrorReconciler) withStatic(rows []mirror.Row) []mirror.Row {
 	unshared := m.c.unshared.Load()
 	if unshared == nil {

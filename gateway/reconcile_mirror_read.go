@@ -26,7 +26,7 @@ const rowsPerRead = 50
 
 // load reads the followers' MAC_Binding rows into the cache. A follower is a router that gets copies of
 // another router's rows. For a new follower, load reads the rows of all addresses that are copied. For a
-// known follower, it reads only the rows of addresses that the source has just learned or will soon forget.
+// known follower, it reads only the rows of addresses whose source row is new or will soon expire.
 func (m *mirrorReconciler) load(ctx context.Context, s *db.Session, in mirror.Input) error {
 	appeared := m.mirror.Appeared(in)
 	keep := map[string]bool{}

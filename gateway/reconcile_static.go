@@ -171,7 +171,7 @@ func (s *staticReconciler) ports(g *groups, in *Inputs, rows []static.Row, live 
 		addresses := s.addresses(t, in, rows)
 		add := func(m topology.Member, role static.Role) {
 			if g.foreign[t.Bridge] && role == static.Follower {
-				role = static.Source // this role adds no rows, and withhold drops the other writes
+				role = static.Source // this role adds no rows, and the method withhold drops its updates and deletions
 			}
 			if !g.useStatic || m.Deleting || going[m.Port] {
 				role = static.Empty

@@ -37,7 +37,7 @@ type verifiedBridge struct {
 }
 
 // addresses returns the addresses that get static bindings on the routers of a bridge. Until the Kubernetes
-// objects are known, it chooses among picot's existing rows.
+// objects are known, it takes them from picot's existing rows.
 func (s *staticReconciler) addresses(t topology.Group, in *Inputs, rows []static.Row) []static.Address {
 	v := s.verified[t.Bridge]
 	if v == nil {
@@ -70,9 +70,9 @@ func (s *staticReconciler) addresses(t topology.Group, in *Inputs, rows []static
 	return v.Claim(slices.DeleteFunc(claims, func(a static.Address) bool { return unused(a.IP) }))
 }
 
-// share finds the static bindings that a source has and one of its followers lacks, and has them copied. The
-// follower could never resolve such an address otherwise, because the source writes no row for an answer that
-// agrees with its static binding.
+// share finds the static bindings that a source has and one of its followers lacks, and passes them to the mirror
+// reconciler. Without a copy the follower could never resolve such an address, because the source writes no row
+// for an answer that agrees with its static binding.
 func (s *staticReconciler) share(g *groups, rows []static.Row, held map[string]map[netip.Addr]bool) {
 	if g == nil {
 		return
@@ -83,7 +83,7 @@ func (s *staticReconciler) share(g *groups, rows []static.Row, held map[string]m
 		if v == nil || t.Source == nil {
 			continue
 		}
-		var unchecked []static.Address // picot has checked its own bindings while the source was a follower
+		var unchecked []static.Address // the bindings of other owners; picot checked its own while the source was a follower
 		for _, r := range rows {
 			if r.Port != t.Source.Port {
 				continue
@@ -163,8 +163,8 @@ func (s *staticReconciler) requests(g *groups, t topology.Group, v *verifiedBrid
 	if !g.useStatic {
 		return due
 	}
-	// The source receives announcements for the addresses of its own static bindings, and would write no row
-	// for an answer that confirms one.
+	// Skip the addresses for which the source has a static binding. It accepts announcements for them, and would
+	// write no row for an answer that confirms the binding.
 	return append(due, v.Requests(time.Now(), t.Source.MaxAge, maxRequests-len(due), (*held)[t.Source.Port])...)
 }
 

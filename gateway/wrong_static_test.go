@@ -89,7 +89,7 @@ func TestLabARPWinsOverWrongNodes(t *testing.T) {
 		})
 		r.Run("ovn-nbctl", "--wait=hv", "--timeout=50", "sync")
 		r.Run("ip", "-n", r.ExtNS(), "link", "set", "eth0", "address", mac)
-		// arping lingers for a second, which must not hide the time to the first answer.
+		// arping runs for another second, so start it in the background to keep that out of the measured time.
 		r.Run("sh", "-c", "nsenter --net=/run/netns/"+r.ExtNS()+" arping -A -c 1 -I eth0 "+address+" >/dev/null 2>&1 &")
 		return r.firstAnswer("1", address)
 	}

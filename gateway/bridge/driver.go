@@ -103,7 +103,7 @@ type Driver struct {
 	noFlood   map[uint32]bool // the desired NO_FLOOD bit of each OpenFlow port, as passed to the last Apply
 	placed    flows.Set       // picot's installed flows: the desired flows that collide with no flow of another program
 	stoodDown bool            // true if the last Apply found that another program suppresses ARP and NDP flooding
-	known     bool            // true if the last successful Apply had ARP and NDP flows; stoodDown is valid only then
+	known     bool            // true if the last successful Apply had flows that suppress flooding; stoodDown is valid only then
 	host      *flows.HostEntry
 }
 

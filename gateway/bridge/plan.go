@@ -79,8 +79,8 @@ func (s State) Steered(mac string) bool {
 	return slices.ContainsFunc(s.Foreign, func(f flows.Flow) bool { return flows.Steering(f) && flows.Field(f.Match, "dl_dst") == mac })
 }
 
-// HandedOver is like Steered, for callers that do not know the routers' MAC address. It takes the address
-// from picot's flows, and accepts any address if they do not show it.
+// HandedOver reports whether another program suppresses flooding on the bridge. Unlike Steered, it takes the
+// routers' MAC address from picot's flows. If picot has no such flows, any MAC address counts.
 func (s State) HandedOver() bool {
 	if slices.ContainsFunc(s.Own, flows.Steering) {
 		return steered(s.Foreign, s.Own)

@@ -9,7 +9,8 @@ import (
 
 const msgPacketOut = 13
 
-// Send makes the bridge switch Ethernet frames with the action NORMAL, as if they had arrived on the given port.
+// Send injects Ethernet frames into the bridge, as if they had arrived on the given OpenFlow port. The bridge
+// forwards them with the action NORMAL.
 func (d *Driver) Send(ctx context.Context, port uint32, frames [][]byte) error {
 	const what = "send frames"
 	ctx, cancel := context.WithTimeout(ctx, d.opt.Timeout)

@@ -261,7 +261,7 @@ func TestResubmitsDoNotGrowWithNetworks(t *testing.T) {
 	}
 }
 
-// Many networks (500 in a long run) on one bridge, without OVN: rendered, installed, traced, re-installed.
+// picot renders, installs and restores the flows of 100 networks (500 with PICOT_LONG=1) on a bridge without OVN.
 func TestManyPatchPorts(t *testing.T) {
 	t.Parallel()
 	few := newRig(t, "br-ex", ovn.Options{UDNs: 10, Bare: true})

@@ -67,7 +67,7 @@ type daemon struct {
 }
 
 // Run runs the OVN gateway until ctx ends, and then returns nil. If another OVN gateway has the same run
-// directory, Run first waits for that process to end. In the end Run calls [gateway.Controller.Release],
+// directory, Run first waits for that process to end. Before it returns, Run calls [gateway.Controller.Release],
 // unless another OVN gateway is running or waiting.
 func Run(ctx context.Context, c Config) error {
 	if err := c.Validate(); err != nil {

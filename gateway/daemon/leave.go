@@ -22,7 +22,8 @@ import (
 
 func presenceFile(runDir string) string { return filepath.Join(control.GatewayDir(runDir), "present") }
 
-// announce takes the shared lock. The caller must pass the file to leave.
+// announce takes the shared lock that shows other OVN gateways that this one exists. The caller must pass the
+// returned file to the function leave.
 func announce(runDir string) (*os.File, error) {
 	if err := os.MkdirAll(control.GatewayDir(runDir), 0o755); err != nil {
 		return nil, fmt.Errorf("--run-dir: %w", err)
@@ -42,10 +43,10 @@ func announce(runDir string) (*os.File, error) {
 // so that a failure is logged before the kubelet kills the process.
 const releaseTimeout = 80 * time.Second
 
-// leave closes the file of announce, and restores flooding if the node has no other OVN gateway. The caller
-// must not hold the lock of tryLock. leave does its work even if ctx has ended.
+// leave releases the lock that announce took, and restores flooding if the node has no other OVN gateway. It
+// does so even if ctx has ended. The caller must not hold the lock that tryLock takes.
 func leave(ctx context.Context, c Config, controller *gateway.Controller, present *os.File) {
-	// Linux drops the shared lock even if the conversion fails (flock(2)).
+	// Linux drops the shared lock even if it cannot grant the exclusive one (flock(2)).
 	last := unix.Flock(int(present.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil
 	_ = present.Close()
 	var lock *os.File

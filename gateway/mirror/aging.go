@@ -29,7 +29,7 @@ const (
 	maxEarlyCopies = 10_000
 )
 
-// schedule says when the copies of one group are refreshed. All times are in milliseconds.
+// schedule determines when the copies of one group are refreshed. All times are in milliseconds.
 type schedule struct {
 	period int64 // the interval at which ovn-controller probes; 0 if it does not probe
 	pause  int64 // the age at which a copy is refreshed if no early refresh is due
@@ -49,7 +49,7 @@ func (m *Mirror) schedule(in *Input, g Group, bs []binding) schedule {
 		}
 	}
 	s.period, s.large = g.MaxAge.Milliseconds()*3/16, copies*len(g.Followers) > maxEarlyCopies
-	// A pause of more than two periods includes a visit at which the timestamp is older than one period.
+	// Pause for more than two periods, so that ovn-controller is certain to see a timestamp older than one period.
 	if least := s.period * 17 / 8; !s.large || s.pause < least {
 		s.pause = least
 	}
@@ -107,7 +107,7 @@ func (m *Mirror) Expiring(in Input) []Key {
 			if !ok || at > now || len(keys) >= maxRoutine {
 				continue
 			}
-			// If the first check is so late that the second is due as well, it must do the work of both.
+			// If the first check is so late that the second is due as well, read all copies now.
 			all = all || now-at >= g.MaxAge.Milliseconds()/4
 			checked[k] = check{at: now, timestamp: b.timestamp}
 			for _, f := range g.Followers {
@@ -139,7 +139,7 @@ func (m *Mirror) Renew(in Input) []Op {
 					newest = max(newest, have.timestamp)
 				}
 			}
-			// A timestamp that is only slightly newer than the source's is from the moment of copying.
+			// Ignore a timestamp that is only slightly newer than the source's: it dates from when the row was copied.
 			if newest > b.timestamp+g.MaxAge.Milliseconds()/16 {
 				ops = append(ops, Op{Kind: Refresh, Port: g.Source, IP: b.ip, MAC: b.mac, UUID: b.uuid, Timestamp: newest, Previous: b.timestamp})
 			}

@@ -119,8 +119,8 @@ type row struct {
 	early               uint8 // how many of the next refreshes come early, to keep ovn-controller from probing
 }
 
-// replace returns the row "read", which was just read from the database and replaces r in the cache. If
-// nobody has written the row since r was cached, the result keeps picot's notes about r.
+// replace returns the cache entry that replaces r after the row was read from the database again. If the row
+// has the same UUID and timestamp as r, the entry keeps the fields "written" and "early" of r.
 func (r row) replace(read row) row {
 	if read.uuid == r.uuid && read.timestamp == r.timestamp {
 		read.written, read.early = r.written, r.early

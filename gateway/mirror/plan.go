@@ -154,10 +154,11 @@ func (p *plan) orphans(source, port string, bs []binding) {
 		switch {
 		case copied:
 		case p.in.Skip(source, ip, have.mac):
-			// picot does not manage this row. Forget it, so that later calls need not look for orphans.
+			// picot does not manage this row. Remove it from the cache, so that later calls need not check it again.
 			delete(p.rows[port], ip)
 		case fixed[ip] && !p.in.Ours(have.uuid), fixedAtSource[ip] && !fixed[ip]:
-			// With a static binding the follower does not need announcements, or the source accepts them.
+			// Keep the row. A follower with a static binding needs no announcements, and a source with a static
+			// binding accepts them.
 		default:
 			p.put(Op{Kind: Delete, Port: port, IP: ip, UUID: have.uuid})
 		}

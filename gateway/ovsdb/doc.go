@@ -17,5 +17,5 @@
 // unknown, after a timeout or a broken connection, the Session ends.
 //
 // The models are written by hand and have only the columns that picot reads. A test compares them with the
-// installed schemas.
+// schemas of a real OVN.
 package ovsdb

@@ -10,7 +10,7 @@
 //	follower                   gets all on-link addresses of other nodes, with override_dynamic_mac
 //	source of an uplink bridge existing rows are corrected or removed; it learns new addresses itself
 //	default network's router   gets no rows; it learns all addresses itself
-//	deleted router             its rows are removed first: northd rejects every commit while one is left
+//	deleted router             its rows are removed first: northd before 25.03 commits nothing while one is left
 //
 // Plan changes or removes only rows that picot inserted. It adds no row for an address that already has a row
 // of another program.

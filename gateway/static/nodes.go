@@ -226,7 +226,7 @@ func Written(rows []Row, ports map[string]bool) []Address {
 	c := claims{}
 	for _, r := range rows {
 		if ip, err := netip.ParseAddr(r.IP); err == nil && r.Ours && ports[r.Port] {
-			c.add(r.MAC, ip, r.MAC) // a row does not name its node, so the MAC address stands for it
+			c.add(r.MAC, ip, r.MAC) // a row does not name its node, so use the MAC address as the node's name
 		}
 	}
 	out, _ := c.settle()

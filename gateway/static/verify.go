@@ -41,8 +41,8 @@ type attempt struct {
 	next    time.Time
 }
 
-// Claim sets the addresses that Kubernetes objects give for the other nodes, and returns those that no learned
-// binding has contradicted.
+// Claim sets the claims: the IP and MAC addresses of the other nodes according to Kubernetes. It returns the
+// claims that no learned binding has contradicted.
 func (v *Verifier) Claim(claims []Address) (trusted []Address) {
 	v.claims = claims
 	v.Learn(v.learned)
@@ -81,9 +81,9 @@ func (v *Verifier) Contradicted() (out []Address) {
 // Requests returns at most limit claimed addresses for which a request is due. A request goes to the returned MAC
 // address, or to all hosts if that is empty. Addresses in skip are left out.
 //
-// An address that the source has a binding for gets a unicast request twice per maxAge, which is the age at
-// which the source's bindings expire, or 0 if they never do. The answers keep the binding, for which OVN 25.03
-// and later would otherwise send broadcast probes.
+// maxAge is the age at which the source's bindings expire, or 0 if they never do. An address that the source
+// has a binding for gets a unicast request twice per maxAge. The answers refresh the binding, so that OVN 25.03
+// and later sends no broadcast probes for it.
 func (v *Verifier) Requests(now time.Time, maxAge time.Duration, limit int, skip map[netip.Addr]bool) (out []Address) {
 	asked := make(map[netip.Addr]attempt, len(v.claims))
 	for _, a := range v.claims {

@@ -214,8 +214,8 @@ func RouterPorts(br Bridge, node string) []string {
 	return out
 }
 
-// isSecondary reports whether picot must leave a bridge alone, although the names of its patch ports are those
-// of gateway routers. That is so if no known router has its main external port on the bridge.
+// isSecondary reports whether no known router has its main external port on a bridge. picot does not change
+// such a bridge, even if its patch ports are named like those of gateway routers.
 //
 // With --exgw-interface, ovn-kubernetes connects each router to a second bridge through a second port,
 // exgw-rtoe-GR_*. The patch ports there have names of the same form as those on the router's main bridge.
