@@ -61,3 +61,22 @@ func TestLearnedAddressGoesWhenTheGatewayGetsIt(t *testing.T) {
 	r.sim.setNetwork(n)
 	r.lines("neigh 10.0.0.1 none")
 }
+
+// A host may move within its segment and namespace even if the rules deny all traffic, as a migrating VM does.
+func TestIsolatedMACMovesOnlyWithinItsSegmentAndNamespace(t *testing.T) {
+	in := func(namespace, name string) model.EndpointRef {
+		return model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: namespace, Name: name}}
+	}
+	n := &model.Network{Name: "red", Isolation: model.Isolation{DefaultDeny: true}}
+	e := &entry{key: model.MACKey("red", macN(1)), have: true, b: &model.Binding{Endpoint: in("a", "vm"), Segment: 1}}
+	for ep, want := range map[*model.Endpoint]bool{
+		{EndpointRef: in("a", "target"), Segment: 1}:         false,
+		{EndpointRef: in("a", "target"), Segment: 1 | 1<<23}: true,
+		{EndpointRef: in("b", "target"), Segment: 1}:         true,
+		{EndpointRef: in("b", "vm"), Segment: 1}:             true,
+	} {
+		if got := new(Core).isolated(e, n, ep, macN(1)); got != want {
+			t.Errorf("endpoint %s in segment %d: isolated %t, want %t", ep.EndpointKey, ep.Segment, got, want)
+		}
+	}
+}

@@ -76,7 +76,8 @@ func TestCheckpointFollows(t *testing.T) {
 	for k := range gone.Neighbors {
 		gone.Neighbors[k] = nil
 	}
-	steps = append(steps, gone, model.Delta{Networks: map[string]*model.Network{"red": nil}, Nodes: map[string]*model.Node{"node2": nil}})
+	steps = append(steps, gone, model.Delta{Networks: map[string]*model.Network{"red": nil}, Nodes: map[string]*model.Node{"node2": nil},
+		Endpoints: map[model.EndpointKey]*model.Endpoint{someEndpoint: nil}})
 	var whole os.FileInfo
 	for i, d := range steps {
 		c.change(t, &s, d)

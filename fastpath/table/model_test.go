@@ -80,6 +80,16 @@ func viewOf(s *Snapshot) map[string]string {
 			}
 		}
 	}
+	for _, id := range testNetworks {
+		if at, ok := s.NetworkByID(id); ok && (!s.Networks[at].Known || s.Networks[at].ID != uint32(id)) {
+			v[fmt.Sprint("fault network ", id)] = "NetworkByID finds a deleted or another network"
+		}
+	}
+	for i, name := range testNodes {
+		if at, ok := s.NodeBySource(testNode(i).Locator.Hi); ok && (!s.Nodes[at].Known || s.Nodes[at].Name != name) {
+			v["fault source "+name] = "NodeBySource finds a deleted or another node"
+		}
+	}
 	for k, t := range s.AllFDB() {
 		key := fmt.Sprint("fdb ", s.Networks[k.Net].ID, " ", k.MAC)
 		switch t.Kind() {
@@ -141,6 +151,9 @@ func compare(t *testing.T, got, want map[string]string) {
 }
 
 var (
+	// Each of the later network IDs differs from the first in a single bit.
+	testNetworks = []NetworkID{1, 1 | 1<<8, 1 | 1<<16, 1 | 1<<23}
+
 	testNodes = []string{"n1", "n2", "n3", "n4"}
 	testBits  = []string{"2001:db8:1::/48", "2001:db8:2:8::/61", "2001:db8:3:2::/63", "2001:db8:4:1::/64"}
 )
@@ -165,9 +178,10 @@ func testIP(i int) netip.Addr {
 // step makes one random change to both and compares the answers.
 func step(t *testing.T, rng *rand.Rand, b *Builder, m *slowModel) {
 	t.Helper()
-	id := NetworkID(1 + rng.IntN(4))
+	id := testNetworks[rng.IntN(len(testNetworks))]
 	port := NewPortID(1+rng.IntN(5), 1)
-	mac := testMAC(1 + rng.IntN(40))
+	portOrStale := NewPortID(port.Index(), 1+uint16(rng.IntN(4)/3)<<15) // no port has the second generation
+	mac := testMAC(1 + rng.IntN(20) + rng.IntN(2)<<47)
 	var err error
 	switch rng.IntN(16) {
 	case 0:
@@ -185,8 +199,8 @@ func step(t *testing.T, rng *rand.Rand, b *Builder, m *slowModel) {
 		err = b.SetPort(p)
 		m.ports[port] = p
 	case 4:
-		b.DeletePort(port)
-		delete(m.ports, port)
+		b.DeletePort(portOrStale)
+		delete(m.ports, portOrStale)
 	case 5, 6:
 		n := testNode(rng.IntN(4))
 		n.Alive, n.PathMTU = rng.IntN(2) == 0, rng.IntN(9000)
@@ -197,9 +211,9 @@ func step(t *testing.T, rng *rand.Rand, b *Builder, m *slowModel) {
 		b.DeleteNode(name)
 		delete(m.nodes, name)
 	case 8, 9, 10, 11:
-		e := FDBEntry{MAC: mac, Segment: Segment(rng.IntN(9)), Static: rng.IntN(3) == 0, Frozen: rng.IntN(3) == 0}
+		e := FDBEntry{MAC: mac, Segment: Segment(rng.IntN(int(MaxSegment))), Static: rng.IntN(3) == 0, Frozen: rng.IntN(3) == 0}
 		if rng.IntN(2) == 0 {
-			e.Port = port
+			e.Port = portOrStale
 		} else {
 			e.Node = testNodes[rng.IntN(4)]
 		}
@@ -415,6 +429,31 @@ func TestFDBBatchSaysWhatFDBSays(t *testing.T) {
 			if n < Batch && !slices.Equal(out[n:], slices.Repeat([]Target{99}, Batch-n)) {
 				t.Fatal("wrote beyond n")
 			}
+		}
+	}
+}
+
+// The indexes of these networks do not fit into one byte.
+func TestManyNetworksUseTheSameAddresses(t *testing.T) {
+	b, m := NewBuilder(), newModel()
+	for i := 1; i <= 300; i++ {
+		id := NetworkID(i)
+		m.networks[id] = model.Network{ID: uint32(i), Name: fmt.Sprint("net", i), Gateway: model.Gateway{MAC: testMAC(i), Addresses: []netip.Addr{testIP(1), testIP(2)}}}
+		e := FDBEntry{MAC: testMAC(0), Node: "n1", Segment: Segment(i)}
+		m.fdb[id] = map[packet.MAC]FDBEntry{e.MAC: e}
+		testnet.Must(t, b.SetNetwork(m.networks[id]), b.SetFDB(id, e))
+	}
+	compare(t, viewOf(b.Snapshot()), m.view())
+}
+
+func TestOnlyTheNetworksOwnExternalPortLeadsOutside(t *testing.T) {
+	id := NewPortID(1, 1)
+	for _, p := range []Port{{ID: id, Network: 1, External: true}, {ID: id, Network: 2, External: true}, {ID: id, Network: 1}} {
+		b, n := NewBuilder(), model.Network{ID: 1, Name: "red"}
+		n.External.Device = "eth1"
+		testnet.Must(t, b.SetNetwork(n), b.SetPort(p), b.SetHolder(1, Holder{Port: id}))
+		if local := b.Snapshot().Networks[1].Outside.Kind() == KindLocal; local != (p.Network == 1 && p.External) {
+			t.Errorf("port in network %d, external: %t: it gets the frames for outside hosts: %t", p.Network, p.External, local)
 		}
 	}
 }

@@ -3,13 +3,17 @@
 package ipam
 
 import (
+	"errors"
 	"net/netip"
 	"testing"
 	"time"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apisim"
 	"picot.dev/picot/k8s/client"
@@ -39,4 +43,63 @@ func TestReleaseKeepsAReservationThatAnEndpointBeginsToUse(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A request for a free and a taken address fails, and leaves no reservation of the free one behind.
+func TestAddressOfAnotherOwnerIsNeitherTakenNorReleased(t *testing.T) {
+	free, taken := netip.MustParseAddr("10.0.0.4"), netip.MustParseAddr("10.0.0.5")
+	for name, x := range map[string]struct {
+		change func(*v1alpha1.Neighbor)
+		want   error
+	}{
+		"other name":                       {func(n *v1alpha1.Neighbor) { n.Status.Endpoint.Name = "other" }, ErrTaken},
+		"other namespace":                  {func(n *v1alpha1.Neighbor) { n.Status.Endpoint.Namespace = "other" }, ErrTaken},
+		"reservation in another namespace": {func(n *v1alpha1.Neighbor) { n.Status.Endpoint.Namespace, n.Status.Reservation = "other", "pod" }, ErrTaken},
+		"virtual in another namespace":     {func(n *v1alpha1.Neighbor) { n.Status.Endpoint.Namespace, n.Status.Virtual = "other", true }, ErrTaken},
+		"earlier endpoint of this name":    {func(n *v1alpha1.Neighbor) { n.Status.Endpoint.UID = "earlier" }, ErrReleasing},
+		"outside host": {func(n *v1alpha1.Neighbor) {
+			n.Spec.Source, n.Status.Endpoint.Namespace = v1alpha1.SourceLearned, model.ExternalEndpoint("red").Namespace
+		}, ErrTaken},
+		"other node": {func(n *v1alpha1.Neighbor) { n.Status.ManagingNode = "other" }, nil},
+		"other network": {func(n *v1alpha1.Neighbor) {
+			n.Name, n.Spec.Network, n.Labels[v1alpha1.NetworkLabel] = model.NeighborName("blue", taken), "blue", "blue"
+		}, nil},
+	} {
+		apisim.Test(t, func(t *testing.T) {
+			api, endpoint := apisim.New(), types.NamespacedName{Namespace: "default", Name: "pod"}
+			c, err := client.New(api.Link().Config())
+			testnet.Must(t, err)
+			r := &request{Allocator: &Allocator{api: c, node: "node"}, pool: &Pool{network: "red"}, endpoint: endpoint}
+			held := r.reservation(taken)
+			x.change(held)
+			api.Put(held, &v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red"}, Spec: v1alpha1.NetworkSpec{ID: 1, Prefixes: []v1alpha1.Prefix{"10.0.0.0/24"}}})
+			check := func(call string, err, want error) {
+				if left := apisim.All[*v1alpha1.Neighbor](api); !errors.Is(err, want) || len(left) != 1 || left[0].ResourceVersion != held.ResourceVersion {
+					t.Errorf("%s: %s returned %v, want %v; it left %d Neighbors, want only the unchanged one", name, call, err, want, len(left))
+				}
+			}
+			check("Release", r.Release(t.Context(), "red", endpoint), nil)
+			if x.want != nil {
+				_, err = r.Allocate(t.Context(), "red", endpoint, []netip.Addr{free, taken})
+				check("Allocate", err, x.want)
+				check("ReserveVirtual", r.ReserveVirtual(t.Context(), "red", endpoint, []netip.Addr{free, taken}), ErrTaken)
+			}
+		})
+	}
+}
+
+func TestLearnedAddressIsClaimedOnlyIfItIsUnchanged(t *testing.T) {
+	apisim.Test(t, func(t *testing.T) {
+		api := apisim.New()
+		c, err := client.New(api.Link().Config())
+		testnet.Must(t, err)
+		r := &request{Allocator: &Allocator{api: c, node: "node"}, pool: &Pool{network: "red"}}
+		read := r.reservation(netip.MustParseAddr("10.0.0.5"))
+		read.Spec.Source = v1alpha1.SourceLearned
+		api.Put(read)
+		api.Put(read.DeepCopy())
+		if err := r.claim(t.Context(), read); !apierrors.IsConflict(err) {
+			t.Errorf("got %v, want a conflict", err)
+		}
+	})
 }

@@ -1,0 +1,45 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package agent
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"picot.dev/picot/agent/checkpoint"
+	"picot.dev/picot/agent/reconcile"
+	"picot.dev/picot/internal/control"
+	"picot.dev/picot/internal/lab/testnet"
+	cniapi "picot.dev/picot/k8s/cni/api"
+	cniserver "picot.dev/picot/k8s/cni/server"
+)
+
+func TestCleanupRemovesOnlyOwnFiles(t *testing.T) {
+	testnet.RequireRoot(t)
+	node, c := testnet.New(t, "node"), DefaultConfig()
+	c.NodeName, c.BPFFS, c.RunDir, c.StateDir = "n1", t.TempDir(), t.TempDir(), t.TempDir()
+	own := map[string]bool{filepath.Join(c.RunDir, "notes"): false, LastSettings(c.StateDir, "n2"): false, filepath.Join(c.BPFFS, "n2", "pin"): false}
+	for _, path := range []string{
+		c.ControlPath(), c.ownership().SocketPath(), checkpoint.Path(c.RunDir), filepath.Join(c.RunDir, ".checkpoint-1"),
+		reconcile.HoldersPath(c.RunDir), LastSettings(c.StateDir, "n1"), LastSettings(c.StateDir, "n1") + ".new",
+		filepath.Join(control.GatewayDir(c.RunDir), "state"), filepath.Join(cniapi.LeaseDir(c.RunDir), "red"), filepath.Join(cniserver.RecordDir(c.RunDir), "pod"),
+	} {
+		own[path] = true
+	}
+	for path := range own {
+		testnet.Must(t, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600))
+	}
+	claims := cniapi.ClaimsIn(c.RunDir)
+	_, err := claims.Take("tap0", "id")
+	testnet.Must(t, err)
+	own[claims.Path("tap0")] = true
+	for _, dryRun := range []bool{true, false} {
+		testnet.Must(t, node.Do(func() error { return Cleanup(c, dryRun, func(string) {}) }))
+		for path, ours := range own {
+			if _, err := os.Lstat(path); (err != nil) != (ours && !dryRun) {
+				t.Errorf("dry run: %t: %s exists: %t", dryRun, path, err == nil)
+			}
+		}
+	}
+}
