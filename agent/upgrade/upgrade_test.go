@@ -275,6 +275,9 @@ func TestSuccessorListensWhileTheOldAgentStillRuns(t *testing.T) {
 	}
 	old := &Owner{}
 	endOld := listen(old)
+	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
+		t.Errorf("other users may connect to the socket: %+v, %v", info, err)
+	}
 	if _, _, err := new(Owner).Listen(path); err == nil {
 		t.Error("another process took the socket of a running agent")
 	}

@@ -342,3 +342,45 @@ func learningStatusCounts(t *testing.T, b *learnBench) {
 		t.Errorf("moves %q, want %q", lines, want)
 	}
 }
+
+func TestNothingIsLearnedOnceAConditionEnds(t *testing.T) {
+	setEndpoint := func(e *model.Endpoint) func(*learnBench) {
+		return func(b *learnBench) {
+			b.OnDesired(model.Delta{Endpoints: map[model.EndpointKey]*model.Endpoint{benchEndpoint: e}}, map[string]bool{"red": true}, true)
+		}
+	}
+	for name, end := range map[string]func(*learnBench){
+		"the endpoint is deleted":         setEndpoint(nil),
+		"the endpoint is on another node": setEndpoint(&model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: benchEndpoint}, Network: "red", Node: "node2"}),
+		"the network is not listed":       func(b *learnBench) { b.red(false) },
+		"the node may not write":          func(b *learnBench) { b.MayWrite(false) },
+	} {
+		b := newLearnBench(t)
+		b.of = func(n int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, byte(n)}) }
+		b.oneHost()
+		b.want("at first", b.both("create", 7)...)
+		end(b)
+		b.all()
+		b.frame(8)
+		b.want(name)
+	}
+}
+
+// The feed replaces a queued state of a binding with a newer one, but must not move it before other news.
+func TestFeedKeepsStatesBehindAnswersAndRestores(t *testing.T) {
+	k := model.MACKey("red", packet.MAC{2, 0, 0, 0, 0, 7})
+	for _, between := range []model.Feedback{
+		{Kind: model.WriteDone, Key: k}, {Kind: model.ServerRestored}, {Kind: model.BindingStored, Key: model.MACKey("blue", k.MAC)},
+	} {
+		f, want := NewFeed(), 3
+		if between.Kind == model.BindingStored {
+			want = 2 // the news of another network stays, and the two states become one
+		}
+		f.Add(model.Feedback{Kind: model.BindingStored, Key: k})
+		f.Add(between)
+		f.Add(model.Feedback{Kind: model.BindingStored, Key: k})
+		if got := len(f.take()); got != want {
+			t.Errorf("%+v between two states: %d messages, want %d", between, got, want)
+		}
+	}
+}
