@@ -341,7 +341,7 @@ func (t *topologyReconciler) manage(br string) *managedBridge {
 	t.watchers.Go(func() {
 		for ctx.Err() == nil {
 			if err := d.driver.Watch(ctx, func(e bridge.Event) { t.handleEvent(br, d, e) }); err != nil && ctx.Err() == nil {
-				cfg.Log.Warn("the flow table is not watched", "bridge", br, "err", err)
+				cfg.Log.Warn("the flow table is not watched", "bridge", br, "error", err)
 			}
 			select {
 			case <-ctx.Done():

@@ -223,6 +223,6 @@ func (s *staticReconciler) ask(ctx context.Context, t topology.Group, vlan uint1
 	defer cancel()
 	if err := s.c.topology.newDriver(t.Bridge).Send(ctx, ofport(t.Source.OFPort), frames); err != nil {
 		// The topology reconciler reports a switch that does not answer, and the requests are repeated.
-		s.c.cfg.Log.Debug("cannot ask for the addresses of other nodes", "err", err)
+		s.c.cfg.Log.Debug("cannot ask for the addresses of other nodes", "error", err)
 	}
 }

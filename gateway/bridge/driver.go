@@ -208,14 +208,14 @@ func (d *Driver) logChanges(c Changes) {
 	d.known = slices.ContainsFunc(d.desired, flows.Steering)
 	if d.known && c.StoodDown != d.stoodDown {
 		if c.StoodDown {
-			d.opt.Log.Warn("another owner steers ARP and NDP on this bridge: standing down")
+			d.opt.Log.Warn("another program suppresses flooding on this bridge, so picot removes its flows")
 		} else {
-			d.opt.Log.Info("no other owner steers ARP and NDP any more: steering again")
+			d.opt.Log.Info("no other program suppresses flooding on this bridge any more, so picot installs its flows again")
 		}
 		d.stoodDown = c.StoodDown
 	}
 	if len(c.Held) > 0 && !c.Empty() {
-		d.opt.Log.Warn("flows left out, another owner holds their keys", "flows", len(c.Held), "first", c.Held[0].String())
+		d.opt.Log.Warn("flows not installed: another program has flows with the same match and priority", "flows", len(c.Held), "first", c.Held[0].String())
 	}
 }
 

@@ -43,7 +43,7 @@ type repairer struct {
 // connection that is silent for two minutes.
 func (r *repairer) keepAlive(ctx context.Context) {
 	if err := r.exchange(ctx, nil); err != nil {
-		r.d.opt.Log.Debug("no connection for repairs, trying again when one is needed", "err", err)
+		r.d.opt.Log.Debug("no connection for repairs, trying again when one is needed", "error", err)
 	}
 }
 

@@ -61,7 +61,7 @@ func (d *Driver) Watch(ctx context.Context, onChange func(Event)) error {
 		failures++
 		delay := backoff.Delay(failures)
 		if delay == backoffMin || delay == backoffMax {
-			d.opt.Log.Warn("not watching the flow table, trying again", "err", err)
+			d.opt.Log.Warn("not watching the flow table, trying again", "error", err)
 			onChange(Event{Err: err})
 		}
 		if !retry.Sleep(ctx, delay) {
