@@ -5,7 +5,7 @@ export GO
 # their compiled packages with the tests.
 NFPM = $(GO) run -modfile=scripts/tools/packages.mod github.com/goreleaser/nfpm/v2/cmd/nfpm
 HELM ?= $(GO) run -modfile=scripts/tools/packages.mod helm.sh/helm/v4/cmd/helm
-LINT = $(GO) run -modfile=scripts/tools/go.mod github.com/golangci/golangci-lint/v2/cmd/golangci-lint
+LINT ?= $(GO) run -modfile=scripts/tools/go.mod github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 
 .PHONY: build build-release build-amd64 build-arm64 image packages man chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos planted simulate soak fuzz demo demo-k8s lint generate check-generated check-reproducible check-vulnerabilities sbom bench bench-check bench-gateway bench-k8s cover clean apiserver ovn
 .PHONY: kubernetes downloads test-cluster-short test-srv6 check-format
@@ -27,10 +27,12 @@ needs-%:
 apiserver:
 	@scripts/build-apiserver >/dev/null
 
-# The other Kubernetes programs of test/lab/cluster, built once into the user's cache.
+# The other Kubernetes programs of test/lab/cluster, unless KUBERNETES_BIN names a directory that has them.
 kubernetes: apiserver
+ifndef KUBERNETES_BIN
 	@scripts/build-apiserver ./kube >/dev/null
 	@scripts/build-apiserver k8s.io/kubernetes/cmd/kubectl >/dev/null
+endif
 
 # The OVN of the tests, unpacked once into the user's cache.
 ovn:

@@ -40,7 +40,7 @@ done &
 until [ -s "$dir/admin.kubeconfig" ]; do sleep 0.2; done
 
 admin=("--kubeconfig=$dir/admin.kubeconfig" "--authentication-kubeconfig=$dir/admin.kubeconfig" "--authorization-kubeconfig=$dir/admin.kubeconfig" --leader-elect=false)
-(exec -a kube-controller-manager "$kube" "${admin[@]}" --service-account-private-key-file="$dir/data/service-account.key" \
+(exec -a kube-controller-manager "$kube/kube-controller-manager" "${admin[@]}" --service-account-private-key-file="$dir/data/service-account.key" \
 	--root-ca-file="$dir/data/ca.crt" --use-service-account-credentials=false) >"$dir/controller-manager.log" 2>&1 &
-(exec -a kube-scheduler "$kube" "${admin[@]}") >"$dir/scheduler.log" 2>&1 &
+(exec -a kube-scheduler "$kube/kube-scheduler" "${admin[@]}") >"$dir/scheduler.log" 2>&1 &
 wait

@@ -107,12 +107,12 @@ keep() {
 }
 containerd() { exec containerd; }
 kubelet() {
-	exec -a kubelet "$kube" --kubeconfig="$dir/../control/$node.kubeconfig" --config=/var/lib/kubelet/config.yaml \
+	exec -a kubelet "$kube/kubelet" --kubeconfig="$dir/../control/$node.kubeconfig" --config=/var/lib/kubelet/config.yaml \
 		--node-ip="$(cat "$dir/addresses")"
 }
 # The size of the connection table is the whole machine's, so it stays.
 kube-proxy() {
-	exec -a kube-proxy "$kube" --kubeconfig="$dir/../control/admin.kubeconfig" --proxy-mode=iptables --conntrack-max-per-core=0
+	exec -a kube-proxy "$kube/kube-proxy" --kubeconfig="$dir/../control/admin.kubeconfig" --proxy-mode=iptables --conntrack-max-per-core=0
 }
 
 keep containerd &
