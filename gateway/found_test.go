@@ -211,12 +211,14 @@ func TestLabVLANIsKeptWithoutTheAPI(t *testing.T) {
 	}
 	reachable("without picot")
 	r.run(Inputs{})
-	time.Sleep(2 * time.Second)
-	if f := r.ownFlows("br-ex"); f != "" {
-		t.Errorf("flows before the VLAN is known:\n%s", f)
-	}
-	if r.c.Ready() || !strings.Contains(fmt.Sprint(r.c.Health()), "VLAN") {
-		t.Errorf("ready %v, health %v: the missing VLAN is not reported", r.c.Ready(), r.c.Health())
+	r.until("the missing VLAN is reported", func() error {
+		if health := fmt.Sprint(r.c.Health()); !strings.Contains(health, "VLAN") {
+			return fmt.Errorf("health %s", health)
+		}
+		return nil
+	})
+	if f := r.ownFlows("br-ex"); f != "" || r.c.Ready() {
+		t.Errorf("ready %v before the VLAN is known, with the flows:\n%s", r.c.Ready(), f)
 	}
 	r.stop()
 
