@@ -319,9 +319,14 @@ func TestLabCleanupLeavesAllAsFound(t *testing.T) {
 			for _, after := range testnet.Size([]time.Duration{100 * time.Millisecond, -1}, []time.Duration{0, 100 * time.Millisecond, 300 * time.Millisecond, time.Second, -1}) {
 				r.run(in)
 				if after < 0 { // own mode is not ready alongside flows that flood, but installs its own
-					r.until("flows", func() error {
+					r.until("flows and rows", func() error {
 						if !r.c.topology.applied.Load() {
 							return fmt.Errorf("%v", r.c.Health())
+						}
+						if mode == flows.Overlay && gate {
+							if now := r.state(); now["NB"] == before["NB"] || now["SB"] == before["SB"] {
+								return errors.New("a database has no rows of picot yet")
+							}
 						}
 						return nil
 					})
