@@ -155,14 +155,6 @@ func objects(t *testing.T, manifest string) map[string]string {
 	return all
 }
 
-// The programs' packages that do not import Kubernetes compile for ARM.
-// They include the data path and all uses of unsafe.
-func TestDataPathCompilesForARM64(t *testing.T) {
-	run(t, "", `export GOARCH=arm64 CGO_ENABLED=0
-		go build $(go list -f '{{.ImportPath}} {{join .Deps " "}}' -deps ./cmd/picot ./cmd/picot-cni |
-			grep ^picot.dev/ | grep -v ' k8s.io/' | cut -d' ' -f1)`)
-}
-
 // The programs for ARM run, built as make image builds them.
 func TestARM64(t *testing.T) {
 	if !testnet.Long() {
