@@ -238,11 +238,11 @@ func TestSecondBridgeOfARouterIsLeftAlone(t *testing.T) {
 		egress   string
 		networks []string
 	}{
-		"the default network":           {"", []string{""}},
-		"all networks":                  {"", []string{"", "a", "u1"}},
-		"a network of the main bridge":  {"", []string{"a"}},
-		"mapped, a network of uplinks":  {"br-ex2", []string{"u1"}},
-		"a router that nobody knows of": {"", []string{"x"}},
+		"the default network":          {"", []string{""}},
+		"all networks":                 {"", []string{"", "a", "u1"}},
+		"a network of the main bridge": {"", []string{"a"}},
+		"mapped, a network of uplinks": {"br-ex2", []string{"u1"}},
+		"an unknown router":            {"", []string{"x"}},
 	} {
 		second := Bridge{Name: "br-ex2"}
 		for i, n := range c.networks {

@@ -27,7 +27,7 @@ import (
 	"picot.dev/picot/k8s/leader/reclaim"
 )
 
-// garbageCandidates returns objects that the elected agent may consider for deletion. Each name says how the
+// garbageCandidates returns objects that the elected agent may consider for deletion. Each name shows how the
 // object differs from the others.
 func garbageCandidates() []apisim.Object {
 	const static, learned = v1alpha1.SourceStatic, v1alpha1.SourceLearned
