@@ -32,7 +32,7 @@ spec:
     metadata:
       labels: {router: office}
       annotations:
-        picot.dev/networks: office # with Multus: k8s.v1.cni.cncf.io/networks
+        picot.dev/networks: office # with Multus, see masquerade-multus.yaml
         picot.dev/next-hop-for: "0.0.0.0/0,::/0"
         picot.dev/router: "true"
     spec:

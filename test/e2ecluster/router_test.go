@@ -56,8 +56,7 @@ func TestRouter(t *testing.T) {
 		k.binding = "managedTap"
 		s := c.startSite(t)
 		c.run(t, `sed 's|picot.dev/networks:|k8s.v1.cni.cncf.io/networks:|' `+routerExample+` | kubectl apply -f -
-			`+inRouters+`apply -f - <<<'{"apiVersion": "k8s.cni.cncf.io/v1", "kind": "NetworkAttachmentDefinition", "metadata": {"name": "office"},
-				"spec": {"config": "{\"cniVersion\": \"1.0.0\", \"name\": \"office\", \"type\": \"picot\", \"network\": \"office\"}"}}'
+			kubectl apply -f examples/masquerade-multus.yaml
 			sed 's/"network": "machines"/"network": "office"/' examples/virtual-machine.yaml | kubectl apply -f -`)
 		t.Cleanup(func() {
 			c.try("kubectl delete virtualmachineinstances --all; kubectl delete -f examples/virtual-machine.yaml")

@@ -1,0 +1,30 @@
+# Two nodes without Kubernetes, and a VM on each: see docs/operations.md, which also shows how to add
+# the Secret. Start each VM with its tap device and its endpoint's MAC. It gets its address by DHCP.
+apiVersion: picot.dev/v1alpha1
+kind: Network
+metadata: {name: red}
+spec:
+  id: 100
+  prefixes: [10.0.0.0/24]
+  mtu: 1386 # fits every transport on an underlay of 1500
+  portSecurity: mac+ip
+---
+apiVersion: picot.dev/v1alpha1
+kind: SRv6Node
+metadata: {name: node1}
+spec: {locator: "fd70:6963:6f74:1::/64", addresses: [192.0.2.1]} # the node's own address
+---
+apiVersion: picot.dev/v1alpha1
+kind: SRv6Node
+metadata: {name: node2}
+spec: {locator: "fd70:6963:6f74:2::/64", addresses: [192.0.2.2]}
+---
+apiVersion: picot.dev/v1alpha1
+kind: NetworkEndpoint
+metadata: {name: vm1}
+spec: {network: red, nodeName: node1, interface: tap-vm1, mac: "02:00:00:00:00:01", addresses: [10.0.0.11]}
+---
+apiVersion: picot.dev/v1alpha1
+kind: NetworkEndpoint
+metadata: {name: vm2}
+spec: {network: red, nodeName: node2, interface: tap-vm2, mac: "02:00:00:00:00:02", addresses: [10.0.0.12]}
