@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"unicode/utf8"
@@ -64,18 +65,34 @@ func TestDocumentsNameExistingTests(t *testing.T) {
 	}
 }
 
-// Pages and folders get renamed; the links to them must follow.
-func TestLinksLeadToFiles(t *testing.T) {
-	link := regexp.MustCompile(`\]\(([^):#]+)(#[^)]*)?\)`) // without a colon, so no URL
+// Pages, folders and headings get renamed; the links to them must follow.
+func TestLinksLeadToFilesAndHeadings(t *testing.T) {
+	link := regexp.MustCompile(`\]\(([^):#]*)(?:#([^)]*))?\)`) // without a colon, so no URL
 	for _, path := range tracked(t) {
 		if filepath.Ext(path) != ".md" {
 			continue
 		}
 		page, _ := os.ReadFile(filepath.Join(root(), path))
 		for _, m := range link.FindAllStringSubmatch(string(page), -1) {
-			if _, err := os.Stat(filepath.Join(root(), filepath.Dir(path), m[1])); err != nil {
+			target, anchor := filepath.Join(root(), filepath.Dir(path), m[1]), m[2]
+			if m[1] == "" {
+				target = filepath.Join(root(), path)
+			}
+			if _, err := os.Stat(target); err != nil {
 				t.Errorf("%s links to %s, which does not exist", path, m[1])
+			} else if anchor != "" && !slices.Contains(anchors(target), anchor) {
+				t.Errorf("%s links to %s#%s, but that page has no such heading", path, m[1], anchor)
 			}
 		}
 	}
+}
+
+// anchors returns the names that GitHub gives to the headings of a Markdown file.
+func anchors(path string) (names []string) {
+	page, _ := os.ReadFile(path)
+	punctuation := regexp.MustCompile(`[^\pL\pN_ -]`)
+	for _, m := range regexp.MustCompile(`(?m)^#+ (.+)$`).FindAllStringSubmatch(string(page), -1) {
+		names = append(names, strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-"))
+	}
+	return names
 }
