@@ -12,7 +12,6 @@ import (
 
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/fastpath/srv6"
-	"picot.dev/picot/fastpath/udp"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
@@ -20,7 +19,7 @@ import (
 )
 
 // These functions select the probes that the underlay loses.
-func probeByUDP(frame []byte) bool  { return packet.MAC(frame[:6]) == udp.MAC }
+func probeByUDP(frame []byte) bool  { return packet.MAC(frame[:6]) == srv6.UDPMAC }
 func nativeProbe(frame []byte) bool { return !probeByUDP(frame) }
 func nextHeader143(frame []byte) bool {
 	return nativeProbe(frame) && packet.IPv6(frame[packet.EthernetLen:]).NextHeader() == packet.ProtoEthernet

@@ -37,7 +37,7 @@ type udpPeer struct {
 func useUDP(t testing.TB, e *Engine, n *Node) *udpPeer {
 	t.Helper()
 	p := &udpPeer{t: t, ns: testnet.New(t, "udp")}
-	encap, err := srv6.NewEncap(srv6.EncapConfig{SrcMAC: udp.MAC, DstMAC: udp.MAC, Source: SelfLocator, Dest: OtherLocator, Function: srv6.DefaultFunction})
+	encap, err := srv6.NewEncap(srv6.EncapConfig{SrcMAC: srv6.UDPMAC, DstMAC: srv6.UDPMAC, Source: SelfLocator, Dest: OtherLocator, Function: srv6.DefaultFunction})
 	n.Must(err)
 	p.node = table.Node{
 		Name: "node2", Locator: OtherLocator, Alive: true, UDP: netip.MustParseAddrPort("127.0.0.1:5000"),

@@ -9,7 +9,6 @@ import (
 	"picot.dev/picot/agent/linkmon"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
-	"picot.dev/picot/fastpath/udp"
 	"picot.dev/picot/internal/model"
 )
 
@@ -19,7 +18,7 @@ func TestPortsThatAreTooLargeForUDPAreReported(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	encap, err := srv6.NewEncap(srv6.EncapConfig{SrcMAC: udp.MAC, DstMAC: udp.MAC, Source: locator, Dest: locator, Function: srv6.DefaultFunction})
+	encap, err := srv6.NewEncap(srv6.EncapConfig{SrcMAC: srv6.UDPMAC, DstMAC: srv6.UDPMAC, Source: locator, Dest: locator, Function: srv6.DefaultFunction})
 	if err != nil {
 		t.Fatal(err)
 	}

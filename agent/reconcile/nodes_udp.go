@@ -13,7 +13,6 @@ import (
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
-	"picot.dev/picot/fastpath/udp"
 	"picot.dev/picot/internal/model"
 )
 
@@ -138,7 +137,7 @@ func (n *nodes) udpHop(node *model.Node, p *plan, hasNative bool) (_ []table.Nex
 	if mtu <= model.SRv6Overhead {
 		return nil, netip.AddrPort{}, fmt.Sprintf("the route to %s has an MTU of only %d", a.Addr(), a.path.MTU)
 	}
-	e, err := n.encap(node, srv6.EncapConfig{SrcMAC: udp.MAC, DstMAC: udp.MAC})
+	e, err := n.encap(node, srv6.EncapConfig{SrcMAC: srv6.UDPMAC, DstMAC: srv6.UDPMAC})
 	if err != nil {
 		return nil, netip.AddrPort{}, err.Error()
 	}

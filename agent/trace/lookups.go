@@ -9,7 +9,6 @@ import (
 	"picot.dev/picot/arpnd"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
-	"picot.dev/picot/fastpath/udp"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/model"
@@ -197,7 +196,7 @@ func (x *run) explainPath(t table.Target) {
 		}
 		for _, h := range v.NextHops {
 			_, mac := h.Encap.MACs()
-			if mac == udp.MAC {
+			if mac == srv6.UDPMAC {
 				more := model.UDPOverhead(v.UDP.Addr())
 				x.step("path", "%s via UDP to %s, MTU %d, outer headers of %d bytes", v.Name, v.UDP, h.MTU+more, h.Encap.Overhead()-packet.EthernetLen+more)
 				continue

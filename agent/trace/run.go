@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"picot.dev/picot/fastpath/observe"
+	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
-	"picot.dev/picot/fastpath/udp"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/model"
@@ -274,7 +274,7 @@ func (x *run) remote() *Out {
 			out.MTU = min(out.MTU, v.PathMTU)
 		}
 		out.Transport, out.TransportReason = string(model.Native), x.node.TransportReasons[v.Name]
-		if packet.MAC(b[0:6]) == udp.MAC {
+		if packet.MAC(b[0:6]) == srv6.UDPMAC {
 			out.Transport, o.NextHop = string(model.UDP), ""
 			out.UDP = &UDP{To: v.UDP.String(), Length: o.Length + model.UDPOverhead(v.UDP.Addr())}
 		}

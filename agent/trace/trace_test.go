@@ -18,7 +18,6 @@ import (
 
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
-	"picot.dev/picot/fastpath/udp"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
@@ -300,7 +299,7 @@ func TestUnknownDestinationIsAVerdict(t *testing.T) {
 func TestTraceShowsTheUDPTransport(t *testing.T) {
 	n := testNode(t, func(b *table.Builder) {
 		node2 := locator(t, "2001:db8:0:2::/64")
-		e, err := srv6.NewEncap(srv6.EncapConfig{SrcMAC: udp.MAC, DstMAC: udp.MAC, Source: locator(t, "2001:db8:0:1::/64"), Dest: node2, Function: srv6.DefaultFunction})
+		e, err := srv6.NewEncap(srv6.EncapConfig{SrcMAC: srv6.UDPMAC, DstMAC: srv6.UDPMAC, Source: locator(t, "2001:db8:0:1::/64"), Dest: node2, Function: srv6.DefaultFunction})
 		testnet.Must(t, err)
 		testnet.Must(t, b.SetNode(table.Node{
 			Name: "node2", Locator: node2, Alive: true, UDP: netip.MustParseAddrPort("192.0.2.2:4754"), NextHops: []table.NextHop{{Uplink: 1, Encap: e, MTU: 1460}},

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"picot.dev/picot/diag/reach"
+	"picot.dev/picot/internal/control/status"
 )
 
 // reachCommand returns the hidden command that runs in the pods of "kubectl picot connectivity test".
@@ -22,7 +23,7 @@ func reachCommand() *cobra.Command {
 			if len(args)+len(isolated) == 0 {
 				return reach.Serve(cmd.Context())
 			}
-			results := []reach.Result{}
+			results := []status.Reach{}
 			for i, s := range append(args, isolated...) {
 				a, err := netip.ParseAddr(s)
 				if err != nil {

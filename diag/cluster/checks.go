@@ -19,7 +19,6 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"picot.dev/picot/diag/reach"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
@@ -111,7 +110,7 @@ func (t *connectivity) between(ctx context.Context, from, to, other *testPod) (c
 		}
 	}
 	t.progress("checking %s to %s ...", from.node, to.node)
-	var results []reach.Result
+	var results []status.Reach
 	out, err := t.cluster.run(ctx, agent{node: from.node, namespace: t.name, pod: from.name}, args...)
 	if err == nil {
 		err = json.Unmarshal(out, &results)
@@ -119,7 +118,7 @@ func (t *connectivity) between(ctx context.Context, from, to, other *testPod) (c
 	if err != nil {
 		return []check{{from: from.node, to: to.node, name: "start", problem: err.Error(), cause: t.onNode(ctx, from.node)}}
 	}
-	if i := slices.IndexFunc(results, func(r reach.Result) bool { return r.Error != "" }); i >= 0 {
+	if i := slices.IndexFunc(results, func(r status.Reach) bool { return r.Error != "" }); i >= 0 {
 		t.progress("%s to %s: %s of %s failed: %s; looking for the cause ...", from.node, to.node, results[i].Check, results[i].Address, results[i].Error)
 	} else {
 		t.progress("%s to %s: ok", from.node, to.node)
@@ -131,7 +130,7 @@ func (t *connectivity) between(ctx context.Context, from, to, other *testPod) (c
 			c.family = "IPv4"
 		}
 		switch {
-		case r.Check == reach.Isolation:
+		case r.Check == status.IsolationCheck:
 			if c.to, c.transport = other.node, ""; r.Error != "" {
 				c.cause = "two networks are not kept apart, or the pod cannot send: check their IDs with kubectl get networks, and report it with kubectl picot sysdump"
 			}
@@ -160,7 +159,7 @@ const probesWithin = 20 * time.Second
 
 // The method why returns the likely cause of a failed connectivity check. It combines traces of the test
 // packet and its reply, the results of the agents' probes, and the agents' drop counters.
-func (t *connectivity) why(ctx context.Context, from, to *testPod, r reach.Result) string {
+func (t *connectivity) why(ctx context.Context, from, to *testPod, r status.Reach) string {
 	var extra []string
 	switch r.Check {
 	case "tcp", "udp":

@@ -17,21 +17,10 @@ import (
 	"time"
 
 	"picot.dev/picot/diag/ping"
+	"picot.dev/picot/internal/control/status"
 )
 
 const port = 4646
-
-// Isolation is the name of the check that [Isolated] performs.
-const Isolation = "isolation"
-
-// Result is the outcome of one check against one address.
-type Result struct {
-	Address netip.Addr `json:"address"`
-	Check   string     `json:"check"`
-	Detail  string     `json:"detail,omitempty"`
-	Error   string     `json:"error,omitempty"` // the reason why the check failed; empty if the check succeeded
-	Lossy   bool       `json:"lossy,omitempty"` // true if the check failed although some of its packets arrived
-}
 
 var errLost = errors.New("packets were lost")
 
@@ -94,13 +83,13 @@ const (
 
 // Try checks an address with ping, TCP, UDP and MTU-sized packets. If no ping is answered, Try skips the
 // other checks, because they would only time out.
-func Try(ctx context.Context, to netip.Addr) []Result {
-	var all []Result
+func Try(ctx context.Context, to netip.Addr) []status.Reach {
+	var all []status.Reach
 	for _, c := range []struct {
 		name string
 		run  func(context.Context, netip.Addr) (string, error)
 	}{{"ping", tryPing}, {"tcp", tryTCP}, {"udp", tryUDP}, {"mtu", tryMTU}} {
-		r := Result{Address: to, Check: c.name}
+		r := status.Reach{Address: to, Check: c.name}
 		var err error
 		if r.Detail, err = c.run(ctx, to); err != nil {
 			r.Error, r.Lossy = err.Error(), errors.Is(err, errLost)
@@ -114,8 +103,8 @@ func Try(ctx context.Context, to netip.Addr) []Result {
 }
 
 // Isolated checks that nothing answers at an address.
-func Isolated(ctx context.Context, to netip.Addr) Result {
-	r := Result{Address: to, Check: Isolation}
+func Isolated(ctx context.Context, to netip.Addr) status.Reach {
+	r := status.Reach{Address: to, Check: status.IsolationCheck}
 	if got, _, err := echoes(ctx, to, 2, 0); err != nil {
 		r.Error = err.Error()
 	} else if got > 0 {

@@ -22,6 +22,10 @@ const (
 	fixedEntropy = 1
 )
 
+// UDPMAC is the source and destination of the Ethernet header that a packet of the UDP transport has inside the
+// agent. That header is never sent. It lets the workers treat the packet like a frame of any other uplink.
+var UDPMAC = packet.MAC{0x02, 0, 0, 'u', 'd', 'p'}
+
 // ErrEncap is wrapped by every error of [NewEncap].
 var ErrEncap = errors.New("cannot encapsulate")
 

@@ -5,12 +5,9 @@ package udp
 import (
 	"encoding/binary"
 
+	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/internal/packet"
 )
-
-// MAC is the source and destination of the Ethernet header that a packet of the UDP transport has inside the
-// agent. That header is never sent. It lets the workers treat the packet like a frame of any other uplink.
-var MAC = packet.MAC{0x02, 0, 0, 'u', 'd', 'p'}
 
 const (
 	// HeaderLen is the length in bytes of the GRE header before the SRv6 packet.
@@ -31,7 +28,7 @@ func Header(secret uint64) (h [HeaderLen]byte) {
 // of the GRE header with one of the secrets, and at least an IPv6 header. A secret of 0 matches nothing.
 //
 // Parse compares all 64 bits at once, so its duration does not reveal how much of a guess is right.
-func Parse(payload []byte, secrets [2]uint64) (srv6 []byte, ok bool) {
+func Parse(payload []byte, secrets [2]uint64) (inner []byte, ok bool) {
 	if len(payload) < HeaderLen+packet.IPv6Len || binary.BigEndian.Uint32(payload) != GREStart {
 		return nil, false
 	}
@@ -47,12 +44,12 @@ func Parse(payload []byte, secrets [2]uint64) (srv6 []byte, ok bool) {
 //
 // The SRv6 header gets the ECN field of that IP header. When the worker removes the SRv6 header, it merges this
 // field into the workload's packet (RFC 6040 section 4.2), so that congestion marks reach the workload.
-func PutFrame(frame, srv6 []byte, tos byte) {
-	copy(frame, MAC[:])
-	copy(frame[6:], MAC[:])
+func PutFrame(frame, inner []byte, tos byte) {
+	copy(frame, srv6.UDPMAC[:])
+	copy(frame[6:], srv6.UDPMAC[:])
 	binary.BigEndian.PutUint16(frame[12:], packet.EtherTypeIPv6)
 	ip := frame[packet.EthernetLen:]
-	copy(ip, srv6)
+	copy(ip, inner)
 	if ecn := tos & 3; ecn != 0 {
 		ip[1] = ip[1]&^0x30 | ecn<<4
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/gopacket/gopacket"
 	"github.com/gopacket/gopacket/layers"
 
+	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/udp"
 	"picot.dev/picot/internal/model"
 )
@@ -70,10 +71,10 @@ func TestParseAcceptsOnlyTheSecrets(t *testing.T) {
 }
 
 func TestFrameGetsECNButNotDSCPOfTheUDPPacket(t *testing.T) {
-	for _, c := range []struct{ srv6, outer, want byte }{{0xba, 0x03, 0xbb}, {0xba, 0x00, 0xba}, {0x00, 0xff, 0x03}, {0x02, 0x01, 0x01}} {
+	for _, c := range []struct{ inner, outer, want byte }{{0xba, 0x03, 0xbb}, {0xba, 0x00, 0xba}, {0x00, 0xff, 0x03}, {0x02, 0x01, 0x01}} {
 		frame := make([]byte, 14+60)
-		udp.PutFrame(frame, srv6Packet(60, c.srv6, 1, 7), c.outer)
-		if want := slices.Concat(udp.MAC[:], udp.MAC[:], []byte{0x86, 0xdd}, srv6Packet(60, c.want, 1, 7)); !bytes.Equal(frame, want) {
+		udp.PutFrame(frame, srv6Packet(60, c.inner, 1, 7), c.outer)
+		if want := slices.Concat(srv6.UDPMAC[:], srv6.UDPMAC[:], []byte{0x86, 0xdd}, srv6Packet(60, c.want, 1, 7)); !bytes.Equal(frame, want) {
 			t.Errorf("%+v: %x", c, frame)
 		}
 	}

@@ -105,6 +105,11 @@ var rules = []rule{
 	{name: "the node's binary holds no benchmarks and no peers", from: []string{"cmd/picot"}, to: append(ours("bench"), "github.com/asavie")},
 	{name: "the walk knows no sockets", from: []string{"fastpath/walk"}, to: ours("xsk")},
 	{name: "the agent runs no code of the OVN gateway", from: []string{"agent"}, to: append(ours("gateway"), "github.com/ovn-kubernetes")},
+	{
+		name: "the kubectl plugin also builds for macOS and Windows",
+		from: []string{"cmd/kubectl-picot"},
+		to:   append(ours("xsk", "diag/ping", "internal/netns", "internal/netdev"), "github.com/vishvananda", "github.com/cilium"),
+	},
 }
 
 // under says whether path is one of the prefixes or below one.
