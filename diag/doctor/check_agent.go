@@ -2,7 +2,10 @@
 
 package doctor
 
-import "strings"
+import (
+	"cmp"
+	"strings"
+)
 
 func agentChecks(c *Config, f *Facts) []Check {
 	a, g := subject{"agent", ""}, &f.Agent
@@ -33,7 +36,7 @@ func agentChecks(c *Config, f *Facts) []Check {
 	}
 	s := &g.Status
 	if !s.Ready {
-		out = append(out, a.fail("ready", "fix what it waits for; picot show status shows progress", "not ready, waits for: %s", orNone(s.Waiting)))
+		out = append(out, a.fail("ready", "fix what it waits for; picot show status shows progress", "not ready, waits for: %s", cmp.Or(strings.Join(s.Waiting, "; "), "unknown")))
 	} else {
 		out = append(out, a.ok("ready", "ready, %d ports, %d uplinks, %d nodes", len(s.Ports), len(s.Uplinks), len(s.Nodes)))
 	}
@@ -58,13 +61,6 @@ func agentChecks(c *Config, f *Facts) []Check {
 		return append(out, a.none("leftovers", "the pins in %s do not belong to the agent at %s", c.PinDir(), c.RunDir))
 	}
 	return append(out, leftoverCheck(a, f))
-}
-
-func orNone(list []string) string {
-	if len(list) == 0 {
-		return "unknown"
-	}
-	return strings.Join(list, "; ")
 }
 
 func nodeCheck(a subject, c *Config, g *Agent) Check {

@@ -117,11 +117,8 @@ func workloadUse(a subject, d *Device) Check {
 
 // namedUplinks returns a failure for each endpoint whose device is an uplink.
 func namedUplinks(c *Config, f *Facts) (out []Check) {
-	if f.Desired == nil {
-		return nil
-	}
-	for key, e := range f.Desired.State.Endpoints {
-		if e.Node == c.Node && slices.Contains(c.Uplinks, e.Interface) {
+	for _, e := range f.Desired.endpointsOn(c.Node) {
+		if key := e.EndpointKey; slices.Contains(c.Uplinks, e.Interface) {
 			out = append(out, subject{"device", e.Interface}.fail("use", "correct spec.interface of NetworkEndpoint "+key.String()+": "+device.WorkloadRemedy,
 				"NetworkEndpoint %s uses it, but it is an uplink", key))
 		}
@@ -301,10 +298,7 @@ func nativeXDP(a subject, c *Config, d *Device) Check {
 const maxUplinkQueues = 64
 
 func queueChecks(a subject, c *Config, f *Facts, d *Device) []Check {
-	n := d.Queues
-	if n == 0 {
-		n = d.RXQueues
-	}
+	n := cmp.Or(d.Queues, d.RXQueues)
 	if !d.uplink {
 		return []Check{workloadQueues(a, f, d, n)}
 	}

@@ -108,7 +108,7 @@ func seg6Check(a subject, f *Facts) Check {
 				return a.fail("seg6", "sysctl -w net.ipv6.conf.all.seg6_enabled=1", "the path to node %s passes %s of this host, but the kernel drops packets with a segment list: net.ipv6.conf.all.seg6_enabled is 0", n.Name, via)
 			}
 			for name, d := range f.Devices {
-				if d.Exists && !d.Seg6 && uplinkOf(f, name) {
+				if d.Exists && !d.Seg6 && d.uplink {
 					return a.fail("seg6", "sysctl -w "+deviceSysctl(name, "seg6_enabled")+"=1", "the path to node %s passes %s of this host, but %s is 0", n.Name, via, deviceSysctl(name, "seg6_enabled"))
 				}
 			}
@@ -123,8 +123,6 @@ func seg6Check(a subject, f *Facts) Check {
 func deviceSysctl(device, knob string) string {
 	return "net.ipv6.conf." + strings.ReplaceAll(device, ".", "/") + "." + knob
 }
-
-func uplinkOf(f *Facts, name string) bool { return f.Devices[name].uplink }
 
 func memlockCheck(a subject, c *Config, h *Host) Check {
 	p := &h.Process

@@ -3,6 +3,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -50,7 +51,7 @@ func objectChecks(c *Config, f *Facts) []Check {
 	switch {
 	case mine >= 0:
 		t := w.Problems[mine]
-		out = append(out, a.fail("own", or(t.Remedy, "give each node a locator of its own"), "%s", t.Text))
+		out = append(out, a.fail("own", cmp.Or(t.Remedy, "give each node a locator of its own"), "%s", t.Text))
 	case !known:
 		out = append(out, a.fail("own", "add an SRv6Node "+c.Node+" with this node's locator, or correct --node-name", "SRv6Node %s does not exist", c.Node))
 	case f.Agent.Runs && f.Agent.Status.Locator != "" && f.Agent.Status.Locator != self.Locator.String():
@@ -65,17 +66,10 @@ func objectChecks(c *Config, f *Facts) []Check {
 			t.Text = "rejected: " + t.Text
 		}
 		if i != mine {
-			out = append(out, subject{"locator", t.Object.String()}.warn("object", or(t.Remedy, "correct the object"), "%s", t.Text))
+			out = append(out, subject{"locator", t.Object.String()}.warn("object", cmp.Or(t.Remedy, "correct the object"), "%s", t.Text))
 		}
 	}
 	return out
-}
-
-func or(a, b string) string {
-	if a != "" {
-		return a
-	}
-	return b
 }
 
 // hostInLocator fails if the host has an address inside the node's locator, because picot receives all

@@ -51,11 +51,8 @@ func maxOverhead(c *Config, w *Desired) (bytes int, text string) {
 // localNetworks returns the networks that have endpoints on this node.
 func localNetworks(c *Config, w *Desired) map[string]model.Network {
 	out := map[string]model.Network{}
-	if w == nil {
-		return out
-	}
-	for _, e := range w.State.Endpoints {
-		if n, ok := w.State.Networks[e.Network]; ok && e.Node == c.Node {
+	for _, e := range w.endpointsOn(c.Node) {
+		if n, ok := w.State.Networks[e.Network]; ok {
 			out[n.Name] = n
 		}
 	}
@@ -118,7 +115,7 @@ func mtuChecks(c *Config, f *Facts, t *transports) []Check {
 			}
 		}
 	}
-	return slices.Concat(out, t.udpMTU(), workloadMTUs(f, limit))
+	return slices.Concat(out, t.udpMTU(), workloadMTUs(c, f, limit))
 }
 
 // pathLimit describes which packets a path to other nodes carries.
@@ -178,28 +175,21 @@ func uplinkMTU(c *Config, f *Facts, d *Device, head int, text string) Check {
 	return a.ok("uplink", "%d; needed: %s", d.MTU, sum)
 }
 
-// workloadMTU returns the MTU of the workload behind a device, given the device's own MTU.
-func workloadMTU(f *Facts, device string, mtu int) int {
-	if f.Desired != nil {
-		for _, e := range f.Desired.State.Endpoints {
-			if e.Interface == device && e.MTU != 0 {
-				return e.MTUBehind(mtu)
-			}
-		}
-	}
-	return mtu
-}
-
 // workloadMTUs warns of each workload device whose MTU is too large for the narrowest path in use. The pod on
 // such a device gets an ICMP error for each packet that is too long.
-func workloadMTUs(f *Facts, l pathLimit) []Check {
+func workloadMTUs(c *Config, f *Facts, l pathLimit) []Check {
 	var out []Check
+	endpoints := f.Desired.endpointsOn(c.Node)
 	for _, name := range slices.Sorted(maps.Keys(f.Devices)) {
 		d := f.Devices[name]
 		if d.uplink || !d.Exists || l.mtu == 0 {
 			continue
 		}
-		d.MTU = workloadMTU(f, name, d.MTU)
+		for _, e := range endpoints {
+			if e.Interface == name {
+				d.MTU = e.MTUBehind(d.MTU)
+			}
+		}
 		a, outer := subject{"mtu", name}, d.MTU+l.overhead
 		if outer > l.mtu {
 			out = append(out, a.warn("workload", fmt.Sprintf("ip link set dev %s mtu %d, at both ends; or raise the MTU of the underlay to %d", name, l.maxPacket(), outer),

@@ -3,6 +3,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -37,18 +38,16 @@ func findTransports(c *Config, f *Facts, checks []Check) *transports {
 	if c.Transport == model.UDP {
 		t.noNative = "the transport is set to udp"
 	}
-	for _, u := range f.Agent.Status.Uplinks {
-		if len(f.Agent.Status.Uplinks) == 1 {
-			t.noNative = or(t.noNative, u.Idle)
-		}
+	if uplinks := f.Agent.Status.Uplinks; len(uplinks) == 1 {
+		t.noNative = cmp.Or(t.noNative, uplinks[0].Idle)
 	}
 	for _, x := range checks {
 		switch {
 		case x.Outcome != Fail:
 		case t.aboutNative(x):
-			t.noNative = or(t.noNative, strings.TrimPrefix(x.Object+": ", ": ")+x.Found)
+			t.noNative = cmp.Or(t.noNative, strings.TrimPrefix(x.Object+": ", ": ")+x.Found)
 		case aboutNativePath(x):
-			t.noNativeTo[x.Object] = or(t.noNativeTo[x.Object], x.Check+": "+x.Found)
+			t.noNativeTo[x.Object] = cmp.Or(t.noNativeTo[x.Object], x.Check+": "+x.Found)
 		}
 	}
 	t.onlyUDP = c.Transport == model.UDP || t.udpServesAll() && (t.noNative != "" || f.Agent.Runs && len(t.status) > 0)
@@ -114,7 +113,7 @@ func (t *transports) excuse(checks []Check) []Check {
 		unneeded := t.onlyUDP && (t.aboutNative(x) || aboutNativePath(x)) || aboutNativePath(x) && t.needsUDP(x.Object)
 		if unneeded && (x.Outcome == Fail || x.Outcome == Warn) {
 			checks[i] = subject{x.Part, x.Object}.none(x.Check, "only native SRv6 needs this: %s", x.Found)
-		} else if off := or(t.f.UDP.Off, t.f.UDP.Routes[x.Object].Off); x.Outcome == Fail && off != "" && t.c.Transport == model.Auto && (t.aboutNative(x) || aboutNativePath(x)) {
+		} else if off := cmp.Or(t.f.UDP.Off, t.f.UDP.Routes[x.Object].Off); x.Outcome == Fail && off != "" && t.c.Transport == model.Auto && (t.aboutNative(x) || aboutNativePath(x)) {
 			checks[i].Remedy += "; or use the UDP transport, which is off: " + off
 		}
 	}
@@ -163,7 +162,7 @@ func (t *transports) portCheck(a subject) Check {
 	}
 	switch {
 	case f.Agent.Runs && (f.Agent.Status.UDP == nil || closed != "" && f.Desired == nil):
-		return a.none("udp", "not used: %s", or(closed, "the agent has no UDP sockets"))
+		return a.none("udp", "not used: %s", cmp.Or(closed, "the agent has no UDP sockets"))
 	case f.Agent.Runs && closed != "":
 		return report("udp", "follow the text; picot show status shows whether the problem is gone", "%s", closed)
 	case f.Agent.Runs:

@@ -3,7 +3,6 @@
 package doctor
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -18,7 +17,6 @@ import (
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/agent/upgrade"
 	"picot.dev/picot/internal/control"
-	"picot.dev/picot/internal/model"
 )
 
 // NewConfig validates the agent settings a, and returns doctor's configuration for them. The function "given"
@@ -48,20 +46,17 @@ func NewConfig(ctx context.Context, a agent.Config, workloads []string, given fu
 	// Do not look for leftovers in the agent's state directory, because its files are meant to outlive the
 	// agent.
 	a.StateDir = ""
-	c.Probes = AgentProbes{
-		Capabilities: agent.CheckCapabilities, RunDir: agent.TryRunDir,
-		Leftovers: func(report func(string)) error {
-			err := agent.Cleanup(a, true, report)
-			if errors.Is(err, upgrade.ErrRuns) {
-				return fmt.Errorf("%w: %w", ErrElsewhere, err)
-			}
-			return err
-		},
+	c.leftovers = func(report func(string)) error {
+		err := agent.Cleanup(a, true, report)
+		if errors.Is(err, upgrade.ErrRuns) {
+			return fmt.Errorf("%w: %w", ErrElsewhere, err)
+		}
+		return err
 	}
 	// If no running agent has reported its workers, find out where an agent in this process would put them.
 	if c.Workers == 0 {
 		c.setPlacement(a.PlaceWorkers())
-		c.Probes.CPUs = agent.TryCPUs
+		c.tryCPUs = true
 	}
 	return c, nil
 }
@@ -114,10 +109,10 @@ func (c *Config) useAgentSettings(ctx context.Context, a *agent.Config, given fu
 		a.Function = s.Function
 	}
 	if !given("transport") {
-		a.Transport = cmp.Or(s.Transport, model.Native) // an agent that reports no transport has only the native one
+		a.Transport = s.Transport
 	}
 	if !given("udp-port") {
-		a.UDPPort = cmp.Or(s.UDPPort, a.UDPPort)
+		a.UDPPort = s.UDPPort
 	}
 	if a.Owner == routes.DefaultOwner() {
 		a.Owner = s.Owner
@@ -146,7 +141,7 @@ func (c *Config) useAgentResources(s *agent.Settings, a *agent.Config, given fun
 		a.HugePages = s.HugePages
 	}
 	if !given("max-ports") {
-		a.MaxPorts = cmp.Or(s.MaxPorts, a.MaxPorts)
+		a.MaxPorts = s.MaxPorts
 	}
 	a.FixedSource, c.OnNormalPages = a.FixedSource || s.FixedSource, s.OnNormalPages
 }

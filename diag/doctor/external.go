@@ -15,6 +15,7 @@ import (
 
 	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/linkmon"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/client"
 )
 
@@ -72,7 +73,9 @@ func (x *External) read(c *Config, f *Facts) error {
 	node := device.Node{
 		Links: map[string]linkmon.Link{}, Addresses: f.Desired.State.Nodes[c.Node].Addresses,
 		IsUplink: func(name string) bool { return slices.Contains(c.Uplinks, name) },
-		IsPort:   func(name string) bool { return f.Desired.hasEndpointOn(c.Node, name) },
+		IsPort: func(name string) bool {
+			return slices.ContainsFunc(f.Desired.endpointsOn(c.Node), func(e model.Endpoint) bool { return e.Interface == name })
+		},
 	}
 	for _, l := range all {
 		link := linkmon.FromNetlink(l)
@@ -88,15 +91,6 @@ func (x *External) read(c *Config, f *Facts) error {
 		x.Open = fmt.Sprintf("the device has taken the address %s from a Router Advertisement", use.SLAAC)
 	}
 	return err
-}
-
-func (w *Desired) hasEndpointOn(node, device string) bool {
-	for _, e := range w.State.Endpoints {
-		if e.Node == node && e.Interface == device {
-			return true
-		}
-	}
-	return false
 }
 
 func externalChecks(f *Facts) (out []Check) {

@@ -39,14 +39,12 @@ type Config struct {
 	Polling      bool
 	FixedSource  bool
 	Ping         Ping
-	Probes       AgentProbes
 	// Throttled is not empty if a CPU limit is too low for the polling workers. It describes the fault.
 	Throttled string
 	// OnNormalPages is true if the running agent has reported that its frames are not on huge pages.
 	OnNormalPages bool
-	// Living describes the agent that is running in this network namespace. It is nil if there is none, or if
-	// the agent's version does not provide this information. If Living is set, the fields Node, BPFFS and
-	// RunDir hold that agent's values.
+	// Living describes the agent that is running in this network namespace. It is nil if there is none.
+	// Otherwise Node, BPFFS and RunDir hold that agent's values.
 	Living *control.RunningAgent
 	// Silent is set if a running agent did not answer when doctor asked for its node name and directories. It
 	// holds the error of that request.
@@ -55,6 +53,9 @@ type Config struct {
 	Corrected []string
 
 	foundUplinks bool // true if Uplinks was empty before Read filled it
+	tryCPUs      bool // true if CPUs are not those of a running agent, so that doctor must try them itself
+	// leftovers reports each item that "picot cleanup" would remove. It returns [ErrElsewhere] if an agent runs.
+	leftovers func(report func(string)) error
 }
 
 // ownerUnknown reports whether an agent is running whose BPF pins doctor cannot identify. In that case any
@@ -74,16 +75,6 @@ const (
 	PingAlways
 	PingNever
 )
-
-// AgentProbes holds the agent's own startup checks. Doctor skips any that are nil.
-type AgentProbes struct {
-	Capabilities func() error
-	CPUs         func([]int) error
-	RunDir       func(dir string) error
-	// Leftovers calls the function "say" with a description of each item that "picot cleanup" would remove.
-	// It returns [ErrElsewhere] if an agent is running.
-	Leftovers func(say func(string)) error
-}
 
 // ErrElsewhere means that an agent of this node is running, but with a different run directory.
 var ErrElsewhere = errors.New("an agent with another run directory is running")
@@ -216,6 +207,20 @@ type Desired struct {
 	Err      error // set if doctor could not read picot's objects from the manifests or the API server
 	State    model.State
 	Problems []ObjectProblem
+}
+
+// endpointsOn returns the endpoints of one node. Manifests also hold those of other nodes, whose devices may have
+// the same names. w may be nil.
+func (w *Desired) endpointsOn(node string) (out []model.Endpoint) {
+	if w == nil {
+		return nil
+	}
+	for _, e := range w.State.Endpoints {
+		if e.Node == node {
+			out = append(out, e)
+		}
+	}
+	return out
 }
 
 // ObjectProblem describes an object that is rejected, completely or in part.

@@ -22,20 +22,20 @@ const (
 var errSilent = fmt.Errorf("no answer within %v", pingFor)
 
 // pingAll sends ICMPv6 echo requests to a SID of each node to which there is a route (RFC 9259 section 4.1).
-// The requests carry the agent's firewall mark. The results are stored in the map "ways", by node name.
+// The requests carry the agent's firewall mark. The results are stored in paths, by node name.
 //
 // If a node answers a short request, pingAll tests the path's MTU with a long one. The callback "need"
 // returns the size of the long request, or 0 to skip that test.
-func pingAll(ctx context.Context, mark uint32, ways map[string]Path, need func(node string, w Path) int) {
+func pingAll(ctx context.Context, mark uint32, paths map[string]Path, need func(node string, w Path) int) {
 	short := map[string]int{}
-	for name, w := range ways {
+	for name, w := range paths {
 		if w.Err == nil && w.Target.IsValid() {
 			short[name] = shortest
 		}
 	}
 	long := map[string]int{}
-	for name, err := range pingNodes(ctx, mark, ways, short) {
-		w := ways[name]
+	for name, err := range pingNodes(ctx, mark, paths, short) {
+		w := paths[name]
 		w.Pinged, w.PingErr = true, err
 		if err == nil {
 			w.Size = need(name, w)
@@ -43,22 +43,22 @@ func pingAll(ctx context.Context, mark uint32, ways map[string]Path, need func(n
 		if w.Size > 0 {
 			long[name] = w.Size
 		}
-		ways[name] = w
+		paths[name] = w
 	}
-	for name, err := range pingNodes(ctx, mark, ways, long) {
-		w := ways[name]
+	for name, err := range pingNodes(ctx, mark, paths, long) {
+		w := paths[name]
 		w.SizeErr = err
-		ways[name] = w
+		paths[name] = w
 	}
 }
 
 // pingNodes pings each node in sizes with packets of that many bytes. The result has an entry for
 // each node: nil if the node answered, or else the reason why it did not.
-func pingNodes(ctx context.Context, mark uint32, ways map[string]Path, sizes map[string]int) map[string]error {
+func pingNodes(ctx context.Context, mark uint32, paths map[string]Path, sizes map[string]int) map[string]error {
 	var names []string
 	var targets []ping.Target
 	for name, size := range sizes {
-		names, targets = append(names, name), append(targets, ping.Target{Addr: ways[name].Target, Size: size})
+		names, targets = append(names, name), append(targets, ping.Target{Addr: paths[name].Target, Size: size})
 	}
 	results, err := ping.Run(ctx, ping.Options{
 		Count: int(pingFor / pingEvery), Enough: 1, Interval: pingEvery, Pattern: []byte(pingData), Raw: true, Mark: mark,

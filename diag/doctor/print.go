@@ -3,6 +3,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -26,11 +27,7 @@ func (r Report) printTable(out io.Writer) error {
 	w := cli.NewTable(out)
 	fmt.Fprintln(w, "OUTCOME\tPART\tOBJECT\tCHECK\tFOUND")
 	for _, c := range mergeAlike(r.Checks) {
-		object := c.Object
-		if object == "" {
-			object = "-"
-		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", c.Outcome, c.Part, object, c.Check, cli.OneLine(c.Found))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", c.Outcome, c.Part, cmp.Or(c.Object, "-"), c.Check, cli.OneLine(c.Found))
 		if c.Remedy != "" {
 			fmt.Fprintf(w, "\t\t\t\t=> %s\n", cli.OneLine(c.Remedy))
 		}

@@ -3,7 +3,6 @@
 package doctor
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -11,11 +10,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/agent"
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/xsk"
@@ -58,11 +57,9 @@ func workloads(c *Config, f *Facts) []string {
 		for _, p := range f.Agent.Status.Ports {
 			names = append(names, p.Device)
 		}
-		if f.Desired != nil {
-			for _, e := range f.Desired.State.Endpoints {
-				if e.Node == c.Node && e.Interface != "" {
-					names = append(names, e.Interface)
-				}
+		for _, e := range f.Desired.endpointsOn(c.Node) {
+			if e.Interface != "" {
+				names = append(names, e.Interface)
 			}
 		}
 	}
@@ -82,10 +79,7 @@ const otherFiles = 128
 const perChunk = 128
 
 func readHost(c *Config, f *Facts) Host {
-	h := Host{Release: release(), MaxMTU: fastpath.KernelMTU(), IPv6: noIPv6()}
-	if c.Probes.Capabilities != nil {
-		h.Capabilities = c.Probes.Capabilities()
-	}
+	h := Host{Release: release(), MaxMTU: fastpath.KernelMTU(), IPv6: noIPv6(), Capabilities: agent.CheckCapabilities()}
 	h.Process = readProcess(f.Agent.PID)
 	var queues []int
 	total := 0
@@ -105,8 +99,8 @@ func readHost(c *Config, f *Facts) Host {
 	}
 	h.NeedFiles = uint64(c.MaxPorts*perPort + total*perPort + otherFiles)
 	h.Available, h.HugePages = memory()
-	if c.Probes.CPUs != nil && len(c.CPUs) > 0 {
-		h.CPUs = c.Probes.CPUs(c.CPUs)
+	if c.tryCPUs && len(c.CPUs) > 0 {
+		h.CPUs = agent.TryCPUs(c.CPUs)
 	}
 	h.WorkerWaiting = workerWaiting(os.DirFS(fmt.Sprint("/proc/", f.Agent.PID)))
 	if _, err := os.Stat("/sys/kernel/btf/vmlinux"); err != nil {
@@ -126,25 +120,14 @@ func release() string {
 	return unix.ByteSliceToString(u.Release[:])
 }
 
-// memory returns the available memory in bytes, and the number of free 2 MiB huge pages.
+// memory returns the available memory in bytes, and the number of free 2 MiB huge pages. A number that cannot be
+// read is 0.
 func memory() (available, huge uint64) {
-	m, err := os.Open("/proc/meminfo")
-	if err != nil {
-		return 0, 0
-	}
-	defer m.Close()
-	for s := bufio.NewScanner(m); s.Scan(); {
-		fields := strings.Fields(s.Text())
-		if len(fields) > 1 && fields[0] == "MemAvailable:" {
-			n, _ := strconv.ParseUint(fields[1], 10, 64)
-			available = n << 10
-		}
-	}
-	text, err := os.ReadFile("/sys/kernel/mm/hugepages/hugepages-2048kB/free_hugepages")
-	if err == nil {
-		huge, _ = strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64)
-	}
-	return available, huge
+	info, _ := os.ReadFile("/proc/meminfo")
+	_, _ = fmt.Sscan(lineOf(string(info), "MemAvailable:"), &available)
+	free, _ := os.ReadFile("/sys/kernel/mm/hugepages/hugepages-2048kB/free_hugepages")
+	_, _ = fmt.Sscan(string(free), &huge)
+	return available << 10, huge
 }
 
 // sysctl reads a file below /proc/sys in the calling thread's network namespace. It returns "" after an
@@ -176,10 +159,7 @@ func tryRunDir(c *Config) error {
 		}
 		return nil
 	}
-	if c.Probes.RunDir == nil {
-		return unix.Access(c.RunDir, unix.W_OK|unix.X_OK)
-	}
-	return c.Probes.RunDir(c.RunDir)
+	return agent.TryRunDir(c.RunDir)
 }
 
 // nearest returns path if it exists, or else its nearest existing ancestor.

@@ -77,7 +77,7 @@ func peer(path string) int {
 	return pid
 }
 
-// The function builds returns the version of the binary that the process pid runs. It also reports whether
+// builds returns the version of the binary that the process pid runs. It also reports whether
 // that binary is the same build as the caller's.
 func builds(pid int) (build string, same bool) {
 	theirs := fmt.Sprintf("/proc/%d/exe", pid)
@@ -98,8 +98,8 @@ func builds(pid int) (build string, same bool) {
 // readLeftovers records the pins and other resources of picot that no running agent uses.
 func readLeftovers(c *Config, a *Agent) {
 	if !a.Runs {
-		if c.Probes.Leftovers != nil {
-			a.LeftErr = c.Probes.Leftovers(func(what string) { a.Leftovers = append(a.Leftovers, what) })
+		if c.leftovers != nil {
+			a.LeftErr = c.leftovers(func(what string) { a.Leftovers = append(a.Leftovers, what) })
 		}
 		return
 	}

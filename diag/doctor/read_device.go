@@ -39,8 +39,7 @@ func readDevice(c *Config, f *Facts, name string, uplink bool) Device {
 	if uplink {
 		d.Uplink = device.Netlink{}.CheckUplink(d.Index)
 		d.Addresses, d.RSS = addresses(l), readRSS(name)
-	}
-	if !uplink {
+	} else {
 		d.Workload = checkWorkload(l)
 		d.Shaper = readShaper(l)
 	}
@@ -85,11 +84,9 @@ func (d *Device) whyPacket(c *Config, f *Facts) string {
 	if d.Kind == "tuntap" {
 		return "it is a tap"
 	}
-	if f.Desired != nil {
-		for _, e := range f.Desired.State.Endpoints {
-			if e.Node == c.Node && e.Interface == d.Name && f.Desired.State.Networks[e.Network].Offloads {
-				return "Network " + e.Network + " has offloads"
-			}
+	for _, e := range f.Desired.endpointsOn(c.Node) {
+		if e.Interface == d.Name && f.Desired.State.Networks[e.Network].Offloads {
+			return "Network " + e.Network + " has offloads"
 		}
 	}
 	switch {

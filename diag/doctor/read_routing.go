@@ -14,7 +14,6 @@ import (
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/internal/model"
-	"picot.dev/picot/internal/packet"
 )
 
 func readRouting(ctx context.Context, c *Config, f *Facts) Routing {
@@ -97,7 +96,7 @@ func readPath(c *Config, f *Facts, k *routes.Netlink, n model.Node, known map[ro
 		}
 		n := known[routes.NeighborKey{Link: h.Link, IP: h.Gateway}]
 		if hop.Usable = n.Usable; n.Usable {
-			hop.MAC = mac(n.MAC)
+			hop.MAC = n.MAC.String()
 		}
 		w.Hops = append(w.Hops, hop)
 	}
@@ -126,8 +125,6 @@ func plannedHop(c *Config, f *Facts, n *model.Node, all []routes.Route) (next ne
 	}
 	return netip.Addr{}, 0
 }
-
-func mac(m packet.MAC) string { return m.String() }
 
 // ownerOf returns the protocol number of the most specific route to dst. That number tells which program
 // installed the route.

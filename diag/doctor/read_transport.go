@@ -3,6 +3,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net"
@@ -127,7 +128,7 @@ func portHolder(port uint16) string {
 		target, err := os.Readlink(fd)
 		return err == nil && slices.Contains(sockets, target)
 	})
-	return or(strings.Join(found, ", "), "a tunnel of the kernel, or a process that is not visible from here")
+	return cmp.Or(strings.Join(found, ", "), "a tunnel of the kernel, or a process that is not visible from here")
 }
 
 // findUplinks returns the names of the uplinks to check. These are the devices that c.Uplinks or the node's

@@ -54,7 +54,7 @@ func newReport(node string, checks []Check) Report {
 	return r
 }
 
-// The type subject names the topic of a check: part is the section of the report, and object is the thing
+// subject names the topic of a check: part is the section of the report, and object is the thing
 // that is checked, such as a device. Its methods return a Check for that section and object.
 type subject struct{ part, object string }
 

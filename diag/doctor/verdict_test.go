@@ -97,6 +97,16 @@ func TestAWellNodeHasNothingToFix(t *testing.T) {
 	}
 }
 
+func TestEndpointOfAnotherNodeDoesNotHideATooLargeMTU(t *testing.T) {
+	c, f := well()
+	onDevice("veth-a", func(d *Device) { d.MTU = 1500 })(c, f)
+	f.Desired.State.Endpoints[model.EndpointKey{Name: "far"}] = model.Endpoint{Network: "red", Node: "node2", Interface: "veth-a", MTU: 1400}
+	checks := Evaluate(c, f).Checks
+	if !slices.ContainsFunc(checks, func(x Check) bool { return x.Check == "workload" && x.Outcome == Warn }) {
+		t.Errorf("no warning about the MTU of veth-a in %+v", checks)
+	}
+}
+
 // onDevice changes one device of the facts.
 func onDevice(name string, change func(*Device)) func(*Config, *Facts) {
 	return func(_ *Config, f *Facts) {
