@@ -175,8 +175,7 @@ func (r *Reconciler) Status() status.Status {
 	if n, ok := r.tables.state.Nodes[r.config.NodeName]; ok {
 		s.Locator = n.Locator.String()
 	}
-	recent, dropped := r.LastMinute()
-	s.LastMinute, s.DroppedLastMinute = recent, &dropped
+	s.LastMinute, s.DroppedLastMinute = r.LastMinute()
 	sockets, _ := r.engine.Sockets()
 	perWorker := map[int]int{}
 	for _, k := range sockets {

@@ -6,23 +6,25 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes/scheme"
 	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/remotecommand"
 	"k8s.io/client-go/util/exec"
 
-	"k8s.io/client-go/kubernetes/scheme"
-
+	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/k8s/client"
 )
 
@@ -102,12 +104,7 @@ func agentsOf(pods []corev1.Pod) []agent {
 			best[a.node], ranks[a.node] = a, rank
 		}
 	}
-	var list []agent
-	for _, a := range best {
-		list = append(list, a)
-	}
-	slices.SortFunc(list, func(a, b agent) int { return cmp.Compare(a.node, b.node) })
-	return list
+	return slices.SortedFunc(maps.Values(best), func(a, b agent) int { return cmp.Compare(a.node, b.node) })
 }
 
 // condition returns the pod's condition of the given kind, or the zero value if the pod has none.
@@ -149,6 +146,18 @@ func (c *cluster) agentOn(node string) (agent, error) {
 	return c.agents[i], nil
 }
 
+// only returns a copy of c with the agents of the given nodes, or with all agents if nodes is empty.
+func (c *cluster) only(nodes []string) (*cluster, error) {
+	for _, n := range nodes {
+		if _, err := c.agentOn(n); err != nil {
+			return nil, err
+		}
+	}
+	some := *c
+	some.agents = slices.DeleteFunc(slices.Clone(c.agents), func(a agent) bool { return len(nodes) > 0 && !slices.Contains(nodes, a.node) })
+	return &some, nil
+}
+
 // stream runs a picot command in an agent's pod until the command exits or ctx ends. If the command fails,
 // its standard error becomes the returned error. Otherwise its standard error is copied to the writer
 // "notes".
@@ -165,8 +174,7 @@ func (c *cluster) stream(ctx context.Context, a agent, out, notes io.Writer, arg
 	}
 	var stderr bytes.Buffer
 	err = e.StreamWithContext(ctx, remotecommand.StreamOptions{Stdout: out, Stderr: &stderr})
-	var status exec.CodeExitError
-	if errors.As(err, &status) {
+	if _, exited := errors.AsType[exec.CodeExitError](err); exited {
 		if text := strings.TrimSpace(strings.TrimPrefix(stderr.String(), "picot: ")); text != "" {
 			return errors.New(text)
 		}
@@ -194,19 +202,42 @@ type answer struct {
 	err error
 }
 
+// decode returns the command's error, or else decodes its output as JSON into v.
+func (a answer) decode(v any) error {
+	if a.err != nil {
+		return a.err
+	}
+	return json.Unmarshal(a.out, v)
+}
+
 // everywhere runs a picot command on all nodes and returns the answers, sorted by node name.
 func (c *cluster) everywhere(ctx context.Context, args ...string) []answer {
 	answers := make([]answer, len(c.agents))
-	slots := make(chan struct{}, maxParallel)
-	var wg sync.WaitGroup
+	var g errgroup.Group
+	g.SetLimit(maxParallel)
 	for i, a := range c.agents {
-		wg.Go(func() {
-			slots <- struct{}{}
-			defer func() { <-slots }()
+		g.Go(func() error {
 			out, err := c.run(ctx, a, args...)
 			answers[i] = answer{a, out, err}
+			return nil
 		})
 	}
-	wg.Wait()
+	_ = g.Wait() // each answer holds its own error
 	return answers
+}
+
+// statusOf asks the agent of a node for its status.
+func (c *cluster) statusOf(ctx context.Context, node string) (status.Status, error) {
+	return ask[status.Status](ctx, c, node, "show", "status", "-o", "json")
+}
+
+// ask runs a picot command on a node, and decodes the JSON that it prints.
+func ask[T any](ctx context.Context, c *cluster, node string, args ...string) (v T, err error) {
+	a := answer{}
+	if a.agent, err = c.agentOn(node); err != nil {
+		return v, err
+	}
+	a.out, a.err = c.run(ctx, a.agent, args...)
+	err = a.decode(&v)
+	return v, err
 }

@@ -12,10 +12,10 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"sync"
 	"text/tabwriter"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -50,16 +50,15 @@ func (t *connectivity) run(ctx context.Context) []check {
 	}
 	t.probesBy = time.Now().Add(probesWithin)
 	results := make([][]check, len(ring))
-	slots := make(chan struct{}, 8)
-	var wg sync.WaitGroup
+	var g errgroup.Group
+	g.SetLimit(8)
 	for i, from := range ring {
-		wg.Go(func() {
-			slots <- struct{}{}
-			defer func() { <-slots }()
+		g.Go(func() error {
 			results[i] = t.between(ctx, from, ring[(i+1)%len(ring)], other)
+			return nil
 		})
 	}
-	wg.Wait()
+	_ = g.Wait() // each check holds its own problem
 	checks := slices.Concat(results...)
 	if other != nil && other.problem != "" {
 		checks = append(checks, check{from: other.node, to: other.node, name: "start",
@@ -88,9 +87,8 @@ func (t *connectivity) conflicts(ctx context.Context) (checks []check) {
 	return checks
 }
 
-// The method between checks that one test pod (from) can reach another (to). If the sender is the first test
-// pod, the method also checks isolation: the sender must not reach a third pod (other), which is in a
-// different network.
+// between checks that one test pod can reach another. The first test pod must also fail to reach the pod
+// other, which is in a different network.
 func (t *connectivity) between(ctx context.Context, from, to, other *testPod) (checks []check) {
 	if from.problem != "" {
 		return []check{{from: from.node, to: from.node, name: "start", problem: from.problem, cause: t.onNode(ctx, from.node)}}
@@ -157,7 +155,7 @@ func (t *connectivity) transport(ctx context.Context, from, to string) string {
 // probesWithin is the maximum time that the agents' periodic probes need to detect an unreachable node.
 const probesWithin = 20 * time.Second
 
-// The method why returns the likely cause of a failed connectivity check. It combines traces of the test
+// why returns the likely cause of a failed connectivity check. It combines traces of the test
 // packet and its reply, the results of the agents' probes, and the agents' drop counters.
 func (t *connectivity) why(ctx context.Context, from, to *testPod, r status.Reach) string {
 	var extra []string
@@ -177,9 +175,7 @@ func (t *connectivity) why(ctx context.Context, from, to *testPod, r status.Reac
 		if !found && r.Lossy && from.node != to.node {
 			return "both nodes forward such packets, so the underlay loses some, or an agent gets too little CPU time: kubectl picot status lists the agents' drops"
 		}
-		// Return if the trace found the cause, if both pods are on the same node, or if the deadline
-		// t.probesBy has passed. Otherwise repeat the trace, because the agents' periodic probes may not have
-		// detected the fault yet.
+		// The agents' periodic probes may not have detected a fault between two nodes yet, so repeat the trace.
 		if found || from.node == to.node || time.Now().After(t.probesBy) {
 			lines := j.result()
 			for _, node := range []string{from.node, to.node} {
@@ -189,30 +185,23 @@ func (t *connectivity) why(ctx context.Context, from, to *testPod, r status.Reac
 			}
 			return strings.Join(lines, "\n    ")
 		}
-		select {
-		case <-time.After(pollEvery):
-		case <-ctx.Done():
-			return ctx.Err().Error()
+		if err := sleep(ctx, pollEvery); err != nil {
+			return err.Error()
 		}
 	}
 }
 
 // knownFaults returns a failed check for each agent on a tested node that does not answer, is not ready, or
 // cannot reach another tested node. It finds these faults in the agents' status, without any test pods.
-func (t *connectivity) knownFaults(ctx context.Context) (checks []check) {
+func (t *connectivity) knownFaults(ctx context.Context, tested *cluster) (checks []check) {
 	t.progress("asking the agents ...")
-	tested := *t.cluster
-	tested.agents = slices.DeleteFunc(slices.Clone(t.agents), func(a agent) bool { return !slices.Contains(t.nodes, a.node) })
 	for _, a := range tested.everywhere(ctx, "show", "status", "-o", "json") {
 		fail := func(to, problem, cause string) {
 			checks = append(checks, check{from: a.node, to: to, name: "agent", problem: problem, cause: "agent on " + a.node + ": " + cause})
 		}
 		var s status.Status
-		if a.err == nil {
-			a.err = json.Unmarshal(a.out, &s)
-		}
-		if a.err != nil {
-			fail("", "it does not answer", a.err.Error())
+		if err := a.decode(&s); err != nil {
+			fail("", "it does not answer", err.Error())
 			continue
 		}
 		if !s.Ready {
@@ -237,18 +226,6 @@ func (t *connectivity) onNode(ctx context.Context, node string) string {
 		return fmt.Sprintf("agent on %s: %s", node, strings.Join(all, "; "))
 	}
 	return ""
-}
-
-func (t *connectivity) statusOf(ctx context.Context, node string) (s status.Status, err error) {
-	a, err := t.agentOn(node)
-	if err != nil {
-		return s, err
-	}
-	body, err := t.cluster.run(ctx, a, "show", "status", "-o", "json")
-	if err != nil {
-		return s, err
-	}
-	return s, json.Unmarshal(body, &s)
 }
 
 // printChecks prints a row for each pair of nodes and address family, followed by the failures. Failures that

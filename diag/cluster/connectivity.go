@@ -46,10 +46,16 @@ they run in the one of --namespace. The exit status is 0 if all checks succeed, 
 			}
 			t.cluster, t.log = c, cmd.ErrOrStderr()
 			defer func() { err = errors.Join(err, t.cleanUp()) }()
-			if err := t.chooseNodes(); err != nil {
+			tested, err := c.only(t.nodes)
+			if err != nil {
 				return err
 			}
-			checks := t.knownFaults(cmd.Context())
+			if len(t.nodes) == 0 {
+				for _, a := range c.agents {
+					t.nodes = append(t.nodes, a.node)
+				}
+			}
+			checks := t.knownFaults(cmd.Context(), tested)
 			if len(checks) == 0 {
 				if err := t.start(cmd.Context()); err != nil {
 					return err
@@ -89,8 +95,8 @@ type connectivity struct {
 	name   string // the name of the test's namespace; the names of the test's Networks start with it
 	pods   []*testPod
 	multus bool // whether Multus attaches pods to networks in this cluster
-	// The field "guest" is set only if the connectivity test runs in a namespace that already existed. It
-	// holds a random ID, which the test puts into the names and labels of the objects that it creates.
+	// guest is set only if the test runs in an existing namespace. It is a random ID in the names and labels of
+	// the test's objects.
 	guest string
 
 	probesBy time.Time // the deadline for waiting until the agents' probes reveal why a check failed
@@ -117,21 +123,6 @@ const (
 	// prefix.
 	testPrefix4, testPrefix6 = "198.18.0.0/20", "fd70:6963:6f74::/64"
 )
-
-// chooseNodes checks that each node in --nodes has an agent. Without --nodes it selects all nodes.
-func (t *connectivity) chooseNodes() error {
-	if len(t.nodes) == 0 {
-		for _, a := range t.agents {
-			t.nodes = append(t.nodes, a.node)
-		}
-	}
-	for _, n := range t.nodes {
-		if _, err := t.agentOn(n); err != nil {
-			return err
-		}
-	}
-	return nil
-}
 
 // useNamespace creates a namespace for the test. If the tested network would not admit a new namespace, the
 // test uses kubectl's current namespace instead.
@@ -268,21 +259,20 @@ func (t *connectivity) addNetwork(ctx context.Context, name string) error {
 }
 
 func (p *testPod) object(image string) *corev1.Pod {
-	yes, no, grace, user := true, false, int64(0), int64(65534)
 	return &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: p.name, Annotations: map[string]string{"picot.dev/networks": p.network}},
 		Spec: corev1.PodSpec{
-			NodeName: p.node, RestartPolicy: corev1.RestartPolicyNever, TerminationGracePeriodSeconds: &grace,
-			AutomountServiceAccountToken: &no, EnableServiceLinks: &no, DNSPolicy: corev1.DNSDefault,
+			NodeName: p.node, RestartPolicy: corev1.RestartPolicyNever, TerminationGracePeriodSeconds: new(int64(0)),
+			AutomountServiceAccountToken: new(false), EnableServiceLinks: new(false), DNSPolicy: corev1.DNSDefault,
 			Tolerations: []corev1.Toleration{{Operator: corev1.TolerationOpExists}},
 			SecurityContext: &corev1.PodSecurityContext{
-				RunAsNonRoot: &yes, RunAsUser: &user, SeccompProfile: &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeRuntimeDefault},
+				RunAsNonRoot: new(true), RunAsUser: new(int64(65534)), SeccompProfile: &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeRuntimeDefault},
 				// The sysctl ping_group_range lets the test pod send pings without CAP_NET_RAW.
 				Sysctls: []corev1.Sysctl{{Name: "net.ipv4.ping_group_range", Value: "0 2147483647"}},
 			},
 			Containers: []corev1.Container{{
 				Name: "agent", Image: image, Command: []string{"/picot", "reach"}, ImagePullPolicy: corev1.PullIfNotPresent,
-				SecurityContext: &corev1.SecurityContext{AllowPrivilegeEscalation: &no, ReadOnlyRootFilesystem: &yes, Capabilities: &corev1.Capabilities{Drop: []corev1.Capability{"ALL"}}},
+				SecurityContext: &corev1.SecurityContext{AllowPrivilegeEscalation: new(false), ReadOnlyRootFilesystem: new(true), Capabilities: &corev1.Capabilities{Drop: []corev1.Capability{"ALL"}}},
 			}},
 		},
 	}
@@ -311,13 +301,10 @@ func (t *connectivity) wait(ctx context.Context) error {
 		if len(waiting) == 0 {
 			return nil
 		}
-		select {
-		case <-time.After(pollEvery / 4):
-		case <-ctx.Done():
-			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-				return nil
-			}
-			return ctx.Err()
+		if err := sleep(ctx, pollEvery/4); errors.Is(err, context.DeadlineExceeded) {
+			return nil
+		} else if err != nil {
+			return err
 		}
 	}
 }
@@ -373,20 +360,17 @@ const maxFailures = 3
 // serviceAccountWithin is how long the test waits for the default service account of a new namespace.
 const serviceAccountWithin = 20 * time.Second
 
-// The function retry calls f repeatedly, for at most the duration "within". It stops as soon as the callback
-// "waits" returns false for the result of f.
-func retry(ctx context.Context, within time.Duration, f func() error, waits func(error) bool) error {
+// retry calls f again as long as again returns true for its result, but for at most the given time.
+func retry(ctx context.Context, within time.Duration, f func() error, again func(error) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	for {
 		err := f()
-		if !waits(err) {
+		if !again(err) {
 			return err
 		}
-		select {
-		case <-time.After(pollEvery / 4):
-		case <-ctx.Done():
-			return cmp.Or(err, ctx.Err())
+		if ended := sleep(ctx, pollEvery/4); ended != nil {
+			return cmp.Or(err, ended)
 		}
 	}
 }

@@ -26,13 +26,8 @@ func everywhereCommand(o *options, name, short string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			for _, n := range nodes {
-				if _, err := c.agentOn(n); err != nil {
-					return err
-				}
-			}
-			if len(nodes) > 0 {
-				c.agents = slices.DeleteFunc(c.agents, func(a agent) bool { return !slices.Contains(nodes, a.node) })
+			if c, err = c.only(nodes); err != nil {
+				return err
 			}
 			return printAnswers(cmd.OutOrStdout(), c.everywhere(cmd.Context(), append([]string{name}, args...)...))
 		},

@@ -5,7 +5,6 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -44,7 +43,7 @@ type nodeReport struct {
 	PeersReached int    `json:"peersReached"`
 	// Transports counts the other nodes by the transport that the agent uses for them: "native" or "udp".
 	Transports        map[string]int `json:"transports,omitempty"`
-	DroppedLastMinute *uint64        `json:"droppedLastMinute,omitempty"`
+	DroppedLastMinute uint64         `json:"droppedLastMinute"`
 }
 
 // count holds the total and the ready number of objects of one kind.
@@ -145,12 +144,10 @@ func (r *report) note(node, text string)    { r.Notes = append(r.Notes, finding{
 // its pod.
 func (f *facts) addAgent(r *report, a answer, owners map[string]string) {
 	var s status.Status
-	if a.err == nil {
-		a.err = json.Unmarshal(a.out, &s)
-	}
+	err := a.decode(&s)
 	n := nodeReport{Node: a.node, Image: a.image, Ready: s.Ready, Ports: len(s.Ports), Peers: len(s.Nodes), DroppedLastMinute: s.DroppedLastMinute}
-	if a.err != nil {
-		n.Error = f.withLog(a.err.Error(), a.pod)
+	if err != nil {
+		n.Error = f.withLog(err.Error(), a.pod)
 		if i := slices.IndexFunc(f.nodes, func(x corev1.Node) bool { return x.Name == a.node }); i >= 0 && notReady(&f.nodes[i]) {
 			n.Error = "the Node is not Ready: " + n.Error
 		}
@@ -267,8 +264,7 @@ func (f *facts) addRollout(r *report) {
 	r.note("", "the agents' versions differ ("+strings.Join(parts, ", ")+"): finish the rollout")
 }
 
-// The method object adds one Kubernetes object to the totals in n. It also adds a problem to the report
-// unless the object's Ready condition is true.
+// object counts one Kubernetes object in n, and reports a problem unless its Ready condition is true.
 func (r *report) object(n *count, name string, conditions []metav1.Condition) {
 	n.All++
 	switch c := meta.FindStatusCondition(conditions, v1alpha1.ConditionReady); {

@@ -56,7 +56,7 @@ func TestStatusNamesTheCause(t *testing.T) {
 		{"agent not ready", func(_ *facts, s *status.Status) { s.Ready, s.Waiting = false, []string{"no uplink is up"} }, false, "node1: no uplink is up"},
 		{"transports", func(_ *facts, s *status.Status) {
 			s.Nodes = []status.Node{{Node: "node2", Alive: true, Transport: "udp", TransportReason: "bond0 is a bond"}, {Node: "node3", Alive: true, Transport: "native"}}
-		}, true, `2/2 +- +1 native, 1 udp\n.*node1: packets to node2 travel in UDP: bond0 is a bond`},
+		}, true, `2/2 +0 +1 native, 1 udp\n.*node1: packets to node2 travel in UDP: bond0 is a bond`},
 		{"a node cannot carry a network's MTU", func(f *facts, _ *status.Status) {
 			f.networks = []v1alpha1.Network{{ObjectMeta: metav1.ObjectMeta{Name: "red"}, Status: v1alpha1.NetworkStatus{Conditions: []metav1.Condition{
 				{Type: v1alpha1.ConditionReady, Status: metav1.ConditionTrue}, {Type: v1alpha1.ConditionMTUTooLarge, Status: metav1.ConditionTrue, Message: "the MTU is 9000"}}}}}

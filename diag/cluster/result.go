@@ -19,8 +19,8 @@ import (
 // journey holds the traces of a packet and of its reply.
 type journey struct {
 	sender, receiver string
-	// The field "there" holds a packet's trace on each node that it passes. The field "back" holds the same
-	// for the reply, and is empty if the reply was not traced.
+	// These are the traces of the packet and of its reply, one for each node. back is empty if the reply was
+	// not traced.
 	there, back []trace.Result
 }
 
@@ -76,8 +76,7 @@ func (j *journey) result() []string {
 	if ends && last.Verdict != "local" {
 		return []string{last.Meaning}
 	}
-	// The loop below sets sender and receiver to the two pods' frame counters for the last minute. Each stays
-	// nil if the agent on the pod's node is too old to report such counters.
+	// These are the two pods' counters of the last minute, or nil if a trace has none.
 	var sender, receiver *status.Recent
 	var drops []string
 	for _, r := range slices.Concat(j.there, j.back) {

@@ -4,11 +4,11 @@ package cluster
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -18,6 +18,16 @@ import (
 
 // pollEvery is the interval at which --wait queries the cluster.
 const pollEvery = 2 * time.Second
+
+// sleep waits for d, or returns the error of ctx if that ends first.
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
 
 func statusCommand(o *options) *cobra.Command {
 	var wait time.Duration
@@ -42,10 +52,8 @@ is 0 if everything is ready and there is no problem, 1 otherwise. Notes and drop
 					}
 					return err
 				}
-				select {
-				case <-time.After(pollEvery):
-				case <-cmd.Context().Done():
-					return cmd.Context().Err()
+				if err := sleep(cmd.Context(), pollEvery); err != nil {
+					return err
 				}
 			}
 		},
@@ -66,16 +74,11 @@ func (r *report) print(out io.Writer) error {
 			fmt.Fprintf(w, "%s\tunknown\t%s\t-\t-\t-\t-\n", n.Node, cmp.Or(n.Image, "-"))
 			continue
 		}
-		// Print a dash for a node whose agent is too old to report the drops of the last minute.
-		dropped := "-"
-		if n.DroppedLastMinute != nil {
-			dropped = strconv.FormatUint(*n.DroppedLastMinute, 10)
-		}
 		var transports []string
 		for _, name := range slices.Sorted(maps.Keys(n.Transports)) {
 			transports = append(transports, fmt.Sprintf("%d %s", n.Transports[name], name))
 		}
-		fmt.Fprintf(w, "%s\t%t\t%s\t%d\t%d/%d\t%s\t%s\n", n.Node, n.Ready, n.Image, n.Ports, n.PeersReached, n.Peers, dropped,
+		fmt.Fprintf(w, "%s\t%t\t%s\t%d\t%d/%d\t%d\t%s\n", n.Node, n.Ready, n.Image, n.Ports, n.PeersReached, n.Peers, n.DroppedLastMinute,
 			cmp.Or(strings.Join(transports, ", "), "-"))
 	}
 	if err := w.Flush(); err != nil {

@@ -4,7 +4,6 @@ package cluster
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -19,7 +18,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/agent/trace"
-	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
@@ -156,17 +154,13 @@ func (c *cluster) follow(ctx context.Context, from v1alpha1.NetworkEndpoint, to 
 	if r.Verdict != "remote" || r.Out == nil {
 		return results, nil
 	}
-	a, err := c.agentOn(r.Out.Node)
-	if err != nil {
-		return results, err
-	}
 	uplink := r.Out.Device // the uplink of the UDP transport has the same name on every node
 	if r.Out.UDP == nil {
-		if uplink, err = c.uplink(ctx, a); err != nil {
-			return results, fmt.Errorf("node %s: %w", a.node, err)
+		if uplink, err = c.uplink(ctx, r.Out.Node); err != nil {
+			return results, fmt.Errorf("node %s: %w", r.Out.Node, err)
 		}
 	}
-	there, err := c.traceOn(ctx, a.node, "--in", uplink, "--from-node", from.Spec.NodeName, "--network", string(from.Spec.Network),
+	there, err := c.traceOn(ctx, r.Out.Node, "--in", uplink, "--from-node", from.Spec.NodeName, "--network", string(from.Spec.Network),
 		"--segment", fmt.Sprint(r.In.Segment), "--frame", r.Frame.Hex)
 	if err != nil {
 		return results, err
@@ -175,15 +169,8 @@ func (c *cluster) follow(ctx context.Context, from v1alpha1.NetworkEndpoint, to 
 }
 
 // traceOn runs picot trace on a node.
-func (c *cluster) traceOn(ctx context.Context, node string, args ...string) (r trace.Result, err error) {
-	a, err := c.agentOn(node)
-	if err != nil {
-		return r, err
-	}
-	body, err := c.run(ctx, a, append([]string{"trace", "-o", "json"}, args...)...)
-	if err == nil {
-		err = json.Unmarshal(body, &r)
-	}
+func (c *cluster) traceOn(ctx context.Context, node string, args ...string) (trace.Result, error) {
+	r, err := ask[trace.Result](ctx, c, node, append([]string{"trace", "-o", "json"}, args...)...)
 	if err != nil {
 		return r, fmt.Errorf("node %s: %w", node, err)
 	}
@@ -191,13 +178,9 @@ func (c *cluster) traceOn(ctx context.Context, node string, args ...string) (r t
 }
 
 // uplink returns the name of one of the node's uplinks that is up.
-func (c *cluster) uplink(ctx context.Context, a agent) (string, error) {
-	body, err := c.run(ctx, a, "show", "status", "-o", "json")
+func (c *cluster) uplink(ctx context.Context, node string) (string, error) {
+	s, err := c.statusOf(ctx, node)
 	if err != nil {
-		return "", err
-	}
-	var s status.Status
-	if err := json.Unmarshal(body, &s); err != nil {
 		return "", err
 	}
 	for _, u := range s.Uplinks {

@@ -3,7 +3,6 @@
 package cluster
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"text/tabwriter"
@@ -40,11 +39,8 @@ func versionCommand(o *options) *cobra.Command {
 			if c != nil {
 				for _, a := range c.everywhere(cmd.Context(), "version", "-o", "json") {
 					x := agentVersion{Node: a.node, Image: a.image}
-					if a.err == nil {
-						a.err = json.Unmarshal(a.out, &x.Version)
-					}
-					if a.err != nil {
-						x.Error, err = a.err.Error(), ErrReported
+					if failed := a.decode(&x.Version); failed != nil {
+						x.Error, err = failed.Error(), ErrReported
 					}
 					v.Agents = append(v.Agents, x)
 				}

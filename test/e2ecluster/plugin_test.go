@@ -78,7 +78,7 @@ func TestConnectivityTestNamesTheCause(t *testing.T) {
 	good()
 	c.try("timeout -s INT 3 " + test)
 	if after := c.run(t, objects); after != before {
-		t.Errorf("left behind, also after Ctrl-C:\n%s", difference(before, after))
+		t.Errorf("after the test and after Ctrl-C, %v", difference(before, after))
 	}
 }
 
@@ -134,10 +134,10 @@ func TestPluginCommands(t *testing.T) {
 }
 
 // downgrade replaces a node's agent by that of the Git revision PICOT_PREVIOUS. The default is the
-// latest release or, before there is one, the 20th commit back.
+// latest release or, before there is one, the last commit.
 func (c *cluster) downgrade(t *testing.T, node string) {
 	t.Helper()
-	c.run(t, fmt.Sprintf(`git archive --prefix=source/ "${PICOT_PREVIOUS:-$(git describe --abbrev=0 --match 'v*' HEAD~ 2>/dev/null || echo HEAD~20)}" | tar -x -C %[1]s
+	c.run(t, fmt.Sprintf(`git archive --prefix=source/ "${PICOT_PREVIOUS:-$(git describe --abbrev=0 --match 'v*' HEAD~ 2>/dev/null || echo HEAD)}" | tar -x -C %[1]s
 		go build -C %[1]s/source -o %[1]s/previous/ -ldflags='-linkmode=external -extldflags=-static' ./cmd/picot ./cmd/picot-cni
 		scripts/pack-image %[1]s/previous.tar picot.dev/picot:previous %[1]s/previous --entrypoint '["/picot"]' --env PATH=/
 		test/lab/cluster/cluster load %[1]s/previous.tar

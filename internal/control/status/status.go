@@ -44,7 +44,7 @@ type Status struct {
 	PodsMissingInterfaces int `json:"podsMissingInterfaces,omitempty"`
 	// DroppedLastMinute counts the frames that all ports and uplinks dropped in the last minute. It excludes
 	// drops that also occur on a healthy node, such as multicast.
-	DroppedLastMinute *uint64 `json:"droppedLastMinute,omitempty"`
+	DroppedLastMinute uint64 `json:"droppedLastMinute"`
 	// LastMinute has the counters of the ports and uplinks that had traffic in the last minute.
 	LastMinute []Recent `json:"lastMinute,omitempty"`
 	// External has the external port of each Network that has one.
