@@ -41,33 +41,33 @@ func Names() []string {
 
 type step struct {
 	name string
-	run  func(*session, context.Context) (detail string, err error)
+	run  func(*Cluster, context.Context) (detail string, err error)
 }
 
 func steps() []step {
-	all := []step{{"agents-ready", (*session).ready}}
+	all := []step{{"agents-ready", (*Cluster).ready}}
 	for _, family := range []int{4, 6} {
 		for _, cross := range []bool{false, true} {
-			all = append(all, step{fmt.Sprintf("ping-v%d-%s", family, where(cross)), func(s *session, ctx context.Context) (string, error) {
-				return pings(ctx, pairs(s.Red, cross), family)
+			all = append(all, step{fmt.Sprintf("ping-v%d-%s", family, where(cross)), func(c *Cluster, ctx context.Context) (string, error) {
+				return pings(ctx, pairs(c.Red, cross), family)
 			}})
 		}
 	}
 	for _, family := range []int{4, 6} {
 		for _, cross := range []bool{false, true} {
-			all = append(all, step{fmt.Sprintf("tcp-v%d-%s", family, where(cross)), func(s *session, ctx context.Context) (string, error) {
-				return bothWays(ctx, s.Red[0], s.Red[target(cross)], family)
+			all = append(all, step{fmt.Sprintf("tcp-v%d-%s", family, where(cross)), func(c *Cluster, ctx context.Context) (string, error) {
+				return bothWays(ctx, c.Red[0], c.Red[target(cross)], family)
 			}})
 		}
 	}
 	return append(all,
-		step{"checksums", (*session).checksums},
-		step{"isolation-same-addresses", (*session).sameAddresses},
-		step{"isolation-unreachable", (*session).unreachable},
-		step{"isolation-ping-blue", (*session).pingBlue},
-		step{"not-delivered", (*session).notDelivered},
-		step{"accounting-node1", func(s *session, ctx context.Context) (string, error) { return s.account(ctx, s.Nodes[0]) }},
-		step{"accounting-node2", func(s *session, ctx context.Context) (string, error) { return s.account(ctx, s.Nodes[1]) }},
+		step{"checksums", (*Cluster).checksums},
+		step{"isolation-same-addresses", (*Cluster).sameAddresses},
+		step{"isolation-unreachable", (*Cluster).unreachable},
+		step{"isolation-ping-blue", (*Cluster).pingBlue},
+		step{"not-delivered", (*Cluster).notDelivered},
+		step{"accounting-node1", func(c *Cluster, ctx context.Context) (string, error) { return c.account(ctx, c.Nodes[0]) }},
+		step{"accounting-node2", func(c *Cluster, ctx context.Context) (string, error) { return c.account(ctx, c.Nodes[1]) }},
 	)
 }
 
@@ -87,9 +87,6 @@ func target(cross bool) int {
 	return 1
 }
 
-// session is one run of the checks.
-type session struct{ *Cluster }
-
 // stepTimeout limits each check, in case a broken cluster makes the check hang. readyTimeout limits the wait
 // for each agent to become ready.
 const (
@@ -101,7 +98,6 @@ const (
 // continues only if at least one agent has a port that is up. If ctx ends, it stops and adds a failed check
 // named "interrupted".
 func (c *Cluster) Check(ctx context.Context, report func(Check)) Result {
-	s := &session{c}
 	r := Result{OK: true, Checks: []Check{}}
 	add := func(check Check) {
 		r.Checks = append(r.Checks, check)
@@ -112,7 +108,7 @@ func (c *Cluster) Check(ctx context.Context, report func(Check)) Result {
 	}
 	for _, step := range steps() {
 		bounded, cancel := context.WithTimeout(ctx, stepTimeout)
-		detail, err := step.run(s, bounded)
+		detail, err := step.run(c, bounded)
 		cancel()
 		if ctx.Err() != nil {
 			add(Check{Name: "interrupted", Detail: fmt.Sprintf("during %s: %v", step.name, context.Cause(ctx))})
@@ -122,41 +118,41 @@ func (c *Cluster) Check(ctx context.Context, report func(Check)) Result {
 			detail = strings.ReplaceAll(strings.TrimSpace(err.Error()), "\n", "; ")
 		}
 		add(Check{Name: step.name, OK: err == nil, Detail: detail})
-		if err != nil && !s.anyPortIsUp(ctx) {
+		if err != nil && !c.anyPortIsUp(ctx) {
 			break
 		}
 	}
 	return r
 }
 
-func (s *session) anyPortIsUp(ctx context.Context) bool {
-	return slices.ContainsFunc(s.Nodes, func(n *lab.Node) bool {
+func (c *Cluster) anyPortIsUp(ctx context.Context) bool {
+	return slices.ContainsFunc(c.Nodes, func(n *lab.Node) bool {
 		st, _ := n.Status(ctx)
 		return slices.ContainsFunc(st.Ports, func(p status.Port) bool { return p.Up })
 	})
 }
 
-func (s *session) ready(ctx context.Context) (string, error) {
+func (c *Cluster) ready(ctx context.Context) (string, error) {
 	var errs []error
-	for _, n := range s.Nodes {
+	for _, n := range c.Nodes {
 		bounded, cancel := context.WithTimeout(ctx, readyTimeout)
 		errs = append(errs, n.WaitReady(bounded, portsPerNode))
 		cancel()
 	}
 	if errors.Join(errs...) == nil {
-		errs = append(errs, s.waitBindings(ctx))
+		errs = append(errs, c.waitBindings(ctx))
 	}
-	return fmt.Sprintf("%d agents, %d ports each, each has a next hop to the other", len(s.Nodes), portsPerNode), errors.Join(errs...)
+	return fmt.Sprintf("%d agents, %d ports each, each has a next hop to the other", len(c.Nodes), portsPerNode), errors.Join(errs...)
 }
 
 // waitBindings waits until each agent knows the MAC and IP addresses of all pods. With an API server, an agent
 // is ready before the agents have written these bindings.
-func (s *session) waitBindings(ctx context.Context) error {
-	pods, addresses := slices.Concat(s.Red, s.Blue), 0
+func (c *Cluster) waitBindings(ctx context.Context) error {
+	pods, addresses := slices.Concat(c.Red, c.Blue), 0
 	for _, p := range pods {
 		addresses += len(p.Addresses) + 1 // an agent also binds the pod's link-local address
 	}
-	for _, n := range s.Nodes {
+	for _, n := range c.Nodes {
 		_, err := n.WaitStatus(ctx, func(st status.Status) error {
 			if st.FDBSize < len(pods) || st.Neighbors < addresses {
 				return fmt.Errorf("the agent knows %d of %d MAC addresses and %d of %d IP addresses", st.FDBSize, len(pods), st.Neighbors, addresses)
@@ -170,9 +166,9 @@ func (s *session) waitBindings(ctx context.Context) error {
 	return nil
 }
 
-// The method account checks the frame counters of a node's agent. Every frame since the agent's start must be
+// account checks the frame counters of a node's agent. Every frame since the agent's start must be
 // counted as delivered, answered or dropped.
-func (s *session) account(ctx context.Context, n *lab.Node) (string, error) {
+func (c *Cluster) account(ctx context.Context, n *lab.Node) (string, error) {
 	sample, err := n.Account(ctx, lab.Sample{})
 	if err != nil {
 		return "", err
@@ -186,11 +182,11 @@ func (s *session) account(ctx context.Context, n *lab.Node) (string, error) {
 		rx, delivered, answered, dropped, sample.Status.Frames.Total), nil
 }
 
-// The method checksums returns an error if the kernel has counted a bad checksum in any pod.
-func (s *session) checksums(context.Context) (string, error) {
+// checksums returns an error if the kernel has counted a bad checksum in any pod.
+func (c *Cluster) checksums(context.Context) (string, error) {
 	var errs []error
 	seen := uint64(0)
-	for _, p := range append(append([]*lab.Pod{}, s.Red...), s.Blue...) {
+	for _, p := range slices.Concat(c.Red, c.Blue) {
 		err := p.Do(func() error {
 			for _, file := range []string{"snmp", "snmp6"} {
 				b, err := os.ReadFile("/proc/thread-self/net/" + file)
@@ -264,8 +260,8 @@ func inParallel[T any](all []T, f func(T) error) error {
 	return errors.Join(errs...)
 }
 
-// MissingTools returns an error that names the commands which the demo needs and the machine lacks, or nil.
-func MissingTools() error {
+// missingTools returns an error that names the commands which the demo needs and the machine lacks, or nil.
+func missingTools() error {
 	var missing []string
 	for tool, pkg := range map[string]string{"ip": "iproute2", "nsenter": "util-linux", "ethtool": "ethtool"} {
 		if _, err := exec.LookPath(tool); err != nil {
@@ -276,4 +272,21 @@ func MissingTools() error {
 		return fmt.Errorf("missing commands: %s", strings.Join(missing, ", "))
 	}
 	return nil
+}
+
+// bothWays sends a TCP stream from a to b and one from b to a, with the pods' default offload settings.
+func bothWays(ctx context.Context, a, b *lab.Pod, family int) (string, error) {
+	const mebibytes = 8
+	for _, p := range []pair{{a, b}, {b, a}} {
+		connecting, cancel := context.WithTimeout(ctx, 5*time.Second)
+		client, server, err := lab.Connect(connecting, p.from, p.to, address(p.to, family))
+		cancel()
+		if err == nil {
+			err = lab.Transfer(ctx, client, server, mebibytes<<20)
+		}
+		if err != nil {
+			return "", fmt.Errorf("%s to %s: %w", p.from.Name, p.to.Name, err)
+		}
+	}
+	return fmt.Sprintf("%d MiB from %s to %s and as many back, all arrived unchanged", mebibytes, a.Name, b.Name), nil
 }

@@ -16,7 +16,6 @@ import (
 
 // Options configure a run of the demo.
 type Options struct {
-	Picot   string      // the path of the picot binary; the default is the running executable
 	OnCheck func(Check) // if set, the demo calls this function with the result of each check
 	Log     io.Writer   // an optional writer for log lines about the nodes and agents that the demo starts
 	Keep    bool        // if true, the demo leaves its cluster running after the checks
@@ -29,10 +28,10 @@ type Options struct {
 // check only sets Result.OK to false; an error means that the cluster could not be built or removed. Run
 // returns the cluster only if Options.Keep left it running.
 func Run(ctx context.Context, o Options) (r Result, kept *Cluster, err error) {
-	if err := MissingTools(); err != nil {
+	if err := missingTools(); err != nil {
 		return r, nil, err
 	}
-	options := lab.Options{Picot: o.Picot, Log: o.Log}
+	options := lab.Options{Log: o.Log}
 	if o.Kubeconfig != "" {
 		if options.API, err = labstore.New(o.Kubeconfig); err != nil {
 			return r, nil, err

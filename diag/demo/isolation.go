@@ -42,8 +42,8 @@ func watchPods(but *lab.Pod, lists ...[]*lab.Pod) (all watchers, err error) {
 // sameAddresses checks that a ping in one of the demo's two networks never reaches the other network, whose
 // pods have the same MAC and IP addresses. Each ping carries random bytes as a marker. No pod except the
 // target and the sender may see that marker.
-func (s *session) sameAddresses(ctx context.Context) (string, error) {
-	all, err := watchPods(nil, s.Red, s.Blue)
+func (c *Cluster) sameAddresses(ctx context.Context) (string, error) {
+	all, err := watchPods(nil, c.Red, c.Blue)
 	if err != nil {
 		return "", err
 	}
@@ -54,7 +54,7 @@ func (s *session) sameAddresses(ctx context.Context) (string, error) {
 		marker []byte
 	}
 	var asked []marked
-	for _, list := range [][]*lab.Pod{s.Red, s.Blue} {
+	for _, list := range [][]*lab.Pod{c.Red, c.Blue} {
 		for _, cross := range []bool{false, true} {
 			for _, family := range []int{4, 6} {
 				asked = append(asked, marked{pair{list[0], list[target(cross)]}, family, newMarker()})
@@ -92,16 +92,16 @@ func (s *session) sameAddresses(ctx context.Context) (string, error) {
 }
 
 // unreachable checks that an address which exists only in network blue answers blue pods, and no red pod.
-func (s *session) unreachable(ctx context.Context) (string, error) {
+func (c *Cluster) unreachable(ctx context.Context) (string, error) {
 	const count = 3
-	at := netip.MustParseAddr(s.OnlyBlue)
+	at := netip.MustParseAddr(c.OnlyBlue)
 	marker := newMarker()
-	all, err := watchPods(nil, s.Blue)
+	all, err := watchPods(nil, c.Blue)
 	if err != nil {
 		return "", err
 	}
 	defer all.close()
-	for _, from := range []*lab.Pod{s.Red[1], s.Red[2]} {
+	for _, from := range []*lab.Pod{c.Red[1], c.Red[2]} {
 		// This ping must get no replies, so ignore the error that reports missing replies.
 		if got, _ := echoes(ctx, from, at, count, 2*time.Second, marker); got != 0 {
 			return "", fmt.Errorf("%s of network blue answered %d pings of %s", at, got, from.Name)
@@ -115,7 +115,7 @@ func (s *session) unreachable(ctx context.Context) (string, error) {
 			return "", fmt.Errorf("%s saw %d red frames", w.name, n)
 		}
 	}
-	for _, from := range []*lab.Pod{s.Blue[1], s.Blue[2]} {
+	for _, from := range []*lab.Pod{c.Blue[1], c.Blue[2]} {
 		if _, err := echoes(ctx, from, at, count, pingWait, nil); err != nil {
 			return "", fmt.Errorf("%s does not reach %s in its own network: %w", from.Name, at, err)
 		}

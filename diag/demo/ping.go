@@ -69,8 +69,8 @@ func echoes(ctx context.Context, from *lab.Pod, to netip.Addr, count int, wait t
 	return r.Answered, err
 }
 
-func (s *session) pingBlue(ctx context.Context) (string, error) {
-	all := append(pairs(s.Blue, false), pairs(s.Blue, true)...)
+func (c *Cluster) pingBlue(ctx context.Context) (string, error) {
+	all := append(pairs(c.Blue, false), pairs(c.Blue, true)...)
 	err := inParallel([]int{4, 6}, func(family int) error {
 		_, err := pings(ctx, all, family)
 		return err

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"picot.dev/picot/internal/control/status"
@@ -66,10 +67,10 @@ func kinds() []kind {
 // notDelivered sends, from one pod, several frames of each type that a switch would flood. It checks that the
 // agent counts them under the right drop reason, and that neither the other pods nor the underlay see any of
 // them.
-func (s *session) notDelivered(ctx context.Context) (string, error) {
+func (c *Cluster) notDelivered(ctx context.Context) (string, error) {
 	const count = 10
-	from := s.Red[0]
-	all, err := s.watchAll(from)
+	from := c.Red[0]
+	all, err := c.watchAll(from)
 	if err != nil {
 		return "", err
 	}
@@ -81,11 +82,7 @@ func (s *session) notDelivered(ctx context.Context) (string, error) {
 	markers := map[string][]byte{}
 	for _, k := range kinds() {
 		markers[k.name] = newMarker()
-		frame := k.frame(from, markers[k.name])
-		frames := make([][]byte, count)
-		for i := range frames {
-			frames[i] = frame
-		}
+		frames := slices.Repeat([][]byte{k.frame(from, markers[k.name])}, count)
 		if err := send(from.Do, lab.PodDevice, frames); err != nil {
 			return "", fmt.Errorf("%s: %w", k.name, err)
 		}
@@ -122,14 +119,14 @@ func (s *session) notDelivered(ctx context.Context) (string, error) {
 		count, strings.Join(seen, ", ")), nil
 }
 
-func (s *session) watchAll(but *lab.Pod) (watchers, error) {
-	all, err := watchPods(but, s.Red, s.Blue)
-	for _, n := range s.Nodes {
+func (c *Cluster) watchAll(but *lab.Pod) (watchers, error) {
+	all, err := watchPods(but, c.Red, c.Blue)
+	for _, n := range c.Nodes {
 		if err != nil {
 			break
 		}
 		var w *watcher
-		if w, err = watch("the underlay of "+n.Name, s.Lab.Underlay().Do, n.RouterIf); err == nil {
+		if w, err = watch("the underlay of "+n.Name, c.Lab.Underlay().Do, n.RouterIf); err == nil {
 			all = append(all, w)
 		}
 	}

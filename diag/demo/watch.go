@@ -18,7 +18,7 @@ type watcher struct {
 	frames [][]byte
 }
 
-// The type inside is a function that runs its argument in the network namespace of a pod or node.
+// inside runs its argument in the network namespace of a pod or node.
 type inside func(func() error) error
 
 // watch starts to capture the frames that a device receives. The caller must close the watcher.
@@ -79,7 +79,7 @@ func (w *watcher) drain() error {
 	return nil
 }
 
-// The method "with" counts the captured frames that contain marker. It searches the whole frame, so it also
+// with counts the captured frames that contain marker. It searches the whole frame, so it also
 // finds the marker in encapsulated frames.
 func (w *watcher) with(marker []byte) int {
 	n := 0

@@ -110,7 +110,7 @@ func TestAccountOfRealTraffic(t *testing.T) {
 		}
 	}
 	// The sweep leaves the living alone; a pod's end takes its namespace along.
-	testnet.Must(t, Sweep(ctx, false))
+	testnet.Must(t, sweep(ctx))
 	testnet.Must(t, nodes[0].WaitReady(ctx, 1))
 	testnet.Must(t, l.DeletePod(ctx, pods[0]))
 	_, err = nodes[0].WaitStatus(ctx, func(s status.Status) error {

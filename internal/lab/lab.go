@@ -21,10 +21,7 @@ import (
 
 // Options configure a lab.
 type Options struct {
-	Picot string // the path of the picot binary; the default is the running executable
-	// Dir is the directory for the lab's manifests, logs, sockets and bpffs. The default is a new temporary
-	// directory.
-	Dir      string
+	Picot    string    // the path of the picot binary; the default is the running executable
 	Log      io.Writer // if set, Log receives one line for each node and agent that the lab starts
 	Underlay Underlay
 	Families Families
@@ -64,7 +61,6 @@ type Lab struct {
 	pods    []*Pod
 	hosts   []*Host // the lab's network namespaces: the underlay, the nodes and the pods
 	mounted bool
-	ownDir  bool // true if New created the lab's directory
 }
 
 // New creates a lab without nodes, and needs root. When ctx ends, the commands that run in the lab are
@@ -73,14 +69,15 @@ func New(ctx context.Context, o Options) (l *Lab, err error) {
 	if os.Geteuid() != 0 {
 		return nil, ErrNotRoot
 	}
-	if err := Sweep(ctx, false); err != nil {
+	if err := sweep(ctx); err != nil {
 		return nil, fmt.Errorf("remove leftovers of earlier labs: %w", err)
 	}
 	o.Transport = cmp.Or(o.Transport, model.Native)
 	l = &Lab{
-		picot: o.Picot, dir: o.Dir, tag: fmt.Sprintf("%s-%d-%d", prefix, os.Getpid(), rand.Uint32N(1e6)),
+		picot: o.Picot, tag: fmt.Sprintf("%s-%d-%d", prefix, os.Getpid(), rand.Uint32N(1e6)),
 		log: o.Log, api: o.API, options: o,
 	}
+	l.dir = filepath.Join(os.TempDir(), l.tag)
 	l.life, l.end = context.WithCancel(ctx)
 	defer func() {
 		if err != nil {
@@ -93,16 +90,12 @@ func New(ctx context.Context, o Options) (l *Lab, err error) {
 			return l, fmt.Errorf("finding the picot binary: %w", err)
 		}
 	}
-	if l.dir == "" {
-		l.dir = filepath.Join(os.TempDir(), l.tag)
-		l.ownDir = true
-	}
-	for _, d := range []string{l.dir, l.Manifests(), l.BPFFS()} {
+	for _, d := range []string{l.Manifests(), l.BPFFS()} {
 		if err := os.MkdirAll(d, 0o755); err != nil {
 			return l, fmt.Errorf("lab directory: %w", err)
 		}
 	}
-	// Use the lab's name prefix as the mount's source field, so that Sweep can find the lab's directory in
+	// Use the lab's name prefix as the mount's source field, so that Found can find the lab's directory in
 	// /proc/self/mounts.
 	if err := unix.Mount(l.tag, l.BPFFS(), "bpf", 0, ""); err != nil {
 		return l, fmt.Errorf("mount bpffs on %s: %w", l.BPFFS(), err)
@@ -155,8 +148,7 @@ func (l *Lab) UnderlayNetns() string { return l.underlay.Netns() }
 const closeTimeout = 2 * time.Minute
 
 // Close stops the agents and all other processes in the lab's namespaces, and then removes the namespaces,
-// the bpffs mount and the directory. From a directory that the caller supplied, Close removes only the lab's
-// own files. The error names everything that could not be removed.
+// the bpffs mount and the directory. The error names everything that could not be removed.
 func (l *Lab) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
@@ -179,27 +171,13 @@ func (l *Lab) Close() error {
 		}
 	}
 	if !l.mounted {
-		errs = append(errs, removeDir(l.dir, l.ownDir))
-	}
-	return errors.Join(errs...)
-}
-
-// removeDir removes a lab's files from dir. If own is true, it removes the whole directory.
-func removeDir(dir string, own bool) error {
-	if own {
-		return os.RemoveAll(dir)
-	}
-	var errs []error
-	entries, err := filepath.Glob(filepath.Join(dir, nodePrefix+"*"))
-	errs = append(errs, err)
-	for _, e := range append(entries, filepath.Join(dir, "manifests"), filepath.Join(dir, "bpf"), filepath.Join(dir, keptFile)) {
-		errs = append(errs, os.RemoveAll(e))
+		errs = append(errs, os.RemoveAll(l.dir))
 	}
 	return errors.Join(errs...)
 }
 
 // Keep leaves the lab and its agents running after this process exits. The caller must not call Close
-// afterwards. To remove such a lab later, call [Sweep] with the argument "kept" set to true.
+// afterwards. To remove such a lab later, call [Leftover.Remove].
 func (l *Lab) Keep() error {
 	return os.WriteFile(filepath.Join(l.dir, keptFile), nil, 0o644)
 }

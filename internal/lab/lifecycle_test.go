@@ -52,11 +52,8 @@ func TestKillAndStartAgain(t *testing.T) {
 	})
 }
 
-func TestPlainNodeAndDirectoryGiven(t *testing.T) {
-	testnet.RequireRoot(t)
-	dir := t.TempDir()
-	testnet.Must(t, os.WriteFile(filepath.Join(dir, "mine"), nil, 0o644))
-	l := newLab(t, Options{Dir: dir, Underlay: Shared})
+func TestPlainNode(t *testing.T) {
+	l := newLab(t, Options{Underlay: Shared})
 	a, err := l.AddNode(NodeOptions{NoAgent: true, MTU: 1600, Queues: 2})
 	testnet.Must(t, err)
 	b, err := l.AddNode(NodeOptions{NoAgent: true, Locator: "2001:db8:1000::/44"})
@@ -75,10 +72,8 @@ func TestPlainNodeAndDirectoryGiven(t *testing.T) {
 	})
 	testnet.Must(t, l.Close())
 	testnet.Must(t, l.Close()) // again does nothing
-	entries, err := os.ReadDir(dir)
-	testnet.Must(t, err)
-	if len(entries) != 1 || entries[0].Name() != "mine" {
-		t.Errorf("the given directory has %v, want only the caller's file", entries)
+	if left := remains(t, l); len(left) > 0 {
+		t.Errorf("left behind: %v", left)
 	}
 }
 
@@ -121,12 +116,12 @@ func TestSweep(t *testing.T) {
 			return nil
 		})
 		if kept {
-			testnet.Must(t, Sweep(t.Context(), false))
+			testnet.Must(t, sweep(t.Context()))
 			if _, err := os.Stat(netns.Path(tag + "-x")); err != nil {
 				t.Errorf("a kept lab was swept: %v", err)
 			}
 		}
-		if kept { // not Sweep: another user may keep a lab
+		if kept { // only this one: another user may keep a lab
 			all, err := Found()
 			testnet.Must(t, err)
 			i := slices.IndexFunc(all, func(l Leftover) bool { return l.Tag == tag })
@@ -135,7 +130,7 @@ func TestSweep(t *testing.T) {
 			}
 			testnet.Must(t, all[i].Remove(t.Context()))
 		} else {
-			testnet.Must(t, Sweep(t.Context(), false))
+			testnet.Must(t, sweep(t.Context()))
 		}
 		if err := sleeper.Wait(); err == nil {
 			t.Error("its process went on")
@@ -159,5 +154,15 @@ func TestTagOf(t *testing.T) {
 		if tag, pid := tagOf(name); tag != want || (pid == 12) != (want != "") {
 			t.Errorf("tagOf(%q) = %q, %d, want %q", name, tag, pid, want)
 		}
+	}
+}
+
+func TestUploadReportsWhyItCannotConnect(t *testing.T) {
+	l := newLab(t, Options{})
+	_, pods := twoNodes(t, l, NodeOptions{})
+	_, err := pods[0].Run(t.Context(), "ip", "route", "add", "prohibit", pods[1].IP4().String())
+	testnet.Must(t, err)
+	if err := Upload(pods[0], pods[1], pods[1].IP4(), 1); !errors.Is(err, unix.EACCES) {
+		t.Errorf("got %v, want the error of connect", err)
 	}
 }

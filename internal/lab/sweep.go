@@ -104,18 +104,15 @@ func tagOf(name string) (tag string, pid int) {
 	return owner + number, pid
 }
 
-// Sweep removes the processes, namespaces, mounts and directories of all labs whose process has exited. It
-// removes labs that were kept on purpose only if kept is true.
-func Sweep(ctx context.Context, kept bool) error {
+// sweep removes all labs whose process has exited, unless they were kept on purpose.
+func sweep(ctx context.Context) error {
 	all, err := Found()
-	errs := []error{err}
 	for _, l := range all {
-		if l.Kept && !kept {
-			continue
+		if !l.Kept {
+			err = errors.Join(err, l.Remove(ctx))
 		}
-		errs = append(errs, l.Remove(ctx))
 	}
-	return errors.Join(errs...)
+	return err
 }
 
 // Remove removes the lab's processes, namespaces, mounts and directories. It is safe while another process
@@ -128,7 +125,9 @@ func (l Leftover) Remove(ctx context.Context) error {
 		}
 	}
 	for _, dir := range l.Dirs {
-		errs = append(errs, removeDir(dir, filepath.Base(dir) == l.Tag))
+		if filepath.Base(dir) == l.Tag { // any other directory is not the lab's
+			errs = append(errs, os.RemoveAll(dir))
+		}
 	}
 	return errors.Join(errs...)
 }

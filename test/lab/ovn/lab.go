@@ -10,7 +10,7 @@
 package ovn
 
 import (
-	"bytes"
+	"context"
 	_ "embed"
 	"fmt"
 	"os"
@@ -67,25 +67,14 @@ type Lab struct {
 	opts Options
 }
 
-// programs maps each program that the lab needs besides OVN to its Debian package.
-var programs = map[string]string{
-	"ip": "iproute2", "ethtool": "ethtool", "ping": "iputils-ping",
-}
-
 // require skips the test without root or with -short, and fails the test if a program is missing.
 func require(t testing.TB) {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("the OVN lab makes network namespaces: run as root")
-	}
+	testnet.RequireRoot(t)
 	if testing.Short() {
 		t.Skip("the OVN lab takes seconds: not in -short")
 	}
-	for name, pkg := range programs {
-		if _, err := exec.LookPath(name); err != nil {
-			t.Fatalf("no %s: run scripts/install-deps test, or apt-get install %s", name, pkg)
-		}
-	}
+	testnet.RequireTool(t, "ip", "ethtool", "ping")
 }
 
 // Start starts a lab and removes it when the test ends. It skips the test without root or with -short. If the
@@ -167,21 +156,15 @@ func (l *Lab) run(limit time.Duration, args ...string) (string, error) {
 }
 
 func (l *Lab) output(limit time.Duration, name string, args ...string) (string, error) {
-	cmd := exec.Command(l.Program(name), args...)
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, l.Program(name), args...)
 	cmd.Env = l.env
 	// Limit how long cmd.Wait waits for the command's output, because a daemon that the command started may
 	// keep the output pipes open. A busy machine can take seconds to read the last output.
 	cmd.WaitDelay = 20 * time.Second
-	var out bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &out
-	timer := time.AfterFunc(limit, func() {
-		if cmd.Process != nil {
-			_ = cmd.Process.Kill()
-		}
-	})
-	defer timer.Stop()
-	err := cmd.Run()
-	return out.String(), err
+	out, err := cmd.CombinedOutput()
+	return string(out), err
 }
 
 // Script runs ovn-lab.sh and returns its output. If the script fails, the test fails.
