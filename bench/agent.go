@@ -18,10 +18,6 @@ const agentPorts = 10
 // benchAgent measures the CPU time of a real agent that has no traffic and no changes.
 func benchAgent(ctx context.Context, s *session) (err error) {
 	name := fmt.Sprintf("agent with %d ports and an uplink, idle", agentPorts)
-	if s.Binary == "" {
-		s.add(skipped("agent", name, "the program's own file is not known"))
-		return nil
-	}
 	a, err := startLiveAgent(ctx, s, agentPorts, "--max-ports", "16")
 	if err != nil {
 		return err

@@ -20,7 +20,6 @@ type asavie struct {
 	program *peer.Program
 	detach  func() error
 
-	sent atomic.Uint64
 	busy atomic.Bool
 	run  chan bool
 	idle chan error
@@ -101,7 +100,7 @@ func (a *asavie) forward() (err error) {
 		for i := range in {
 			out[i].Len = uint32(copy(a.out.GetFrame(out[i]), a.in.GetFrame(in[i])))
 		}
-		a.sent.Add(uint64(a.out.Transmit(out[:len(in)])))
+		a.out.Transmit(out[:len(in)])
 	}
 	return nil
 }
@@ -124,7 +123,7 @@ func (a *asavie) Pause() error {
 
 // Sent implements forwarder. It reports the number of sent frames as unknown, because the library asavie/xdp
 // does not tell how many frames the device refused.
-func (a *asavie) Sent() (uint64, bool, error) { return 0, false, nil }
+func (a *asavie) Sent() (uint64, bool) { return 0, false }
 
 // Close implements forwarder.
 func (a *asavie) Close() error {

@@ -193,7 +193,7 @@ func (b *bare) Pause() error {
 }
 
 // Sent implements forwarder.
-func (b *bare) Sent() (uint64, bool, error) { return b.sent.Load(), true, nil }
+func (b *bare) Sent() (uint64, bool) { return b.sent.Load(), true }
 
 // Close implements forwarder.
 func (b *bare) Close() error {

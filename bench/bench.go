@@ -25,9 +25,7 @@ type Config struct {
 	Only     []string
 	Pairs    int           // how many times a comparison runs each of its two forwarders
 	Duration time.Duration // the duration of one run of one forwarder
-	// Binary is the path of the picot program. If it is empty, the benchmarks that start an agent are
-	// skipped.
-	Binary string
+	Binary   string        // the path of the picot program, for the benchmarks that start an agent
 	// Progress, if set, is called with a line of text before each benchmark.
 	Progress func(string)
 }

@@ -25,10 +25,6 @@ func benchBurst(ctx context.Context, s *session) error {
 	s.setup("burst: %d frames at once from idle ports to as many others, in as few shards as hold them, while the agent is stopped (SIGSTOP); it continues afterwards", burstFrames)
 	for _, senders := range []int{1, 2, 16} {
 		name := fmt.Sprintf("%d frames at once per port, %d sending", burstFrames, senders)
-		if s.Binary == "" {
-			s.add(skipped("burst", name, "the program's own file is not known"))
-			continue
-		}
 		if err := s.burst(ctx, name, 2*senders); err != nil {
 			return err
 		}

@@ -33,16 +33,15 @@ func benchCost(ctx context.Context, s *session) (err error) {
 	for _, c := range []struct {
 		name string
 		rate float64
-		goal Goal
 	}{
-		{"CPU time per frame, picot / bare, 100,000 frames/s", costRate, atMost(1.1)},
-		{"CPU time per frame, picot / bare, saturated", 0, atMost(1.1)},
+		{"CPU time per frame, picot / bare, 100,000 frames/s", costRate},
+		{"CPU time per frame, picot / bare, saturated", 0},
 	} {
 		as, bs, err := alternate(ctx, s.Pairs, a, b, gen.Load{Duration: s.Duration, Rate: c.rate})
 		if err != nil {
 			return err
 		}
-		r := compared("cost", c.name, "ns/frame", costs(as), costs(bs), c.goal)
+		r := compared("cost", c.name, "ns/frame", collect(as, sample.nanosecondsEach), collect(bs, sample.nanosecondsEach), atMost(1.1))
 		r.OursName, r.PeerName, r.Note = "picot", "bare", accounted(as, bs)
 		s.add(r)
 	}

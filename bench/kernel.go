@@ -5,7 +5,6 @@ package bench
 import (
 	"errors"
 	"fmt"
-	"net"
 	"strings"
 
 	"github.com/cilium/ebpf"
@@ -32,17 +31,9 @@ func seg6Error(err error) error {
 // inKernel is a forwarder inside the kernel, such as a bridge. Its frames are processed by a kernel thread
 // (threaded NAPI) that is pinned to forwardCPU. It thus has one CPU for itself, like a picot worker.
 type inKernel struct {
+	passive
 	free []func() error
 }
-
-// Resume implements forwarder.
-func (k *inKernel) Resume() error { return nil }
-
-// Pause implements forwarder.
-func (k *inKernel) Pause() error { return nil }
-
-// Sent implements forwarder.
-func (k *inKernel) Sent() (uint64, bool, error) { return 0, false, nil }
 
 // Close implements forwarder.
 func (k *inKernel) Close() error {
@@ -98,8 +89,7 @@ func receiveInThread(w wires) error {
 	if err := runIn(w.from, "ethtool", "-K", w.source, "tso", "off"); err != nil {
 		return err
 	}
-	_, err := receiveOn(w.host, w.in, forwardCPU)
-	return err
+	return receiveOnForwardCPU(w.host, w.in)
 }
 
 // kernelRedirect attaches an XDP program that redirects every frame from the device w.in to w.out.
@@ -132,7 +122,7 @@ func kernelRedirect(w wires) (forwarder, error) {
 		return nil
 	})
 	if err == nil {
-		_, err = receiveOn(w.host, w.in, forwardCPU)
+		err = receiveOnForwardCPU(w.host, w.in)
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("XDP redirect: %w", err), k.Close())
@@ -161,18 +151,6 @@ func kernelSEG6(mode string) func(wires) (forwarder, error) {
 			if err := runIn(w.host, "ip", args...); err != nil {
 				return nil, seg6Error(err)
 			}
-		}
-		// The kernel routes only frames that are addressed to the input device's own MAC.
-		l, err := w.host.Netlink().LinkByName(w.in)
-		if err != nil {
-			return nil, err
-		}
-		mac, err := net.ParseMAC(macIn)
-		if err != nil {
-			return nil, err
-		}
-		if err := w.host.Netlink().LinkSetHardwareAddr(l, mac); err != nil {
-			return nil, fmt.Errorf("MAC of %s: %w", w.in, err)
 		}
 		return &inKernel{}, receiveInThread(w)
 	}

@@ -28,9 +28,16 @@ type forwarder interface {
 	Pause() error
 	// Sent returns the number of frames that the output device has accepted so far. ok is false if the
 	// forwarder does not know that number.
-	Sent() (n uint64, ok bool, err error)
+	Sent() (n uint64, ok bool)
 	Close() error
 }
+
+// passive provides the methods of a forwarder that uses no CPU without frames, and does not count them.
+type passive struct{}
+
+func (passive) Resume() error        { return nil }
+func (passive) Pause() error         { return nil }
+func (passive) Sent() (uint64, bool) { return 0, false }
 
 // lane is one test setup: a frame source, a forwarder and a sink, connected by two veth pairs.
 type lane struct {
@@ -171,15 +178,14 @@ func (l *lane) run(ctx context.Context, load gen.Load) (s sample, err error) {
 	if err != nil {
 		return s, err
 	}
-	sentBefore, _, err := l.forward.Sent()
-	if err != nil {
-		return s, fmt.Errorf("%s: %w", l.name, err)
-	}
+	sentBefore, _ := l.forward.Sent()
 	cpu, core := processTime(), coreTime()
-	result, err := onCPU(sourceCPU, func() (gen.Result, error) {
+	var result gen.Result
+	err = onCPU(sourceCPU, func() (err error) {
 		l.loaded.Store(true)
 		defer l.loaded.Store(false)
-		return l.source.Run(ctx, load)
+		result, err = l.source.Run(ctx, load)
+		return err
 	})
 	s.cpu, s.core = processTime()-cpu, coreTime()-core
 	if err != nil {
@@ -194,10 +200,7 @@ func (l *lane) run(ctx context.Context, load gen.Load) (s sample, err error) {
 		if err != nil {
 			return s, err
 		}
-		sent, known, err := l.forward.Sent()
-		if err != nil {
-			return s, fmt.Errorf("%s: %w", l.name, err)
-		}
+		sent, known := l.forward.Sent()
 		frames := after.Frames - before.Frames
 		settled := frames == s.delivered && frames > 0
 		s.delivered, s.lost = frames, 0
@@ -216,24 +219,18 @@ func (l *lane) run(ctx context.Context, load gen.Load) (s sample, err error) {
 }
 
 // onCPU runs f on a new thread that is bound to one CPU.
-func onCPU[T any](cpu int, f func() (T, error)) (T, error) {
-	type out struct {
-		v   T
-		err error
-	}
-	done := make(chan out)
+func onCPU(cpu int, f func() error) error {
+	done := make(chan error)
 	go func() {
-		// Lock the thread and never unlock it. Go then ends the thread with this goroutine, so that no other
-		// goroutine inherits the thread's CPU affinity.
+		// The thread stays locked, so Go ends it with this goroutine, and no other inherits its CPU affinity.
 		runtime.LockOSThread()
-		var o out
-		if o.err = pin(0, cpu); o.err == nil {
-			o.v, o.err = f()
+		err := pin(0, cpu)
+		if err == nil {
+			err = f()
 		}
-		done <- o
+		done <- err
 	}()
-	o := <-done
-	return o.v, o.err
+	return <-done
 }
 
 // alternate measures the test setups a and b in turn, in the order a b, b a, a b and so on. It returns the
@@ -301,8 +298,6 @@ func comparedRates(benchmark, name, unit string, ours, peer []sample, goal Goal)
 	}
 	return r
 }
-
-func costs(s []sample) []float64 { return collect(s, sample.nanosecondsEach) }
 
 func collect[T any](s []T, f func(T) float64) []float64 {
 	v := make([]float64, len(s))

@@ -7,7 +7,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"runtime"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -76,7 +75,8 @@ func (st *packetSocket) receive() (frame []byte, at time.Time, err error) {
 	}
 }
 
-// ask sends a request, and returns the time until the reply arrived at the socket's device.
+// ask sends a request, and returns the time until the reply arrived at the socket's device. Without a reply it
+// returns the time that it waited, so that a lost request counts as a slow one.
 func (st *packetSocket) ask(question []byte) (time.Duration, error) {
 	start := time.Now()
 	if err := unix.Send(st.fd, question, 0); err != nil {
@@ -84,7 +84,7 @@ func (st *packetSocket) ask(question []byte) (time.Duration, error) {
 	}
 	_, at, err := st.receive()
 	if err != nil {
-		return 0, fmt.Errorf("no answer: %w", err)
+		return time.Since(start), fmt.Errorf("no answer: %w", err)
 	}
 	// The kernel's receive timestamp is wall-clock time. Round(0) makes the send time comparable, by
 	// removing its monotonic clock reading.
@@ -105,10 +105,7 @@ func newReflector(w wires) (*reflector, error) {
 		return nil, err
 	}
 	r := &reflector{st: st, stop: make(chan struct{}), done: make(chan error, 1)}
-	go func() {
-		_, err := onCPU(forwardCPU, func() (struct{}, error) { return struct{}{}, r.reflect() })
-		r.done <- err
-	}()
+	go func() { r.done <- onCPU(forwardCPU, r.reflect) }()
 	return r, nil
 }
 
@@ -171,8 +168,7 @@ func (s *session) answerLatency(ctx context.Context) (err error) {
 
 	var p50, p99 [2][]float64
 	missed := 0
-	_, err = onCPU(sourceCPU, func() (struct{}, error) {
-		runtime.LockOSThread()
+	err = onCPU(sourceCPU, func() error {
 		for range s.Pairs {
 			var took [2][]float64
 			for end := time.Now().Add(s.Duration); time.Now().Before(end); {
@@ -182,13 +178,13 @@ func (s *session) answerLatency(ctx context.Context) (err error) {
 					if errors.Is(err, unix.EAGAIN) {
 						missed++
 					} else if err != nil {
-						return struct{}{}, err
+						return err
 					}
 					took[i] = append(took[i], float64(d.Nanoseconds())/1e3)
 					time.Sleep(time.Until(due))
 				}
 				if ctx.Err() != nil {
-					return struct{}{}, ctx.Err()
+					return ctx.Err()
 				}
 			}
 			for i := range took {
@@ -196,7 +192,7 @@ func (s *session) answerLatency(ctx context.Context) (err error) {
 				p99[i] = append(p99[i], quantile(took[i], 0.99))
 			}
 		}
-		return struct{}{}, nil
+		return nil
 	})
 	if err != nil {
 		return err

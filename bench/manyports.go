@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"picot.dev/picot/bench/gen"
-	"picot.dev/picot/internal/netns"
 )
 
 // benchManyPorts compares the agent's CPU time per frame in two cases: many ports each send one frame per
@@ -18,10 +17,6 @@ import (
 func benchManyPorts(ctx context.Context, s *session) (err error) {
 	ports := s.idlePorts
 	name := fmt.Sprintf("CPU time per frame, %d ports / one port", ports)
-	if s.Binary == "" {
-		s.add(skipped("manyports", name, "needs the picot program"))
-		return nil
-	}
 	a, err := startLiveAgent(ctx, s, ports+1, "--max-ports", fmt.Sprint(ports+1))
 	if err != nil {
 		return err
@@ -29,7 +24,12 @@ func benchManyPorts(ctx context.Context, s *session) (err error) {
 	defer func() { err = errors.Join(err, a.close()) }()
 	f := &fanIn{agent: a.PID(), lost: map[int]int{}}
 	defer func() { err = errors.Join(err, f.close()) }()
-	if err := a.pods.Do(func() error { return f.open(a.pods, ports) }); err != nil {
+	for i := range ports {
+		if err := addSource(&f.stream, a, i, ports, gen.NewRing); err != nil {
+			return err
+		}
+	}
+	if err := f.addSink(a, ports); err != nil {
 		return err
 	}
 	s.setup("manyports: %d frames each millisecond to one port, from as many ports or from one; CPU time of the agent", ports)
@@ -52,39 +52,16 @@ func benchManyPorts(ctx context.Context, s *session) (err error) {
 
 // fanIn is a group of ports that all send frames to one further port.
 type fanIn struct {
-	agent   int
-	sources []*gen.Ring
-	sink    *gen.Sink
-	lost    map[int]int // the number of lost frames, keyed by the number of sending ports
-}
-
-func (f *fanIn) open(pods *netns.Namespace, ports int) error {
-	for i := 0; ; i++ {
-		o, err := gen.UDP{SrcMAC: portMAC(i), DstMAC: portMAC(ports), Src: portAddr(i), Dst: portAddr(ports), Size: 64}.Options()
-		if err != nil {
-			return err
-		}
-		index, err := pods.Index(portName(i))
-		if err != nil {
-			return err
-		}
-		if i == ports {
-			f.sink, err = gen.NewSink(index, gen.SinkOptions{Stamp: o.Stamp, Flows: 1})
-			return err
-		}
-		source, err := gen.NewRing(index, o)
-		if err != nil {
-			return err
-		}
-		f.sources = append(f.sources, source)
-	}
+	stream
+	agent int
+	lost  map[int]int // the number of lost frames, keyed by the number of sending ports
 }
 
 // run sends frames from the given number of ports for the duration d, or longer if no frame has arrived by
 // then. It returns the agent's CPU time per delivered frame in nanoseconds, and the delivered frames per
 // second.
 func (f *fanIn) run(ctx context.Context, ports int, d time.Duration) (cost, rate float64, err error) {
-	before, err := f.sink.Counts()
+	before, err := f.sinks[0].Counts()
 	cpuBefore, cpuErr := cpuOf(f.agent)
 	err = errors.Join(err, cpuErr)
 	began, after := time.Now(), before
@@ -97,7 +74,7 @@ func (f *fanIn) run(ctx context.Context, ports int, d time.Duration) (cost, rate
 		f.lost[ports] += len(f.sources)
 		due = due.Add(time.Millisecond)
 		time.Sleep(time.Until(due))
-		if after, err = f.sink.Counts(); ctx.Err() != nil || time.Since(began) > d+time.Minute {
+		if after, err = f.sinks[0].Counts(); ctx.Err() != nil || time.Since(began) > d+time.Minute {
 			return 0, 0, cmp.Or(ctx.Err(), errNothingArrived)
 		}
 	}
@@ -105,17 +82,7 @@ func (f *fanIn) run(ctx context.Context, ports int, d time.Duration) (cost, rate
 	frames := float64(after.Frames - before.Frames)
 	rate = frames / time.Since(began).Seconds()
 	time.Sleep(20 * time.Millisecond) // Wait for the frames that are still in flight.
-	end, endErr := f.sink.Counts()
+	end, endErr := f.sinks[0].Counts()
 	f.lost[ports] -= int(end.Frames - before.Frames)
 	return float64(cpu-cpuBefore) / frames, rate, errors.Join(err, cpuErr, endErr)
-}
-
-func (f *fanIn) close() (err error) {
-	for _, source := range f.sources {
-		err = errors.Join(err, source.Close())
-	}
-	if f.sink != nil {
-		err = errors.Join(err, f.sink.Close())
-	}
-	return err
 }

@@ -55,29 +55,23 @@ func uniqueName(lane int, role string) string { return uniquePrefix() + strconv.
 
 func uniquePrefix() string { return "p" + strconv.FormatInt(int64(os.Getpid()), 36) + "-" }
 
-// receiveOn makes a device receive in a NAPI kernel thread, binds that thread to a CPU, and returns the
-// thread's ID. A forwarder inside the kernel then runs on the same CPU as a picot worker, and not on the
-// source's CPU.
-func receiveOn(ns *netns.Namespace, device string, cpu int) (int, error) {
+// receiveOnForwardCPU makes a device receive in a NAPI kernel thread on forwardCPU. A forwarder inside the kernel
+// then runs on the same CPU as a picot worker, and not on the source's CPU.
+func receiveOnForwardCPU(ns *netns.Namespace, device string) error {
 	// Turn on threaded NAPI for the device through a newly mounted sysfs. The existing /sys does not show the
 	// device, because a sysfs shows only the devices of the network namespace in which it was mounted.
 	err := runIn(ns, "unshare", "--mount", "sh", "-ec", `mount -t sysfs sysfs /sys && echo 1 >"/sys/class/net/$0/threaded"`, device)
 	if err != nil {
-		return 0, fmt.Errorf("give %s's receiving to a thread: %w", device, err)
+		return fmt.Errorf("turn on threaded NAPI for %s: %w", device, err)
 	}
-	deadline := time.Now().Add(2 * time.Second)
-	for {
-		if pid := threadNamed("napi/" + device + "-"); pid != 0 {
-			if err := unix.Setpriority(unix.PRIO_PROCESS, pid, niceHighest); err != nil {
-				return 0, fmt.Errorf("raise the priority of thread %d: %w", pid, err)
-			}
-			return pid, pin(pid, cpu)
-		}
-		if time.Now().After(deadline) {
-			return 0, fmt.Errorf("the kernel made no thread for %s", device)
-		}
-		time.Sleep(time.Millisecond)
+	var tid int
+	if err := waitFor(2*time.Second, func() bool { tid = threadNamed("napi/" + device + "-"); return tid != 0 }); err != nil {
+		return fmt.Errorf("wait for the NAPI thread of %s: %w", device, err)
 	}
+	if err := unix.Setpriority(unix.PRIO_PROCESS, tid, niceHighest); err != nil {
+		return fmt.Errorf("raise the priority of thread %d: %w", tid, err)
+	}
+	return pin(tid, forwardCPU)
 }
 
 func threadNamed(prefix string) int {

@@ -118,7 +118,7 @@ func (l *lane) delays(frames gen.Options, load func() error) (took []float64, er
 	go func() { done <- load() }()
 	probe, at := slices.Clone(frames.Frame), frames.Stamp+8
 	clear(probe[frames.Stamp:at])
-	_, err = onCPU(sourceCPU, func() (struct{}, error) {
+	err = onCPU(sourceCPU, func() error {
 		for len(done) == 0 {
 			// Wait a random time between latency probes with nanosleep. A Go timer would fire together with
 			// the timers of the frame source, so the probes would always coincide with its bursts.
@@ -130,7 +130,7 @@ func (l *lane) delays(frames gen.Options, load func() error) (took []float64, er
 				_ = unix.Send(from.fd, probe, 0)
 			}
 		}
-		return struct{}{}, nil
+		return nil
 	})
 	for frame, came, end := to.receive(); end == nil; frame, came, end = to.receive() {
 		if len(frame) == len(probe) && bytes.HasPrefix(frame, probe[:packet.EthernetLen]) {

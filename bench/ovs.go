@@ -142,7 +142,7 @@ func (o *ovs) Resume() error { return o.signal(unix.SIGCONT) }
 func (o *ovs) Pause() error { return o.signal(unix.SIGSTOP) }
 
 // Sent implements forwarder.
-func (o *ovs) Sent() (uint64, bool, error) { return 0, false, nil }
+func (o *ovs) Sent() (uint64, bool) { return 0, false }
 
 // Close implements forwarder.
 func (o *ovs) Close() error {

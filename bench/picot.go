@@ -46,6 +46,7 @@ const (
 
 // node is picot's data path without an agent. The benchmark builds the forwarding tables itself.
 type node struct {
+	passive
 	*fastpath.Engine
 	*table.Builder
 	pins     string
@@ -114,25 +115,8 @@ func (n *node) plug(s *netns.Namespace, device string, p table.Port) (table.Port
 	if err := n.SetPort(p); err != nil {
 		return 0, err
 	}
-	err = s.Do(func() error {
-		index, err := s.Index(device)
-		if err != nil {
-			return err
-		}
-		prog, err := xdp.Attach(xdp.AttachOptions{IfIndex: index, Kind: xdp.Workload, Queues: 1, PinDir: n.pins, Name: device})
-		if err != nil {
-			return err
-		}
-		n.programs = append(n.programs, prog)
-		sock, err := xsk.Open(n.Memory(), n.Memory().Shard(at.Shard), socketOptions(index))
-		if err != nil {
-			return err
-		}
-		fd := sock.FD()
-		if err := n.AddPort(p.ID.Index(), 0, at, sock); err != nil {
-			return errors.Join(err, sock.Close())
-		}
-		return prog.SetSocket(0, fd)
+	err = n.attach(s, xdp.AttachOptions{Kind: xdp.Workload, Name: device}, n.Memory().Shard(at.Shard), func(sock *xsk.Socket) error {
+		return n.AddPort(p.ID.Index(), 0, at, sock)
 	})
 	if err != nil {
 		return 0, fmt.Errorf("port %s: %w", device, err)
@@ -142,24 +126,29 @@ func (n *node) plug(s *netns.Namespace, device string, p table.Port) (table.Port
 
 // plugUplink attaches a device as uplink 0.
 func (n *node) plugUplink(s *netns.Namespace, device string) error {
-	return s.Do(func() error {
-		index, err := s.Index(device)
-		if err != nil {
+	o := xdp.AttachOptions{Kind: xdp.Uplink, Name: device, Locator: netip.MustParsePrefix("2001:db8:0:1::/64")}
+	return n.attach(s, o, n.Memory().Whole(), func(sock *xsk.Socket) error { return n.AddUplink(0, 0, sock) })
+}
+
+// attach gives the device o.Name an XDP program and a socket on a region of the frame memory. add passes the
+// socket to the engine.
+func (n *node) attach(s *netns.Namespace, o xdp.AttachOptions, region xsk.Region, add func(*xsk.Socket) error) error {
+	return s.Do(func() (err error) {
+		if o.IfIndex, err = s.Index(o.Name); err != nil {
 			return err
 		}
-		prog, err := xdp.Attach(xdp.AttachOptions{
-			IfIndex: index, Kind: xdp.Uplink, Queues: 1, PinDir: n.pins, Name: device, Locator: netip.MustParsePrefix("2001:db8:0:1::/64"),
-		})
+		o.Queues, o.PinDir = 1, n.pins
+		prog, err := xdp.Attach(o)
 		if err != nil {
 			return err
 		}
 		n.programs = append(n.programs, prog)
-		sock, err := xsk.Open(n.Memory(), n.Memory().Whole(), socketOptions(index))
+		sock, err := xsk.Open(n.Memory(), region, socketOptions(o.IfIndex))
 		if err != nil {
 			return err
 		}
 		fd := sock.FD()
-		if err := n.AddUplink(0, 0, sock); err != nil {
+		if err := add(sock); err != nil {
 			return errors.Join(err, sock.Close())
 		}
 		return prog.SetSocket(0, fd)
@@ -180,21 +169,15 @@ func (n *node) entries(e table.FDBEntry) error {
 
 func (n *node) publish() { n.Publish(n.Snapshot()) }
 
-// Resume implements forwarder. It has nothing to do, because a worker sleeps by itself when it has no frames.
-func (n *node) Resume() error { return nil }
-
-// Pause implements forwarder.
-func (n *node) Pause() error { return nil }
-
 // Sent implements forwarder.
-func (n *node) Sent() (uint64, bool, error) {
+func (n *node) Sent() (uint64, bool) {
 	var c fastpath.Counters
 	if n.out == 0 {
 		c = n.UplinkCounters(0)
 	} else {
 		c = n.Counters(n.out)
 	}
-	return c.TX - c.TXBusy, true, nil
+	return c.TX - c.TXBusy, true
 }
 
 // Close implements forwarder.

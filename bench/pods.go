@@ -109,9 +109,6 @@ func (s *session) missingProgram() string {
 			return program + " is not installed"
 		}
 	}
-	if s.Binary == "" {
-		return "the path of the picot program is not known"
-	}
 	return ""
 }
 

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -17,10 +18,6 @@ import (
 func benchRestart(ctx context.Context, s *session) (err error) {
 	ports := s.livePorts
 	name := fmt.Sprintf("killed agent with %d ports, process start to the first frame", ports)
-	if s.Binary == "" {
-		s.add(skipped("restart", name, "the program's own file is not known"))
-		return nil
-	}
 	a, err := startLiveAgent(ctx, s, ports)
 	if err != nil {
 		return err
@@ -31,7 +28,7 @@ func benchRestart(ctx context.Context, s *session) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, f.close()) }()
-	if _, err := f.waitFirstFrames(patience, func() {}); err != nil {
+	if _, err := f.waitFirstFrames(func() {}); err != nil {
 		return fmt.Errorf("before the kill: %w; the agent's log: %s", err, a.LogTail())
 	}
 	s.setup("restart: %d ports, a frame a millisecond and more from every second one to its neighbour; SIGKILL, and a new agent at once. Its program's pins are there, nothing else", ports)
@@ -52,19 +49,11 @@ func benchRestart(ctx context.Context, s *session) (err error) {
 			return err
 		}
 		var cpu time.Duration
-		came, err := f.waitFirstFrames(patience, func() { cpu, _ = cpuOf(a.PID()) })
+		came, err := f.waitFirstFrames(func() { cpu, _ = cpuOf(a.PID()) })
 		if err != nil {
 			return fmt.Errorf("after the kill: %w; the agent's log: %s", err, a.LogTail())
 		}
-		early, late := came[0], came[0]
-		for _, t := range came {
-			if t.Before(early) {
-				early = t
-			}
-			if t.After(late) {
-				late = t
-			}
-		}
+		early, late := slices.MinFunc(came, time.Time.Compare), slices.MaxFunc(came, time.Time.Compare)
 		first = append(first, float64(early.Sub(began).Microseconds())/1000)
 		cpus = append(cpus, float64(cpu.Microseconds())/1000)
 		all = append(all, float64(late.Sub(began).Microseconds())/1000)
@@ -78,12 +67,11 @@ func benchRestart(ctx context.Context, s *session) (err error) {
 
 // flood is continuous traffic from each even-numbered port of an agent to the next port.
 type flood struct {
-	sources []*gen.Socket
-	sinks   []*gen.Sink
-	since   []uint64 // the number of frames that each sink had counted at the agent's last restart
-	stop    context.CancelFunc
-	done    sync.WaitGroup
-	err     error // the error that stopped the traffic; read it only after done.Wait has returned
+	stream
+	since []uint64 // the number of frames that each sink had counted at the agent's last restart
+	stop  context.CancelFunc
+	done  sync.WaitGroup
+	err   error // the error that stopped the traffic; read it only after done.Wait has returned
 }
 
 // flood starts continuous traffic from each even-numbered port to the next port.
@@ -96,11 +84,9 @@ func (a *liveAgent) flood() (f *flood, err error) {
 		}
 	}()
 	for i := 0; i+1 < a.ports; i += 2 {
-		source, sink, err := connectPorts(a, i, i+1, gen.NewSocket)
-		if err != nil {
+		if err := errors.Join(addSource(&f.stream, a, i, i+1, gen.NewSocket), f.addSink(a, i+1)); err != nil {
 			return f, err
 		}
-		f.sources, f.sinks = append(f.sources, source), append(f.sinks, sink)
 	}
 	f.since = make([]uint64, len(f.sinks))
 	f.done.Go(func() {
@@ -131,12 +117,12 @@ func (f *flood) restart() error {
 
 // waitFirstFrames waits until a frame has arrived at every sink. It returns the arrival time for each sink,
 // accurate to about a millisecond. It calls the function "first" as soon as any sink has received a frame.
-func (f *flood) waitFirstFrames(within time.Duration, first func()) ([]time.Time, error) {
+func (f *flood) waitFirstFrames(first func()) ([]time.Time, error) {
 	came := make([]time.Time, len(f.sinks))
-	deadline := time.Now().Add(within)
+	deadline := time.Now().Add(patience)
 	for left := len(f.sinks); left > 0; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			return nil, fmt.Errorf("after %v no frame has come out of %d of %d ports", within, left, len(f.sinks))
+			return nil, fmt.Errorf("after %v no frame has come out of %d of %d ports", patience, left, len(f.sinks))
 		}
 		for i, sink := range f.sinks {
 			if !came[i].IsZero() {
@@ -161,12 +147,5 @@ func (f *flood) waitFirstFrames(within time.Duration, first func()) ([]time.Time
 func (f *flood) close() error {
 	f.stop()
 	f.done.Wait()
-	err := f.err
-	for _, s := range f.sources {
-		err = errors.Join(err, s.Close())
-	}
-	for _, s := range f.sinks {
-		err = errors.Join(err, s.Close())
-	}
-	return err
+	return errors.Join(f.err, f.stream.close())
 }

@@ -134,3 +134,17 @@ func TestPeersDoNotFilter(t *testing.T) {
 	defer s.Close()
 	testnet.Must(t, script(s, "! grep -s 1 /proc/sys/net/bridge/bridge-nf-call-* || exit 1"))
 }
+
+func TestUnansweredRequestCountsAsSlow(t *testing.T) {
+	testnet.RequireRoot(t)
+	w, err := wire(0)
+	testnet.Must(t, err)
+	defer w.close()
+	const timeout = 20 * time.Millisecond
+	s, err := newPacketSocket(w.from, w.sourceIfx, timeout)
+	testnet.Must(t, err)
+	defer s.close()
+	if took, err := s.ask(arpRequest(0)); err == nil || took < timeout/2 {
+		t.Errorf("got %v and %v, want an error and the time waited", took, err)
+	}
+}

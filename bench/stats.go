@@ -20,17 +20,13 @@ func spreadOf(values []float64) Spread {
 	if len(values) == 0 {
 		return Spread{}
 	}
-	s := slices.Sorted(slices.Values(values))
-	return Spread{Median: quantileSorted(s, 0.5), Min: s[0], Max: s[len(s)-1], N: len(s)}
+	return Spread{Median: quantile(values, 0.5), Min: slices.Min(values), Max: slices.Max(values), N: len(values)}
 }
 
 // quantile returns the q-quantile of values for q from 0 to 1, with linear interpolation. It returns 0 if
 // there are no values.
 func quantile(values []float64, q float64) float64 {
-	return quantileSorted(slices.Sorted(slices.Values(values)), q)
-}
-
-func quantileSorted(s []float64, q float64) float64 {
+	s := slices.Sorted(slices.Values(values))
 	if len(s) == 0 {
 		return 0
 	}

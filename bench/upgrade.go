@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"regexp"
 	"strconv"
 	"time"
@@ -27,10 +26,6 @@ const warmUp = 3 * time.Second
 // that the sinks detect lost and duplicated frames.
 func benchUpgrade(ctx context.Context, s *session) (err error) {
 	name := fmt.Sprintf("%d upgrades at %d frames/s through %d ports", s.upgrades, s.upgradeRate, 2*upgradePairs)
-	if s.Binary == "" {
-		s.add(skipped("upgrade", name, "the program's own file is not known"))
-		return nil
-	}
 	a, err := startLiveAgent(ctx, s, 2*upgradePairs, "--cpus", strconv.Itoa(forwardCPU))
 	if err != nil {
 		return err
@@ -48,12 +43,11 @@ func benchUpgrade(ctx context.Context, s *session) (err error) {
 
 	// First send traffic without upgrading the agent, to see how many frames this machine loses even without
 	// an upgrade.
-	ports, err := a.streamThrough(ctx, st, s.upgradeRate, func() error { return sleep(ctx, 2*s.Duration) })
+	alone, err := a.streamThrough(ctx, st, s.upgradeRate, func() error { return sleep(ctx, 2*s.Duration) })
 	if err != nil {
 		return err
 	}
-	alone := ports
-	ports, err = a.streamThrough(ctx, st, s.upgradeRate, func() error {
+	ports, err := a.streamThrough(ctx, st, s.upgradeRate, func() error {
 		for range s.upgrades {
 			limited, cancel := context.WithTimeout(ctx, patience)
 			err := atNormalPriority(func() error { return a.TakeOver(limited) })
@@ -111,54 +105,64 @@ func (a *liveAgent) pauses() (ms []float64, err error) {
 
 // stream is a set of sources and sinks that send numbered frames through the ports of an agent.
 type stream struct {
-	sources []*gen.Ring
+	sources []gen.Source
 	sinks   []*gen.Sink
 }
 
 // stream creates a frame source behind each of the agent's first ports, and as many sinks behind the
 // following ports. pairs is the number of sources.
-func (a *liveAgent) stream(pairs int) (st *stream, err error) {
-	st = &stream{}
-	defer func() {
-		if err != nil {
-			st, err = nil, errors.Join(err, st.close())
-		}
-	}()
+func (a *liveAgent) stream(pairs int) (*stream, error) {
+	st := &stream{}
 	for i := range pairs {
-		source, sink, err := connectPorts(a, i, pairs+i, gen.NewRing)
-		if err != nil {
-			return st, err
+		if err := errors.Join(addSource(st, a, i, pairs+i, gen.NewRing), st.addSink(a, pairs+i)); err != nil {
+			return nil, errors.Join(err, st.close())
 		}
-		st.sources, st.sinks = append(st.sources, source), append(st.sinks, sink)
 	}
 	return st, nil
 }
 
-// connectPorts creates a source of numbered frames behind the port from, and a sink for these frames behind
-// the port to.
-func connectPorts[S io.Closer](a *liveAgent, from, to int, newSource func(ifindex int, o gen.Options) (S, error)) (source S, sink *gen.Sink, err error) {
-	o, err := gen.UDP{SrcMAC: portMAC(from), DstMAC: portMAC(to), Src: portAddr(from), Dst: portAddr(to), Size: frameSize}.Options()
+// portFrames returns the options for numbered frames from one port of an agent to another.
+func portFrames(from, to int) (gen.Options, error) {
+	return gen.UDP{SrcMAC: portMAC(from), DstMAC: portMAC(to), Src: portAddr(from), Dst: portAddr(to), Size: frameSize}.Options()
+}
+
+// addSource adds a source behind the port from, whose frames go to the port to.
+func addSource[S gen.Source](st *stream, a *liveAgent, from, to int, newSource func(int, gen.Options) (S, error)) error {
+	o, err := portFrames(from, to)
 	if err != nil {
-		return source, nil, err
+		return err
 	}
-	fromIndex, err := a.pods.Index(portName(from))
-	if err != nil {
-		return source, nil, err
-	}
-	toIndex, err := a.pods.Index(portName(to))
-	if err != nil {
-		return source, nil, err
-	}
-	err = a.pods.Do(func() (err error) {
-		if source, err = newSource(fromIndex, o); err != nil {
-			return err
+	return a.behind(from, func(ifindex int) error {
+		source, err := newSource(ifindex, o)
+		if err == nil {
+			st.sources = append(st.sources, source)
 		}
-		if sink, err = gen.NewSink(toIndex, gen.SinkOptions{Stamp: o.Stamp, Flows: 1}); err != nil {
-			return errors.Join(err, source.Close())
-		}
-		return nil
+		return err
 	})
-	return source, sink, err
+}
+
+// addSink adds a sink behind a port.
+func (st *stream) addSink(a *liveAgent, port int) error {
+	o, err := portFrames(port, port)
+	if err != nil {
+		return err
+	}
+	return a.behind(port, func(ifindex int) error {
+		sink, err := gen.NewSink(ifindex, gen.SinkOptions{Stamp: o.Stamp, Flows: 1})
+		if err == nil {
+			st.sinks = append(st.sinks, sink)
+		}
+		return err
+	})
+}
+
+// behind calls f in the pods' namespace, with the index of the device at the other end of a port.
+func (a *liveAgent) behind(port int, f func(ifindex int) error) error {
+	index, err := a.pods.Index(portName(port))
+	if err != nil {
+		return err
+	}
+	return a.pods.Do(func() error { return f(index) })
 }
 
 func (st *stream) close() error {
@@ -231,23 +235,19 @@ func (a *liveAgent) streamThrough(ctx context.Context, st *stream, rate int, dur
 	return a.through(ctx, st, func() (gen.Result, error) {
 		run, stop := context.WithCancel(ctx)
 		defer stop()
-		type result struct {
-			gen.Result
-			err error
-		}
-		done := make(chan result)
+		var sent gen.Result
+		done := make(chan error)
 		go func() {
-			r, err := onCPU(sourceCPU, func() (gen.Result, error) { return st.sendSteadily(run, rate) })
-			done <- result{r, err}
+			done <- onCPU(sourceCPU, func() (err error) { sent, err = st.sendSteadily(run, rate); return err })
 		}()
 		err := during()
 		stop()
-		r := <-done
-		return r.Result, errors.Join(err, r.err)
+		err = errors.Join(err, <-done)
+		return sent, err
 	})
 }
 
-// The method through sends frames by calling the function send. It waits up to two seconds for them to
+// through calls send, which sends frames. It waits up to two seconds for them to
 // arrive, and returns the counts of what was delivered.
 func (a *liveAgent) through(ctx context.Context, st *stream, send func() (gen.Result, error)) (p delivery, err error) {
 	before, err := a.readCounters(ctx, st)
@@ -259,8 +259,6 @@ func (a *liveAgent) through(ctx context.Context, st *stream, send func() (gen.Re
 		return p, err
 	}
 	var after delivery
-	// Wait up to two seconds for the frames that are still in flight. They normally arrive within
-	// milliseconds.
 	for deadline := time.Now().Add(2 * time.Second); ; time.Sleep(5 * time.Millisecond) {
 		if after, err = a.readCounters(ctx, st); err != nil {
 			return p, err

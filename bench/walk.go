@@ -27,16 +27,12 @@ const sliceBatches = 16
 // The first result holds the nanoseconds per frame, with one value for every sliceBatches calls. The second
 // result is the number of allocations per frame.
 func inMemory(ctx context.Context, d time.Duration, prepare, f func()) (slices []float64, allocs float64, err error) {
-	type result struct {
-		slices []float64
-		allocs float64
-	}
-	r, err := onCPU(forwardCPU, func() (r result, err error) {
-		r.slices = make([]float64, 0, 1<<20)
+	err = onCPU(forwardCPU, func() error {
+		slices = make([]float64, 0, 1<<20)
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		frames := 0
-		for end := time.Now().Add(d); time.Now().Before(end) && len(r.slices) < cap(r.slices) && ctx.Err() == nil; {
+		for end := time.Now().Add(d); time.Now().Before(end) && len(slices) < cap(slices) && ctx.Err() == nil; {
 			var took time.Duration
 			for range sliceBatches {
 				prepare()
@@ -45,13 +41,13 @@ func inMemory(ctx context.Context, d time.Duration, prepare, f func()) (slices [
 				took += time.Since(start)
 			}
 			frames += sliceBatches * table.Batch
-			r.slices = append(r.slices, float64(took.Nanoseconds())/(sliceBatches*table.Batch))
+			slices = append(slices, float64(took.Nanoseconds())/(sliceBatches*table.Batch))
 		}
 		runtime.ReadMemStats(&after)
-		r.allocs = float64(after.Mallocs-before.Mallocs) / float64(frames)
-		return r, ctx.Err()
+		allocs = float64(after.Mallocs-before.Mallocs) / float64(frames)
+		return ctx.Err()
 	})
-	return r.slices, r.allocs, err
+	return slices, allocs, err
 }
 
 // clockCost returns the time that reading the clock twice per batch adds to each frame, in nanoseconds.

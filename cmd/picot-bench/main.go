@@ -21,9 +21,6 @@ import (
 	"picot.dev/picot/bench"
 )
 
-// errGoalsMissed makes "picot-bench --strict" fail.
-var errGoalsMissed = errors.New("goals missed")
-
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := command().ExecuteContext(ctx)
@@ -116,7 +113,7 @@ func (o options) run(cmd *cobra.Command, c bench.Config) error {
 		err = report.WriteDir(o.out)
 	}
 	if err == nil && o.strict && report.Missed() > 0 {
-		err = fmt.Errorf("%d %w", report.Missed(), errGoalsMissed)
+		err = fmt.Errorf("%d goals missed", report.Missed())
 	}
 	return err
 }
