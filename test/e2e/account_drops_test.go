@@ -20,7 +20,7 @@ func TestEveryFrameIsAccountedForByItsReason(t *testing.T) {
 	before := s.still(s.n1)
 	s.base[s.n1] = before
 	const times = 50
-	src, host, unknown := mac(t, s.a1.MAC), s.hostMAC(s.a1.Device), mac(t, "02:00:00:00:99:99")
+	src, host, unknown := macBytes(t, s.a1.MAC), s.hostMAC(s.a1.Device), macBytes(t, "02:00:00:00:99:99")
 	frame := func(dst, from []byte, rest ...byte) []byte {
 		f := append(append(append([]byte{}, dst...), from...), rest...)
 		return append(f, make([]byte, max(0, 60-len(f)))...)
@@ -31,13 +31,13 @@ func TestEveryFrameIsAccountedForByItsReason(t *testing.T) {
 	}{
 		{"unknown_unicast", frame(unknown, src, 0x88, 0xb5)},
 		{"unknown_unicast", frame(host, src, 0x88, 0xb5)},
-		{"not_flooded_other", frame(mac(t, "ff:ff:ff:ff:ff:ff"), src, 0x88, 0xb5)},
-		{"not_flooded_stp", frame(mac(t, "01:80:c2:00:00:00"), src, 0, 38, 0x42, 0x42, 3)},
-		{"not_flooded_lldp", frame(mac(t, "01:80:c2:00:00:0e"), src, 0x88, 0xcc)},
-		{"invalid_source_mac", frame(unknown, mac(t, "03:00:00:00:00:01"), 0x88, 0xb5)},
-		{"same_port", frame(src, mac(t, "02:00:00:00:77:77"), 0x88, 0xb5)},
+		{"not_flooded_other", frame(macBytes(t, "ff:ff:ff:ff:ff:ff"), src, 0x88, 0xb5)},
+		{"not_flooded_stp", frame(macBytes(t, "01:80:c2:00:00:00"), src, 0, 38, 0x42, 0x42, 3)},
+		{"not_flooded_lldp", frame(macBytes(t, "01:80:c2:00:00:0e"), src, 0x88, 0xcc)},
+		{"invalid_source_mac", frame(unknown, macBytes(t, "03:00:00:00:00:01"), 0x88, 0xb5)},
+		{"same_port", frame(src, macBytes(t, "02:00:00:00:77:77"), 0x88, 0xb5)},
 		{"malformed", frame(unknown, src, 0x08, 0x00, 0x4f)},
-		{"not_flooded_rarp", frame(mac(t, "ff:ff:ff:ff:ff:ff"), src, 0x80, 0x35, 0, 1, 8, 0, 6, 4, 0, 3)},
+		{"not_flooded_rarp", frame(macBytes(t, "ff:ff:ff:ff:ff:ff"), src, 0x80, 0x35, 0, 1, 8, 0, 6, 4, 0, 3)},
 	} {
 		t.Run(c.reason, func(t *testing.T) {
 			was, _ := port(s.status(s.n1), s.a1.Device)

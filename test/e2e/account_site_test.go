@@ -34,9 +34,7 @@ import (
 // on the second, all in network red, for tests that break something in it. The
 // agents make the routes to each other themselves.
 type site struct {
-	*lab.Lab
-	t          *testing.T
-	ctx        context.Context
+	cluster
 	n1, n2     *lab.Node
 	a1, a2, b1 *lab.Pod
 	base       map[*lab.Node]lab.Sample // where each node's books begin
@@ -60,10 +58,8 @@ func newSite(t *testing.T, o ...lab.NodeOptions) *site {
 func buildSite(t *testing.T, o ...lab.NodeOptions) *site {
 	t.Helper()
 	testnet.RequireRoot(t)
-	testnet.RequireTool(t, "ip", "nsenter", "sysctl", "ping", "ethtool")
-	s := &site{Lab: newLab(t, lab.Shared), t: t, ctx: testnet.Within(t, wholeTest), base: map[*lab.Node]lab.Sample{}}
+	s := &site{cluster: *newCluster(t, lab.Shared), base: map[*lab.Node]lab.Sample{}}
 	o = append(o, lab.NodeOptions{}, lab.NodeOptions{})
-	s.must(s.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, "mtu: 1446"))
 	for i, n := range []**lab.Node{&s.n1, &s.n2} {
 		var err error
 		*n, err = s.AddNode(o[i])
@@ -100,11 +96,6 @@ func (s *site) ready() {
 	}
 }
 
-func (s *site) must(err error) {
-	s.t.Helper()
-	testnet.Must(s.t, err)
-}
-
 // addPod adds pod<number> with the MAC 02:..:<number> and addresses that end so.
 func (s *site) addPod(n *lab.Node, number int) *lab.Pod {
 	s.t.Helper()
@@ -116,13 +107,6 @@ func (s *site) addPod(n *lab.Node, number int) *lab.Pod {
 	_, err = p.Run(s.ctx, "sysctl", "-qw", "net.ipv6.conf.default.keep_addr_on_down=1", "net.ipv6.conf."+lab.PodDevice+".keep_addr_on_down=1")
 	s.must(err)
 	return p
-}
-
-func (s *site) status(n *lab.Node) status.Status {
-	s.t.Helper()
-	st, err := n.Status(s.ctx)
-	s.must(err)
-	return st
 }
 
 // at waits for a status that satisfies check.
@@ -368,7 +352,7 @@ func (s *site) books() {
 	s.t.Helper()
 	for _, n := range s.Nodes() {
 		if !n.Running() {
-			s.t.Errorf("%s: its agent is gone; its log ends:\n%s", n.Name, tail(n.Log()))
+			s.t.Errorf("%s: its agent is gone; its log ends:\n%s", n.Name, n.LogTail())
 			continue
 		}
 		if _, err := n.Account(s.ctx, s.base[n]); err != nil {
@@ -508,9 +492,4 @@ func (s *site) holdsNoMore(n *lab.Node, before held) {
 		}
 		return nil
 	})
-}
-
-func tail(log string) string {
-	lines := strings.Split(strings.TrimSpace(log), "\n")
-	return strings.Join(lines[max(0, len(lines)-15):], "\n")
 }

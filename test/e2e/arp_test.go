@@ -28,9 +28,15 @@ type duo struct {
 
 func newDuo(t *testing.T, spec string, pod func(*lab.PodOptions)) *duo {
 	t.Helper()
+	return newDuoWith(t, []string{"10.0.0.0/24", "fd00:10::/64"}, spec, pod)
+}
+
+// newDuoWith is newDuo for a network with other prefixes.
+func newDuoWith(t *testing.T, prefixes []string, spec string, pod func(*lab.PodOptions)) *duo {
+	t.Helper()
 	testnet.RequireTool(t, "arping", "ndisc6", "ping")
 	d := &duo{Lab: newLab(t, lab.Routed), t: t}
-	testnet.Must(t, d.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, spec))
+	testnet.Must(t, d.AddNetwork("red", 100, prefixes, spec))
 	var err error
 	for i, n := range []**lab.Node{&d.n1, &d.n2} {
 		*n, err = d.AddNode(lab.NodeOptions{Name: fmt.Sprintf("node%d", i+1)})

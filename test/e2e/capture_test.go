@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"encoding/binary"
 	"fmt"
 	"net"
 	"sync"
@@ -89,36 +88,11 @@ func (c *capture) read(stop <-chan struct{}) {
 			continue // the timeout, or the device is down
 		}
 		ll, ok := from.(*unix.SockaddrLinklayer)
-		f := captured{data: withTag(append([]byte{}, buf[:n]...), oob[:oobn]), outgoing: ok && ll.Pkttype == unix.PACKET_OUTGOING}
+		f := captured{data: testnet.WithTag(append([]byte{}, buf[:n]...), oob[:oobn]), outgoing: ok && ll.Pkttype == unix.PACKET_OUTGOING}
 		c.mu.Lock()
 		c.frames = append(c.frames, f)
 		c.mu.Unlock()
 	}
-}
-
-// withTag puts the tag of a tpacket_auxdata back into the frame.
-func withTag(frame, oob []byte) []byte {
-	messages, err := unix.ParseSocketControlMessage(oob)
-	if err != nil || len(frame) < 14 {
-		return frame
-	}
-	for _, m := range messages {
-		if m.Header.Level != unix.SOL_PACKET || m.Header.Type != unix.PACKET_AUXDATA || len(m.Data) < 20 {
-			continue
-		}
-		status := binary.NativeEndian.Uint32(m.Data)
-		if status&unix.TP_STATUS_VLAN_VALID == 0 {
-			continue
-		}
-		tci, tpid := binary.NativeEndian.Uint16(m.Data[16:]), uint16(0x8100)
-		if status&unix.TP_STATUS_VLAN_TPID_VALID != 0 {
-			tpid = binary.NativeEndian.Uint16(m.Data[18:])
-		}
-		tag := binary.BigEndian.AppendUint16(nil, tpid)
-		tag = binary.BigEndian.AppendUint16(tag, tci)
-		frame = append(append(append([]byte{}, frame[:12]...), tag...), frame[12:]...)
-	}
-	return frame
 }
 
 // all returns the frames so far for which keep holds.

@@ -17,32 +17,15 @@ const gatewaySpec = `gateway:
   addresses: ["10.0.0.1", "10.0.1.1", "fd00:10::1", "fd00:11::1"]
   mac: "02:00:00:00:00:fe"`
 
-// newRouted is a duo whose pods a, b are in one pair of prefixes and c, d in
+// newRouted is a duo whose pods a, c are in one pair of prefixes and b, d in
 // another, with the network's gateway as their default route.
 func newRouted(t *testing.T) *duo {
 	t.Helper()
-	d := &duo{Lab: newLab(t, lab.Routed), t: t}
-	testnet.Must(t, d.AddNetwork("red", 100, []string{"10.0.0.0/24", "10.0.1.0/24", "fd00:10::/64", "fd00:11::/64"}, gatewaySpec))
-	var err error
-	for i, n := range []**lab.Node{&d.n1, &d.n2} {
-		*n, err = d.AddNode(lab.NodeOptions{Name: fmt.Sprintf("node%d", i+1)})
-		testnet.Must(t, err)
-	}
-	for i, p := range []**lab.Pod{&d.a, &d.b, &d.c, &d.d} {
-		name := string(rune('a' + i))
-		*p, err = d.AddPod(lab.PodOptions{
-			Name: name, Node: []*lab.Node{d.n1, d.n1, d.n2, d.n2}[i], Network: "red", Segment: 1,
-			MAC:       fmt.Sprintf("02:00:00:00:00:0%s", name),
-			Addresses: []string{fmt.Sprintf("10.0.%d.%d", i%2, 10+i), fmt.Sprintf("fd00:1%d::%s", i%2, name)},
-		})
-		testnet.Must(t, err)
-	}
-	for _, n := range []*lab.Node{d.n1, d.n2} {
-		testnet.Must(t, n.Start(testnet.Within(t, 20*time.Second)))
-	}
-	for _, n := range []*lab.Node{d.n1, d.n2} {
-		testnet.Must(t, n.WaitReady(testnet.Within(t, 20*time.Second), 2))
-	}
+	prefixes := []string{"10.0.0.0/24", "10.0.1.0/24", "fd00:10::/64", "fd00:11::/64"}
+	d := newDuoWith(t, prefixes, gatewaySpec, func(o *lab.PodOptions) {
+		i := o.Name[0] - 'a'
+		o.Addresses = []string{fmt.Sprintf("10.0.%d.%d", i%2, 10+i), fmt.Sprintf("fd00:1%d::%s", i%2, o.Name)}
+	})
 	for i, p := range d.Pods() {
 		d.run(p, "ip", "route", "add", "default", "via", fmt.Sprintf("10.0.%d.1", i%2))
 		d.run(p, "ip", "-6", "route", "add", "default", "via", fmt.Sprintf("fd00:1%d::1", i%2))

@@ -100,11 +100,11 @@ func (s *site) watchAll(markers ...string) []*watch {
 func (s *site) everyKind(marker string) [][]byte {
 	s.t.Helper()
 	host := s.hostMAC(s.a1.Device)
-	src := mac(s.t, s.a1.MAC)
+	src := macBytes(s.t, s.a1.MAC)
 	var frames [][]byte
 	for _, dst := range [][]byte{
-		mac(s.t, s.a2.MAC), mac(s.t, s.b1.MAC), host, mac(s.t, "ff:ff:ff:ff:ff:ff"), mac(s.t, "33:33:00:00:00:01"),
-		mac(s.t, "01:00:5e:00:00:01"), mac(s.t, "01:80:c2:00:00:00"), mac(s.t, "02:00:00:00:99:99"),
+		macBytes(s.t, s.a2.MAC), macBytes(s.t, s.b1.MAC), host, macBytes(s.t, "ff:ff:ff:ff:ff:ff"), macBytes(s.t, "33:33:00:00:00:01"),
+		macBytes(s.t, "01:00:5e:00:00:01"), macBytes(s.t, "01:80:c2:00:00:00"), macBytes(s.t, "02:00:00:00:99:99"),
 	} {
 		for _, k := range []struct {
 			family string

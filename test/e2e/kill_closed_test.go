@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -16,19 +15,12 @@ import (
 	"picot.dev/picot/xsk/xdp"
 )
 
-func mac(t *testing.T, text string) []byte {
-	t.Helper()
-	m, err := net.ParseMAC(text)
-	testnet.Must(t, err)
-	return m
-}
-
 // hostMAC is the MAC of a device in node 1.
 func (s *site) hostMAC(device string) []byte {
 	s.t.Helper()
 	_, rest, _ := strings.Cut(s.ip(s.n1.Netns(), "-o link show "+device), "link/ether ")
 	text, _, _ := strings.Cut(rest, " ")
-	return mac(s.t, text)
+	return macBytes(s.t, text)
 }
 
 const (
@@ -218,7 +210,7 @@ func TestPortPluggedWhileAgentIsDownStaysShut(t *testing.T) {
 					t.Errorf("%s is up: %s", p.Device, out)
 				}
 				for _, f := range s.everyKind(dead) {
-					copy(f[6:12], mac(t, p.MAC))
+					copy(f[6:12], macBytes(t, p.MAC))
 					sendRaw(t, p.Netns(), lab.PodDevice, f)
 				}
 				s.cutOff(p, s.b1)

@@ -130,7 +130,7 @@ func (s *site) checkOnlyPicotKeptThemOut(got *lockedBuffer, intruders ...*intrud
 func TestAFPacketPortIsClosed(t *testing.T) {
 	t.Parallel()
 	s := buildSite(t)
-	c := &cluster{Lab: s.Lab, t: t, ctx: s.ctx}
+	c := &s.cluster
 	vm := virtualize(c, s.addPod(s.n1, 4), tunAll)
 	intruders := []*intruder{c.newIntruder(s.a1, 1), c.newIntruder(vm.Pod, 2)}
 	got := c.listenOnNode(s.n1)
@@ -168,7 +168,7 @@ func TestAFPacketPortIsClosed(t *testing.T) {
 // underStreams calls f while pod a1 sends TCP streams to a local and a remote pod, and checks that all their
 // bytes return.
 func (s *site) underStreams(f func()) {
-	c := &cluster{Lab: s.Lab, t: s.t, ctx: s.ctx}
+	c := &s.cluster
 	ctx, stop := context.WithCancel(s.ctx)
 	var streams sync.WaitGroup
 	defer streams.Wait()
@@ -199,7 +199,7 @@ func (s *site) underStreams(f func()) {
 func TestDriverChangesUnderTraffic(t *testing.T) {
 	t.Parallel()
 	s := buildSite(t)
-	c := &cluster{Lab: s.Lab, t: t, ctx: s.ctx}
+	c := &s.cluster
 	intruder, got := c.newIntruder(s.a1, 1), c.listenOnNode(s.n1)
 	s.startAll()
 	pings := (&pair{cluster: c, a: s.a1, b: s.b1}).startStream()

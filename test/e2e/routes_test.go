@@ -37,27 +37,7 @@ func routedAddresses(n int) []string {
 
 func newRoutedToOutside(t *testing.T) *duo {
 	t.Helper()
-	d := &duo{Lab: newLab(t, lab.Routed), t: t}
-	testnet.Must(t, d.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, routesSpec))
-	var err error
-	for i, n := range []**lab.Node{&d.n1, &d.n2} {
-		*n, err = d.AddNode(lab.NodeOptions{Name: fmt.Sprintf("node%d", i+1)})
-		testnet.Must(t, err)
-	}
-	for i, p := range []**lab.Pod{&d.a, &d.b, &d.c, &d.d} {
-		name := string(rune('a' + i))
-		*p, err = d.AddPod(lab.PodOptions{
-			Name: name, Node: d.Nodes()[i/2], Network: "red", MAC: "02:00:00:00:00:0" + name,
-			Addresses: []string{fmt.Sprint("10.0.0.", 10+i), "fd00:10::" + name},
-		})
-		testnet.Must(t, err)
-	}
-	for _, n := range d.Nodes() {
-		testnet.Must(t, n.Start(testnet.Within(t, patience)))
-	}
-	for _, n := range d.Nodes() {
-		testnet.Must(t, n.WaitReady(testnet.Within(t, patience), 2))
-	}
+	d := newDuo(t, routesSpec, func(o *lab.PodOptions) { o.Segment = 0 })
 	d.run(d.a, "sh", "-ec", "ip route add default via 10.0.0.1; ip -6 route add default via fd00:10::1")
 	for _, p := range []*lab.Pod{d.b, d.c, d.d} {
 		d.run(p, "sh", "-ec", "ip link set lo up; for n in 1 2 3; do ip addr add 192.0.2.$n dev lo; ip addr add 2001:db8:9::$n dev lo; done")

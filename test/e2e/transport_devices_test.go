@@ -94,7 +94,7 @@ func TestWireGuardHidesEveryFrame(t *testing.T) {
 		p.on(pod.Node, "ip link set mtu 1326 dev "+pod.Device)
 	}
 	p.bothUse(model.UDP, "does not leave by an uplink")
-	headers := string(mac(t, p.a.MAC)) + string(mac(t, p.b.MAC))
+	headers := string(macBytes(t, p.a.MAC)) + string(macBytes(t, p.b.MAC))
 	wire = watchNetns(t, "the underlay", p.UnderlayNetns(), hidden, headers)
 	ping(hidden)
 	p.carriesTCP()

@@ -161,7 +161,7 @@ func TestUpgradesOverUDP(t *testing.T) {
 	}
 	p.start(podsPerNode)
 	p.carriesTCP()
-	s := &site{Lab: p.Lab, t: t, ctx: p.ctx, n1: p.n1, n2: p.n2}
+	s := &site{cluster: *p.cluster, n1: p.n1, n2: p.n2}
 	var streams []*numbered
 	for i, from := range p.Pods() {
 		streams = append(streams, s.numbered(families[i/2%2], from, p.Pods()[i^1]))

@@ -31,7 +31,7 @@ type numbered struct {
 func (s *site) numbered(by family, from, to *lab.Pod) *numbered {
 	s.t.Helper()
 	address := func(p *lab.Pod) (m packet.MAC, a netip.AddrPort) {
-		copy(m[:], mac(s.t, p.MAC))
+		copy(m[:], macBytes(s.t, p.MAC))
 		return m, netip.AddrPortFrom(by.of(p), 9)
 	}
 	u := gen.UDP{Size: 100}

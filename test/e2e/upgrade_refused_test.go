@@ -59,18 +59,12 @@ func (s *site) awaitStatus(check func(status.Status) bool) {
 	})
 }
 
-func (s *site) onNode1(script string) {
-	s.t.Helper()
-	_, err := s.n1.Run(s.ctx, "sh", "-ec", script)
-	s.must(err)
-}
-
 // A new agent with settings that would end traffic exits with the reason, and the old one keeps forwarding,
 // whether or not the two could hand over.
 func TestUpgradeToWrongSettingsIsRefused(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	s.onNode1(`ip link add br0 type bridge; ip link add down0 type veth peer name down1
+	s.on(s.n1, `ip link add br0 type bridge; ip link add down0 type veth peer name down1
 		ip link add other0 up type veth peer name other1; ip link set other1 up`)
 	s.answered("at first")
 	pid := s.n1.PID()

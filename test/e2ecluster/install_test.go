@@ -45,7 +45,7 @@ func TestInstallationGuide(t *testing.T) {
 		return nil
 	})
 	if after := c.snapshot(t); after != before {
-		t.Errorf("left after uninstalling (-) or missing (+):\n%s", difference(before, after))
+		t.Errorf("after uninstalling, %v", difference(before, after))
 	}
 	if len(g.sections) > 0 {
 		t.Errorf("commands of the guide that this test does not run: %q", g.sections)
@@ -182,17 +182,6 @@ func (c *cluster) snapshot(t *testing.T) string {
 }
 
 // difference lists the lines that only one of two texts has.
-func difference(before, after string) (out string) {
-	a, b := strings.Split(before, "\n"), strings.Split(after, "\n")
-	for _, line := range b {
-		if !slices.Contains(a, line) {
-			out += "- " + line + "\n"
-		}
-	}
-	for _, line := range a {
-		if !slices.Contains(b, line) {
-			out += "+ " + line + "\n"
-		}
-	}
-	return out
+func difference(before, after string) error {
+	return testnet.Changed(strings.Split(before, "\n"), strings.Split(after, "\n"))
 }

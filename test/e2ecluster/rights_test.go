@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"picot.dev/picot/internal/lab/testnet"
 )
 
 // With its own token an agent may do what it needs, and nothing else that not every account may do.
@@ -39,7 +41,7 @@ func TestRightsOfTheAgent(t *testing.T) {
 		got, want := rights("picot-agent", namespace), slices.Concat(rights("default", namespace), everywhere, more)
 		slices.Sort(got)
 		if slices.Sort(want); !slices.Equal(got, want) {
-			t.Errorf("in %s:\n%s", namespace, difference(strings.Join(want, "\n"), strings.Join(got, "\n")))
+			t.Errorf("in %s, %v", namespace, testnet.Changed(want, got))
 		}
 	}
 }

@@ -33,7 +33,7 @@ func TestNodeLosesOnlyTheAPIServer(t *testing.T) {
 	l.wantHolder(learned, "node1", learned.v4, learned.v6)
 	stop()
 	l.wantAlive(l.n1, l.n2, true)
-	a, c := newAsker(l.w2, hostN(30)), l.asHost(l.c)
+	a, c := newAsker(l.w2, hostN(30)), hostOf(l.t, l.c)
 	reachable := func(when string) {
 		t.Helper()
 		t.Log(when)
@@ -86,7 +86,7 @@ func TestNodeLosesOnlyTheAPIServer(t *testing.T) {
 
 	testnet.Must(t, l.n1.Kill())
 	l.wantAlive(l.n1, l.n2, false)
-	l.wantSilence(a, l.asHost(d), c, learned)
+	l.wantSilence(a, hostOf(l.t, d), c, learned)
 	l.wantNobody(time.Minute, learned)
 	addressIsKept()
 }

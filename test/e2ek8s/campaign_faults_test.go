@@ -22,7 +22,6 @@ import (
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
-	"picot.dev/picot/internal/netns"
 )
 
 // A fault breaks something at a pod or its node. undo is what the operator or the runtime does later;
@@ -40,15 +39,6 @@ func (c *campaign) shell(n testnet.Commander, do, undo string) func() func() {
 		c.sh(n, do)
 		return func() { c.sh(n, undo) }
 	}
-}
-
-func (c *campaign) sh(where testnet.Commander, script string) string {
-	c.t.Helper()
-	out, err := netns.Output(where.Command(c.t.Context(), "sh", "-ec", script))
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	return out
 }
 
 // afterwards returns an undo function that calls f only when all other faults are over.

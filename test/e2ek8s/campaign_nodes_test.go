@@ -3,7 +3,6 @@
 package e2ek8s
 
 import (
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -75,7 +74,7 @@ func (c *campaign) leave() {
 func (c *campaign) uninstall(n *lab.Node) {
 	testnet.Must(c.t, n.Stop(c.t.Context()))
 	c.sh(n, fmt.Sprintf("%s cleanup --node-name %s --bpffs %s --run-dir %s", picot, n.Name, c.BPFFS(), n.RunDir()))
-	c.eventually(20*time.Second, n.Name+" to be as before picot", func() error { return changed(c.pristine[n], c.kernelOf(n)) })
+	c.eventually(20*time.Second, n.Name+" to be as before picot", func() error { return testnet.Changed(c.pristine[n], c.kernelOf(n)) })
 }
 
 // showKernel is a script that prints the kernel state that [testnet.NodeState] omits. It mounts a new sysfs, because
@@ -114,27 +113,6 @@ func (c *campaign) kernelOf(n *lab.Node) []string {
 	return lines
 }
 
-// changed returns an error that lists the lines which are in only one of two states.
-func changed(before, now []string) error {
-	count := map[string]int{}
-	for _, line := range before {
-		count[line]--
-	}
-	for _, line := range now {
-		count[line]++
-	}
-	var differences []string
-	for line, n := range count {
-		if n != 0 && line != "" {
-			differences = append(differences, fmt.Sprintf("%+d: %s", n, line))
-		}
-	}
-	if slices.Sort(differences); len(differences) > 0 {
-		return errors.New("these lines came or went:\n" + strings.Join(differences, "\n"))
-	}
-	return nil
-}
-
 // checkKernel compares a node with its state before the first fault, when the visitor had never been in the cluster.
 func (c *campaign) checkKernel(n *lab.Node) error {
 	want := c.kernel[n]
@@ -154,5 +132,5 @@ func (c *campaign) checkKernel(n *lab.Node) error {
 			now[i] = kept.Replace(line)
 		}
 	}
-	return changed(want, now)
+	return testnet.Changed(want, now)
 }

@@ -192,7 +192,7 @@ func (c *campaign) wantObjects() {
 				want = append(want, fmt.Sprintln(p.network, key, p.Node.Name, p.Name))
 			}
 		}
-		return changed(want, got)
+		return testnet.Changed(want, got)
 	})
 }
 
@@ -234,7 +234,7 @@ func (c *campaign) checkNode(n *lab.Node) error {
 		}
 		want = append(want, fmt.Sprintln(p.network, p.MAC, where, p.segment), fmt.Sprintln(p.network, p.IP4(), p.MAC), fmt.Sprintln(p.network, p.IP6(), p.MAC))
 	}
-	return errors.Join(err, changed(want, got))
+	return errors.Join(err, testnet.Changed(want, got))
 }
 
 // finish removes picot from all nodes, and logs the totals.

@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"os/exec"
 	"slices"
@@ -190,7 +189,7 @@ func (l *learnLab) leavesFor(s host) {
 			}
 		}
 	})
-	c := l.asHost(l.c)
+	c := hostOf(l.t, l.c)
 	l.eventually(20*time.Second, "a frame for "+s.mac.String()+" on its way to node2", func() error {
 		from.send(c.udp(l.t, s.mac.String(), s.v4))
 		select {
@@ -200,14 +199,6 @@ func (l *learnLab) leavesFor(s host) {
 			return errors.New("nothing came")
 		}
 	})
-}
-
-// asHost is a pod as a host.
-func (l *learnLab) asHost(p *lab.Pod) host {
-	l.t.Helper()
-	mac, err := net.ParseMAC(p.MAC)
-	testnet.Must(l.t, err)
-	return host{mac: mac, v4: p.IP4(), v6: p.IP6()}
 }
 
 // silentHost gives vm2's own stack addresses: it speaks once, then only answers.
@@ -257,7 +248,7 @@ func TestDeadNode(t *testing.T) {
 	stop := l.w2.repeat(200*time.Millisecond, moving.garp(t), moving.na(t, 0x20))
 	l.wantHolder(moving, "node2", moving.v4, moving.v6)
 	l.wantAlive(l.n2, l.n1, true)
-	a, c := newAsker(l.w1, hostN(30)), l.asHost(l.c)
+	a, c := newAsker(l.w1, hostN(30)), hostOf(l.t, l.c)
 	for _, s := range []host{silent, moving, c} {
 		l.wantAnswers(a, s)
 	}

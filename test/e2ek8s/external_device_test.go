@@ -18,19 +18,11 @@ import (
 	"picot.dev/picot/internal/lab/testnet"
 )
 
-// script runs shell commands in a namespace of the lab, and returns their output.
-func (c *cluster) script(h *lab.Host, commands ...string) string {
-	c.t.Helper()
-	out, err := h.Run(testnet.Within(c.t, time.Minute), "sh", "-ec", strings.Join(commands, "\n"))
-	testnet.Must(c.t, err)
-	return out
-}
-
 // waitOutput waits until the output of a shell command contains text, or until it does not.
 func (c *cluster) waitOutput(h *lab.Host, command string, contains bool, text string) {
 	c.t.Helper()
 	c.eventually(time.Minute, fmt.Sprintf("%s prints %q: %v", command, text, contains), func() error {
-		if out := c.script(h, command+" || true"); strings.Contains(out, text) != contains {
+		if out := c.sh(h, command+" || true"); strings.Contains(out, text) != contains {
 			return errors.New(out)
 		}
 		return nil
@@ -68,14 +60,14 @@ func TestSpareDeviceRemainsTheNodes(t *testing.T) {
 	testnet.Must(t, err)
 	outside, err := sw.AddHost("server", "02:00:00:00:01:01", "10.0.0.200", "fd00:10::200")
 	testnet.Must(t, err)
-	c.script(outside.Host, "ip addr add 192.0.2.200/24 dev eth0")
+	c.sh(outside.Host, "ip addr add 192.0.2.200/24 dev eth0")
 	ping := func(n *lab.Node) string { return "ping -c1 -W1 fe80::" + n.Name[4:] + "%eth0" }
 	const settings = "ip -d link show ext0 | grep -o '<.*>\\|promiscuity [0-9]*'; cat /proc/sys/net/ipv6/conf/ext0/disable_ipv6"
 	for _, n := range c.Nodes() {
-		c.script(n.Host, "ip addr add fe80::"+n.Name[4:]+"/64 dev ext0 nodad")
+		c.sh(n.Host, "ip addr add fe80::"+n.Name[4:]+"/64 dev ext0 nodad")
 		c.waitOutput(outside.Host, ping(n), true, "1 received")
 	}
-	before := c.script(c.n1.Host, settings)
+	before := c.sh(c.n1.Host, settings)
 	c.shareRed("{device: ext0}")
 	a := c.addPod(c.n1, "a")
 	c.addPod(c.n2, "b")
@@ -98,7 +90,7 @@ func TestSpareDeviceRemainsTheNodes(t *testing.T) {
 	_, err = r.add(r.list("1.1.0", `"network": "red"`), thief)
 	wantCode(t, "the MAC of an outside host", err, types.ErrTryAgainLater, "belongs to a host behind the external port")
 
-	c.script(active.Host, "ip addr add 192.0.2.1/24 dev ext0")
+	c.sh(active.Host, "ip addr add 192.0.2.1/24 dev ext0")
 	c.waitOutput(outside.Host, "ping -c1 -W1 192.0.2.1", true, "1 received")
 	testnet.Until(t, "the other node takes the port", func() bool { now, _ := c.activeAndStandby(); return now == standby })
 	c.reaches(a, outside)
@@ -122,7 +114,7 @@ func TestExternalPortOnAVLANOfABond(t *testing.T) {
 	sw, err := c.AddSwitch()
 	testnet.Must(t, err)
 	for i, n := range c.Nodes() {
-		c.script(n.Host, fmt.Sprintf("ip link add ext1 type veth peer name backup-%s netns %s", n.Name, sw.Netns()),
+		c.sh(n.Host, fmt.Sprintf("ip link add ext1 type veth peer name backup-%s netns %s", n.Name, sw.Netns()),
 			fmt.Sprintf("ip link add bond0 address 02:00:00:00:02:0%d up type bond mode active-backup miimon 100", i+1),
 			"ip link set ext0 down", "ip link set ext0 master bond0", "ip link set ext1 master bond0",
 			fmt.Sprintf("ip addr add 192.0.2.%d/24 dev bond0", i+1), "echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter")
@@ -130,13 +122,13 @@ func TestExternalPortOnAVLANOfABond(t *testing.T) {
 	}
 	outside, err := sw.AddHost("server", "02:00:00:00:01:01", "192.0.2.200")
 	testnet.Must(t, err)
-	c.script(outside.Host, "ip link add link eth0 name eth0.100 up type vlan id 100",
+	c.sh(outside.Host, "ip link add link eth0 name eth0.100 up type vlan id 100",
 		"ip addr add 10.0.0.200/24 dev eth0.100", "ip addr add fd00:10::200/64 dev eth0.100 nodad")
 	outside.Addresses = []netip.Addr{netip.MustParseAddr("10.0.0.200"), netip.MustParseAddr("fd00:10::200")}
 	c.shareRed("{device: bond0, vlan: 100}")
 	pods := map[*lab.Node]*lab.Pod{c.n1: c.addPod(c.n1, "a"), c.n2: c.addPod(c.n2, "b")}
 	idle := c.addPod(c.n1, "c")
-	c.script(idle.Host, "echo 1 >/proc/sys/net/ipv6/conf/all/disable_ipv6") // so that it sends no Router Solicitations
+	c.sh(idle.Host, "echo 1 >/proc/sys/net/ipv6/conf/all/disable_ipv6") // so that it sends no Router Solicitations
 	c.start(1)
 	active, standby := c.activeAndStandby()
 	pod := pods[standby]
@@ -154,7 +146,7 @@ func TestExternalPortOnAVLANOfABond(t *testing.T) {
 	const fdb = "bridge fdb show br br0"
 	c.waitOutput(sw.Host, fdb, true, idle.MAC+" dev "+active.Name)
 	for _, to := range []struct{ member, prefix string }{{"ext1", "backup-"}, {"ext0", ""}, {"ext1", "backup-"}} {
-		c.script(active.Host, "ip link set bond0 type bond active_slave "+to.member)
+		c.sh(active.Host, "ip link set bond0 type bond active_slave "+to.member)
 		c.waitOutput(sw.Host, fdb, true, idle.MAC+" dev "+to.prefix+active.Name)
 	}
 	c.logRecovery(outside, pod, "the bond's active member has failed", func() error { return sw.Unplug("backup-" + active.Name) })
@@ -167,7 +159,7 @@ func TestExternalPortOnAVLANOfABond(t *testing.T) {
 	c.logRecovery(outside, pod, "the active agent was killed", active.Kill)
 
 	c.wantVLANClosed(outside, active)
-	if out := c.script(active.Host, fmt.Sprintf("%s cleanup --node-name %s --bpffs %s --run-dir %s", picot, active.Name, c.BPFFS(), active.RunDir())); !strings.Contains(out, "VLAN device picot") {
+	if out := c.sh(active.Host, fmt.Sprintf("%s cleanup --node-name %s --bpffs %s --run-dir %s", picot, active.Name, c.BPFFS(), active.RunDir())); !strings.Contains(out, "VLAN device picot") {
 		t.Errorf("picot cleanup prints:\n%s", out)
 	}
 	c.server.Patch(t, redPath, `{"metadata": {"annotations": {"picot.dev/allow-disruption": "true"}}, "spec": {"external": null}}`)
@@ -197,7 +189,7 @@ func (c *cluster) wantVLANClosed(outside *lab.Pod, n *lab.Node) {
 	testnet.Must(c.t, n.Do(func() (err error) { in, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(to)); return err }))
 	defer in.Close()
 	for _, device := range []string{"eth0.100", "eth0"} {
-		c.script(outside.Host, fmt.Sprintf("ip route replace %s dev %s", to.Addr(), device),
+		c.sh(outside.Host, fmt.Sprintf("ip route replace %s dev %s", to.Addr(), device),
 			fmt.Sprintf("ip neigh replace %s lladdr 02:00:00:00:02:0%s dev %s", to.Addr(), n.Name[4:], device),
 			fmt.Sprintf("bash -c 'printf %s >/dev/udp/%s/9'", device, to.Addr()))
 	}

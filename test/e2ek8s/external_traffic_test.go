@@ -80,12 +80,6 @@ func (l *outsideLab) host(n int) *lab.Pod {
 	return h
 }
 
-func (l *outsideLab) sh(h *lab.Host, script string) {
-	l.t.Helper()
-	_, err := h.Run(testnet.Within(l.t, time.Minute), "sh", "-ec", script)
-	testnet.Must(l.t, err)
-}
-
 // succeeds repeats a shell command until it succeeds.
 func (l *outsideLab) succeeds(p *lab.Pod, script string) {
 	l.t.Helper()

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -77,7 +76,7 @@ func (c *cluster) newWireAt(inside func(func() error) error, device string) *wir
 				continue
 			}
 			w.mu.Lock()
-			w.hear(withTag(buf[:n], aux[:auxLen]))
+			w.hear(testnet.WithTag(buf[:n], aux[:auxLen]))
 			w.mu.Unlock()
 		}
 	}()
@@ -87,32 +86,6 @@ func (c *cluster) newWireAt(inside func(func() error) error, device string) *wir
 		_ = unix.Close(w.fd)
 	})
 	return w
-}
-
-// withTag is a frame as it was on the wire: the kernel hands over the outermost tag
-// alongside it (struct tpacket_auxdata, include/uapi/linux/if_packet.h).
-func withTag(frame, aux []byte) []byte {
-	all, err := unix.ParseSocketControlMessage(aux)
-	if err != nil {
-		return frame
-	}
-	for _, m := range all {
-		if m.Header.Level != unix.SOL_PACKET || m.Header.Type != unix.PACKET_AUXDATA || len(m.Data) < 20 || len(frame) < 14 {
-			continue
-		}
-		status := binary.NativeEndian.Uint32(m.Data)
-		if status&unix.TP_STATUS_VLAN_VALID == 0 {
-			continue
-		}
-		tpid := uint16(0x8100)
-		if status&unix.TP_STATUS_VLAN_TPID_VALID != 0 {
-			tpid = binary.NativeEndian.Uint16(m.Data[18:])
-		}
-		tag := binary.BigEndian.AppendUint16(nil, tpid)
-		tag = binary.BigEndian.AppendUint16(tag, binary.NativeEndian.Uint16(m.Data[16:]))
-		return slices.Concat(frame[:12], tag, frame[12:])
-	}
-	return frame
 }
 
 // onFrame sets what is done with each frame that comes.

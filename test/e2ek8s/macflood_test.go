@@ -4,12 +4,9 @@ package e2ek8s
 
 import (
 	"encoding/binary"
-	"fmt"
 	"net"
 	"net/netip"
-	"os"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -38,7 +35,7 @@ func TestMACFlood(t *testing.T) {
 	d := l.addPod(l.n1, "d")
 	l.wantReady(d)
 	l.reaches(l.c, d)
-	rss := residentKiB(t, l.n1)
+	rss := memory(l.n1.PID(), "VmRSS")
 	stop := l.udpFlood(l.c, d)
 	defer stop()
 	began, written := time.Now(), len(l.writes())
@@ -50,7 +47,7 @@ func TestMACFlood(t *testing.T) {
 	span := time.Since(began)
 	stop()
 
-	grown := residentKiB(t, l.n1) - rss
+	grown := (memory(l.n1.PID(), "VmRSS") - rss) >> 10
 	s, err := l.n1.Status(testnet.Within(t, 20*time.Second))
 	testnet.Must(t, err)
 	made, spent := 0, l.writes()[written:]
@@ -153,19 +150,4 @@ func (l *learnLab) udpFlood(from, to *lab.Pod) (stop func()) {
 		}
 	}
 	return stop
-}
-
-// residentKiB is the memory of a node's agent.
-func residentKiB(t *testing.T, n *lab.Node) int {
-	t.Helper()
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.PID()))
-	testnet.Must(t, err)
-	for _, line := range strings.Split(string(text), "\n") {
-		var kib int
-		if _, err := fmt.Sscanf(line, "VmRSS: %d kB", &kib); err == nil {
-			return kib
-		}
-	}
-	t.Fatal("no VmRSS")
-	return 0
 }

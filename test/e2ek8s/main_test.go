@@ -23,6 +23,7 @@ import (
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/netns"
 	"picot.dev/picot/k8s/apitest"
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/labstore"
@@ -336,4 +337,12 @@ func (f flood) end(t *testing.T) {
 	if err != nil || highest-count > singles || strings.Contains(out, "duplicates") {
 		t.Errorf("%s: %v\n%s", strings.Join(f.cmd.Args, " "), err, lastLines(out, 10))
 	}
+}
+
+// sh runs shell commands in a namespace of the lab, and returns their output.
+func (c *cluster) sh(where testnet.Commander, commands ...string) string {
+	c.t.Helper()
+	out, err := netns.Output(where.Command(testnet.Within(c.t, 0), "sh", "-ec", strings.Join(commands, "\n")))
+	testnet.Must(c.t, err)
+	return out
 }

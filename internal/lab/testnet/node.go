@@ -4,6 +4,7 @@ package testnet
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -163,21 +164,27 @@ func SameNodeState(t testing.TB, what, path, before string, devices ...string) {
 	t.Helper()
 	old := strings.Split(before, "\n")
 	Eventually(t, 0, what+": the node is as before", func() error {
-		now := strings.Split(NodeState(t, path, devices...), "\n")
-		var diff []string
-		for _, l := range old {
-			if !slices.Contains(now, l) {
-				diff = append(diff, "gone: "+l)
-			}
-		}
-		for _, l := range now {
-			if !slices.Contains(old, l) {
-				diff = append(diff, "new: "+l)
-			}
-		}
-		if len(diff) > 0 {
-			return errors.New(strings.Join(diff, "\n"))
-		}
-		return nil
+		return Changed(old, strings.Split(NodeState(t, path, devices...), "\n"))
 	})
+}
+
+// Changed returns an error that lists the lines which came or went between two states, in any order.
+func Changed(before, now []string) error {
+	count := map[string]int{}
+	for _, line := range before {
+		count[line]--
+	}
+	for _, line := range now {
+		count[line]++
+	}
+	var differences []string
+	for line, n := range count {
+		if n != 0 && line != "" {
+			differences = append(differences, fmt.Sprintf("%+d: %s", n, line))
+		}
+	}
+	if slices.Sort(differences); len(differences) > 0 {
+		return errors.New("these lines came or went:\n" + strings.Join(differences, "\n"))
+	}
+	return nil
 }
