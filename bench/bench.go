@@ -135,7 +135,7 @@ func Run(ctx context.Context, c Config) (report *Report, err error) {
 		return nil, err
 	}
 	if runtime.NumCPU() < 2 {
-		return nil, errors.New("one CPU: source and forwarder need one each")
+		return nil, errors.New("the benchmarks need two CPUs: one for the source, and one for the forwarder")
 	}
 	if os.Geteuid() != 0 {
 		return nil, errors.New("bench makes network namespaces, devices and mounts: run it as root")

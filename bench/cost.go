@@ -29,7 +29,7 @@ func benchCost(ctx context.Context, s *session) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, b.close()) }()
-	s.setup("cost: veth to veth as in veth; %d frames a second in bursts of a millisecond, and as many as go; CPU time of the process (source included) and of the kernel's softirq threads; both forwarders poll for 30 us after their last frame, then sleep in the kernel", costRate)
+	s.setup("cost: veth to veth as in veth; %d frames a second in bursts of a millisecond, and as many as possible; CPU time of the process (source included) and of the kernel's softirq threads; both forwarders poll for 30 us after their last frame, then sleep in the kernel", costRate)
 	for _, c := range []struct {
 		name string
 		rate float64

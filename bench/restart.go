@@ -31,7 +31,7 @@ func benchRestart(ctx context.Context, s *session) (err error) {
 	if _, err := f.waitFirstFrames(func() {}); err != nil {
 		return fmt.Errorf("before the kill: %w; the agent's log: %s", err, a.LogTail())
 	}
-	s.setup("restart: %d ports, a frame a millisecond and more from every second one to its neighbour; SIGKILL, and a new agent at once. Its program's pins are there, nothing else", ports)
+	s.setup("restart: %d ports, a frame a millisecond and more from every second one to its neighbour; SIGKILL, and a new agent at once. Only the pins of its programs remain", ports)
 	var first, all, cpus []float64
 	for range max(3, s.Pairs) {
 		if err := a.Kill(); err != nil {

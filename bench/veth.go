@@ -11,8 +11,7 @@ import (
 	"picot.dev/picot/bench/gen"
 )
 
-// build creates a test setup in which frames pass from a source through a forwarder to a sink. It calls the
-// function "make" to create the forwarder.
+// build creates a lane, in which frames pass from a source through a forwarder to a sink. make creates the forwarder.
 func (s *session) build(name string, frames gen.Options, stampAtSink int, make func(wires) (forwarder, error)) (*lane, error) {
 	return s.buildAny(name, frames, gen.SinkOptions{Stamp: stampAtSink}, false, make)
 }

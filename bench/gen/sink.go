@@ -64,10 +64,6 @@ type Summary struct {
 	Flows                        int // the number of flows of which at least one frame arrived
 	Lost, Late, Duplicate, Stale uint64
 	Queues                       int // the number of receive queues on which frames arrived
-	SpreadFlows                  int // the number of flows that arrived on more than one queue
-	// FramesByQueue is the number of frames that arrived on each receive queue. It leaves out the flows that
-	// arrived on more than one queue.
-	FramesByQueue [32]uint64
 }
 
 // Sink is an XDP program that counts the frames that a device receives, and drops them.
@@ -153,11 +149,6 @@ func Summarize(flows []Flow) (s Summary) {
 		s.Duplicate += f.Duplicate
 		s.Stale += f.Stale
 		queues |= f.Queues
-		if bits.OnesCount32(f.Queues) > 1 {
-			s.SpreadFlows++
-			continue
-		}
-		s.FramesByQueue[bits.TrailingZeros32(f.Queues)] += f.Frames
 	}
 	s.Queues = bits.OnesCount32(queues)
 	return s

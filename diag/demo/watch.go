@@ -29,7 +29,7 @@ func watch(name string, enter inside, device string) (*watcher, error) {
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("watching %s: %w", name, errors.Join(err, w.close()))
+		return nil, fmt.Errorf("capture in %s: %w", name, errors.Join(err, w.close()))
 	}
 	return w, nil
 }
@@ -65,16 +65,16 @@ func (w *watcher) drain() error {
 			continue
 		}
 		if err != nil {
-			return fmt.Errorf("watching %s: %w", w.name, err)
+			return fmt.Errorf("capture in %s: %w", w.name, err)
 		}
 		w.frames = append(w.frames, bytes.Clone(b[:n]))
 	}
 	stats, err := unix.GetsockoptTpacketStats(w.fd, unix.SOL_PACKET, unix.PACKET_STATISTICS)
 	if err != nil {
-		return fmt.Errorf("watching %s: %w", w.name, err)
+		return fmt.Errorf("capture in %s: %w", w.name, err)
 	}
 	if stats.Drops > 0 {
-		return fmt.Errorf("watching %s: %d frames missed", w.name, stats.Drops)
+		return fmt.Errorf("capture in %s: %d frames missed", w.name, stats.Drops)
 	}
 	return nil
 }
@@ -128,7 +128,7 @@ func send(enter inside, device string, frames [][]byte) error {
 			_, err = unix.Write(fd, frames[i])
 		}
 		if err != nil {
-			return fmt.Errorf("sending on %s: %w", device, err)
+			return fmt.Errorf("send on %s: %w", device, err)
 		}
 		return nil
 	})

@@ -87,7 +87,7 @@ func New(ctx context.Context, o Options) (l *Lab, err error) {
 	}()
 	if l.picot == "" {
 		if l.picot, err = os.Executable(); err != nil {
-			return l, fmt.Errorf("finding the picot binary: %w", err)
+			return l, fmt.Errorf("find the picot binary: %w", err)
 		}
 	}
 	for _, d := range []string{l.Manifests(), l.BPFFS()} {

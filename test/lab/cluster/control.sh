@@ -8,7 +8,7 @@ set -euo pipefail
 dir=$1 apiserver=$2 kube=$3
 shift 3
 
-# Before /proc is this machine's own it has the number that processes outside see.
+# Until the new /proc is mounted, it shows the PID that processes outside see.
 read -r pid _ </proc/self/stat
 mount -t proc proc /proc
 hostname control
@@ -33,7 +33,7 @@ while true; do
 	"$apiserver" --cluster --host 10.96.0.1 --port 443 --data-dir "$dir/data" --keep-data --kubeconfig "$dir/admin.kubeconfig" "${users[@]}" \
 		-- --service-cluster-ip-range=10.96.0.0/16,fd00:96::/112 \
 		>>"$dir/apiserver.out" 2>>"$dir/apiserver.log" &
-	echo $! >"$dir/apiserver.pid" # in this machine's numbers
+	echo $! >"$dir/apiserver.pid" # in this machine's PID namespace
 	wait $! || true
 	sleep 1
 done &

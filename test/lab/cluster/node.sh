@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
-# The first process of a node: containerd, kubelet and kube-proxy, on a file system that is this machine's where nobody
-# writes and the node's own where they do.
+# The first process of a node: containerd, kubelet and kube-proxy. The node shares this machine's files, but has its
+# own layer for writes on /etc, /opt and /var.
 #
 #   node.sh DIR KUBE CLUSTER NUMBER
 set -euo pipefail
@@ -20,10 +20,10 @@ done
 mount -t tmpfs tmpfs /run
 mount -t bpf bpf /sys/fs/bpf
 mkdir -p /var/lib/containerd "$dir/containerd" /var/lib/kubelet /etc/cni/net.d /etc/containerd /opt/cni/bin /run/netns
-mount --bind "$dir/containerd" /var/lib/containerd # overlayfs takes no overlayfs below it
+mount --bind "$dir/containerd" /var/lib/containerd # containerd's overlayfs cannot lie on another overlayfs
 ln -sf /usr/lib/cni/* /opt/cni/bin/
 
-# A kubelet sets these for the whole machine, unless it finds them so.
+# A kubelet would set these sysctls for the whole machine. It gets files that already have the values.
 tunable() {
 	echo "$2" >"$dir/tunable.$(basename "$1")"
 	mount --bind "$dir/tunable.$(basename "$1")" "$1"
@@ -100,7 +100,7 @@ JSON
 keep() {
 	while true; do
 		"$1" >>"$dir/$1.log" 2>&1 &
-		echo $! >"$dir/$1.pid" # in this machine's numbers
+		echo $! >"$dir/$1.pid" # in this machine's PID namespace
 		wait $! || true
 		sleep 1
 	done
