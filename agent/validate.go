@@ -132,8 +132,7 @@ func (c *Config) validateDataPath(errs *configErrors) {
 		flag  string
 		value uint32
 	}{
-		{"--sid-function", uint32(c.Function)}, {"--answer-rate", c.Limits.AnswerRate}, {"--answer-burst", c.Limits.AnswerBurst},
-		{"--icmp-error-rate", c.Limits.ErrorRate}, {"--icmp-error-burst", c.Limits.ErrorBurst},
+		{"--sid-function", uint32(c.Function)}, {"--answer-rate", c.Limits.AnswerRate}, {"--icmp-error-rate", c.Limits.ErrorRate},
 	} {
 		if x.value == 0 {
 			errs.add(x.flag, "0: must be positive")

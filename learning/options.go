@@ -69,24 +69,23 @@ func (o Options) DefaultProbeEvery() time.Duration {
 // must add up to less than Expiry.
 func (o Options) Validate() error {
 	for _, x := range []struct {
-		flag  string
+		name  string
 		value time.Duration
 	}{
-		{"report", o.ReReport}, {"refresh", o.Refresh}, {"probe", o.Probe}, {"probe-every", o.ProbeEvery},
-		{"expiry", o.Expiry}, {"backoff-min", o.BackoffMin}, {"backoff", o.BackoffMax},
-		{"skew", o.ClockSkew}, {"ask-timeout", o.AskTimeout}, {"probe-quiet", o.ProbeQuiet},
-		{"move-window", o.MoveWindow}, {"freeze", o.Freeze},
+		{"--learn-report", o.ReReport}, {"--learn-refresh", o.Refresh}, {"--learn-probe", o.Probe}, {"--learn-expiry", o.Expiry},
+		{"--learn-backoff", o.BackoffMax}, {"--learn-skew", o.ClockSkew}, {"--learn-move-window", o.MoveWindow}, {"--learn-freeze", o.Freeze},
+		{"ProbeEvery", o.ProbeEvery}, {"BackoffMin", o.BackoffMin}, {"AskTimeout", o.AskTimeout}, {"ProbeQuiet", o.ProbeQuiet},
 	} {
 		if x.value <= 0 {
-			return fmt.Errorf("%w: --learn-%s %v: must be positive", ErrOptions, x.flag, x.value)
+			return fmt.Errorf("%w: %s %v: must be positive", ErrOptions, x.name, x.value)
 		}
 	}
 	for _, x := range []struct {
-		flag  string
+		name  string
 		value float64
-	}{{"moves", float64(o.MaxMoves)}, {"macs", float64(o.MaxMACs)}, {"addresses", float64(o.MaxAddresses)}, {"refresh-budget", o.RefreshBudget}} {
+	}{{"--learn-moves", float64(o.MaxMoves)}, {"--learn-refresh-budget", o.RefreshBudget}, {"MaxMACs", float64(o.MaxMACs)}, {"MaxAddresses", float64(o.MaxAddresses)}} {
 		if x.value <= 0 || math.IsNaN(x.value) {
-			return fmt.Errorf("%w: --learn-%s %v: must be positive", ErrOptions, x.flag, x.value)
+			return fmt.Errorf("%w: %s %v: must be positive", ErrOptions, x.name, x.value)
 		}
 	}
 	if sum := o.ReReport + o.Refresh + o.BackoffMax + o.ClockSkew; sum >= o.Expiry {

@@ -33,7 +33,7 @@ func TestOptionsInequality(t *testing.T) {
 		{Options{Probe: 299500 * ms, ProbeQuiet: ms}, "lower the probe time"},
 		{Options{BackoffMin: time.Minute}, "least write backoff"},
 		{Options{Freeze: -1}, "--learn-freeze -1ns: must be positive"},
-		{Options{MaxMACs: -1}, "--learn-macs -1: must be positive"},
+		{Options{MaxMACs: -1}, "MaxMACs -1: must be positive"},
 	} {
 		tt.o = optiontest.Override(DefaultOptions(), tt.o)
 		err := tt.o.Validate()

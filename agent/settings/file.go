@@ -83,12 +83,12 @@ func setFlag(f *pflag.FlagSet, name string, value any) error {
 }
 
 // Print writes the settings in the format of the configuration file. It omits unset flags whose default is
-// empty, false or derived from other settings.
+// empty or false.
 func (s *Settings) Print(w io.Writer) error {
 	settings := map[string]any{}
 	s.flags.VisitAll(func(g *pflag.Flag) {
 		value := g.Value.String()
-		omit := value == "" || value == "[]" || value == "false" || g.Name == flagLearnShort || g.Name == flagLearnProbeEvery
+		omit := value == "" || value == "[]" || value == "false"
 		if commandLineOnly[g.Name] || omit && !g.Changed {
 			return
 		}

@@ -17,7 +17,7 @@ import (
 )
 
 // reloadable lists the settings that a running agent applies without a restart.
-var reloadable = []string{"log-level", "answer-rate", "answer-burst", "icmp-error-rate", "icmp-error-burst"}
+var reloadable = []string{"log-level", "answer-rate", "icmp-error-rate"}
 
 // Follow applies changes of the configuration file to a running agent until ctx ends. On SIGHUP it also makes
 // the agent resync with the kernel; it logs and ignores other signals. newFlags must return the agent's flags,

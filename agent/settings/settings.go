@@ -61,7 +61,7 @@ func (s *Settings) Load(flags *pflag.FlagSet) error {
 }
 
 // read sets the flags from a configuration file, or skips that step if the file name is empty. It then
-// computes the defaults that depend on other settings, and validates the result.
+// computes the values that follow from other settings, and validates the result.
 func (s *Settings) read(file string) error {
 	if file != "" {
 		if err := readFile(file, s.flags); err != nil {
@@ -73,23 +73,13 @@ func (s *Settings) read(file string) error {
 		// is stale. A directory of manifests is never stale, so it needs no grace period.
 		s.SweepGrace = 0
 	}
-	if !s.flags.Changed(flagLearnShort) {
-		s.Learning.ShortSlot = s.Learning.DefaultShortSlot()
-	}
-	if !s.flags.Changed(flagLearnProbeEvery) {
-		s.Learning.ProbeEvery = s.Learning.DefaultProbeEvery()
-	}
+	s.Limits.AnswerBurst, s.Limits.ErrorBurst = s.Limits.AnswerRate, max(1, s.Limits.ErrorRate/2)
+	s.Learning.DeriveTimers()
 	if err := cli.RefuseEmpty(s.flags, "node-name", "bpffs", "run-dir", "uplink", "manifests", "kubeconfig", "metrics-addr"); err != nil {
 		return err
 	}
 	return s.ValidateValues()
 }
-
-// These are the names of the flags whose defaults are computed from other learning settings.
-const (
-	flagLearnShort      = "learn-short"
-	flagLearnProbeEvery = "learn-probe-every"
-)
 
 func setLevel(level *slog.LevelVar, name string) error {
 	if level.UnmarshalText([]byte(name)) != nil {

@@ -109,30 +109,21 @@ func mainFlags(s *settings.Settings) []flagGroup {
 func tuningFlags(s *settings.Settings) []flagGroup {
 	return []flagGroup{
 		newFlagGroup("Rate limits", func(f *pflag.FlagSet) {
-			f.Uint32Var(&s.Limits.AnswerRate, "answer-rate", s.Limits.AnswerRate, "maximum ARP and ND answers per second per port")
-			f.Uint32Var(&s.Limits.AnswerBurst, "answer-burst", s.Limits.AnswerBurst, "burst size for --answer-rate")
-			f.Uint32Var(&s.Limits.ErrorRate, "icmp-error-rate", s.Limits.ErrorRate, "maximum ICMP errors per second per port")
-			f.Uint32Var(&s.Limits.ErrorBurst, "icmp-error-burst", s.Limits.ErrorBurst, "burst size for --icmp-error-rate")
+			f.Uint32Var(&s.Limits.AnswerRate, "answer-rate", s.Limits.AnswerRate, "maximum ARP and ND answers per second per port; the burst size is the same")
+			f.Uint32Var(&s.Limits.ErrorRate, "icmp-error-rate", s.Limits.ErrorRate, "maximum ICMP errors per second per port; the burst size is half of that")
 		}),
 		newFlagGroup("Learning", func(f *pflag.FlagSet) {
 			f.DurationVar(&s.Learning.ReReport, "learn-report", s.Learning.ReReport, "how often a port reports a binding again that it still sees")
-			f.DurationVar(&s.Learning.ShortSlot, "learn-short", s.Learning.ShortSlot, "how often a port reports announcements and unconfirmed bindings again; unless set, at most learn-report")
+			f.DurationVar(&s.Learning.ShortSlot, "learn-short", s.Learning.ShortSlot, "how often a port reports announcements and unconfirmed bindings again; at most learn-report")
 			f.DurationVar(&s.Learning.Refresh, "learn-refresh", s.Learning.Refresh, "interval between writes of a binding's lastObserved")
 			f.Float64Var(&s.Learning.RefreshBudget, "learn-refresh-budget", s.Learning.RefreshBudget, "maximum writes of lastObserved per second in the whole cluster")
 			f.DurationVar(&s.Learning.Probe, "learn-probe", s.Learning.Probe, "time without traffic after which a host is probed")
-			f.DurationVar(&s.Learning.ProbeEvery, "learn-probe-every", s.Learning.ProbeEvery, "interval between probes; unless set, a quarter of the time from learn-probe to learn-expiry")
-			f.DurationVar(&s.Learning.ProbeQuiet, "learn-probe-quiet", s.Learning.ProbeQuiet, "time without probes from 0.0.0.0 after a host sent an ARP probe itself")
 			f.DurationVar(&s.Learning.Expiry, "learn-expiry", s.Learning.Expiry, "time without traffic after which a binding is deleted")
-			f.DurationVar(&s.Learning.AskTimeout, "learn-ask-timeout", s.Learning.AskTimeout, "how long to wait for the data path's last-seen time before a binding is deleted")
-			f.DurationVar(&s.Learning.BackoffMin, "learn-backoff-min", s.Learning.BackoffMin, "delay before a failed write is retried for the first time")
 			f.DurationVar(&s.Learning.BackoffMax, "learn-backoff", s.Learning.BackoffMax, "maximum delay before a failed write is retried")
 			f.DurationVar(&s.Learning.ClockSkew, "learn-skew", s.Learning.ClockSkew, "assumed maximum skew between the nodes' clocks")
 			f.IntVar(&s.Learning.MaxMoves, "learn-moves", s.Learning.MaxMoves, "maximum moves within learn-move-window before a binding is frozen")
 			f.DurationVar(&s.Learning.MoveWindow, "learn-move-window", s.Learning.MoveWindow, "time window in which moves of a binding are counted")
 			f.DurationVar(&s.Learning.Freeze, "learn-freeze", s.Learning.Freeze, "how long a binding that moved too often is frozen")
-			f.IntVar(&s.Learning.MaxMACs, "learn-macs", s.Learning.MaxMACs, "maximum learned MACs per port")
-			f.IntVar(&s.Learning.MaxAddresses, "learn-addresses", s.Learning.MaxAddresses, "maximum learned addresses per MAC")
-			f.IntVar(&s.Learning.Observations, "learn-observations", s.Learning.Observations, "maximum observations per second per port")
 		}),
 		newFlagGroup("Leases", func(f *pflag.FlagSet) {
 			f.DurationVar(&s.Leases.Interval, "lease-interval", s.Leases.Interval, "interval between renewals of this node's Lease, which shows that its agent is alive")

@@ -21,7 +21,7 @@ func TestWrongArguments(t *testing.T) {
 		{"agent --refresh 0s --log-level x", "--refresh: invalid duration 0s: give"},
 		{"agent --refresh -5s --log-level x", "--refresh: invalid duration -5s: give"},
 		{"agent --answer-rate 0 --log-level x", "--answer-rate: 0: must be positive"},
-		{"agent --icmp-error-burst 0 --log-level x", "--icmp-error-burst: 0: must be positive"},
+		{"agent --icmp-error-rate 0 --log-level x", "--icmp-error-rate: 0: must be positive"},
 		{"agent --lease-interval 0s --log-level x", "--lease-interval: 0s: give at least"},
 		{"agent --learn-short 0s --log-level x", "--learn-short: 0s: must be positive"},
 		{"agent --learn-refresh-budget NaN --log-level x", "--learn-refresh-budget NaN: must be positive"},

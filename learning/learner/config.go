@@ -24,15 +24,17 @@ type Config struct {
 
 // DefaultConfig returns the default timers and limits.
 func DefaultConfig() Config {
-	c := Config{Options: learning.DefaultOptions(), Observations: observe.DefaultSuppressorOptions().Rate}
-	c.ShortSlot = c.DefaultShortSlot()
-	return c
+	o := observe.DefaultSuppressorOptions()
+	return Config{Options: learning.DefaultOptions(), ShortSlot: time.Duration(o.ShortSlot), Observations: o.Rate}
 }
 
-// DefaultShortSlot returns the default value of [Config.ShortSlot]. The value is limited to the configured
-// ReReport interval, which ShortSlot must not exceed.
-func (l *Config) DefaultShortSlot() time.Duration {
-	return min(time.Duration(observe.DefaultSuppressorOptions().ShortSlot), l.ReReport)
+// DeriveTimers sets the timers that have no flag, so that they fit those that have one. Call it before
+// Validate.
+func (l *Config) DeriveTimers() {
+	d := learning.DefaultOptions()
+	l.ProbeEvery = l.DefaultProbeEvery()
+	l.AskTimeout, l.ProbeQuiet = min(d.AskTimeout, l.Expiry/12), min(d.ProbeQuiet, l.Expiry/30)
+	l.BackoffMin = min(d.BackoffMin, l.BackoffMax)
 }
 
 const (
@@ -54,7 +56,7 @@ func (l *Config) Validate(bad func(setting, format string, args ...any)) {
 	if l.ShortSlot <= 0 {
 		bad("--learn-short", "%v: must be positive", l.ShortSlot)
 	} else if _, err := observe.NewSuppressor(l.suppression(0)); err != nil {
-		bad("--learn-short, --learn-observations", "%v", err)
+		bad("--learn-short, --learn-report", "%v", err)
 	}
 }
 

@@ -93,7 +93,7 @@ func TestConfigurationIsReloaded(t *testing.T) {
 	if limited() || strings.Contains(s.n1.Log(), `"INFO"`) {
 		t.Fatal("the settings of the start do not apply")
 	}
-	change("answer-rate: 1\nanswer-burst: 1\nrefresh: 7s", "configuration reloaded")
+	change("answer-rate: 1\nrefresh: 7s", "configuration reloaded")
 	change("answer-rat: 1000", "did you mean answer-rate?")
 	if !limited() {
 		t.Error("the new limit does not apply")

@@ -29,13 +29,13 @@ import (
 // The times of the learning tests: fortieths of the defaults or so, and long
 // enough for a busy machine.
 var quick = []string{
-	"--learn-report=400ms", "--learn-short=100ms", "--learn-refresh=1s", "--learn-probe=1500ms", "--learn-probe-every=700ms", "--learn-expiry=6s",
-	"--learn-backoff=500ms", "--learn-skew=500ms", "--learn-ask-timeout=500ms", "--learn-probe-quiet=200ms",
+	"--learn-report=400ms", "--learn-short=100ms", "--learn-refresh=1s", "--learn-probe=1500ms", "--learn-expiry=6s",
+	"--learn-backoff=500ms", "--learn-skew=500ms",
 }
 
 // patient are the default times, for tests in which nothing is to expire. With the quick ones an
 // announcement is forgotten if it cannot be stored within 400 ms.
-var patient = []string{"--learn-report=30s", "--learn-refresh=60s", "--learn-probe=100s", "--learn-probe-every=50s", "--learn-expiry=300s"}
+var patient = []string{"--learn-report=30s", "--learn-refresh=60s", "--learn-probe=100s", "--learn-expiry=300s"}
 
 const quickExpiry, quickRefresh = 6 * time.Second, time.Second
 

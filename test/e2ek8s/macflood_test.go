@@ -22,7 +22,7 @@ const (
 	// floodFrames is the frames of one wave. Two waves have a random source each:
 	// a million hosts.
 	floodFrames = 500_000
-	floodMACs   = 256 // --learn-macs by default
+	floodMACs   = 256 // the default limit of learned MACs per port
 )
 
 // TestMACFlood: a pod sends from a million MACs, as fast as it can. Its limits
