@@ -3,24 +3,26 @@
 package main
 
 import (
+	"encoding/json"
+	"errors"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"picot.dev/picot/diag/show"
+	"picot.dev/picot/internal/control/status"
 )
 
 func showCommand() *cobra.Command {
 	var o show.Options
 	cmd := &cobra.Command{Use: "show", Short: "Show the state of the running agent", Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
 	f := cmd.PersistentFlags()
-	addRunDirFlag(f, &o.RunDir)
-	f.StringVarP(&o.Output, "output", "o", "table", "output format: table (leaves out columns that do not fit the terminal), wide, json or yaml")
+	addShowFlags(f, &o)
 	f.StringVar(&o.Network, "network", "", "only the rows of this `network`")
 	f.StringVar(&o.Sort, "sort", "", "sort by this `column`, numbers from the largest, such as dropped")
-	f.DurationVar(&o.Watch, "watch", 0, "print it again at this interval, and counters as frames per second")
-	f.Lookup("watch").NoOptDefVal = "2s"
 	completeNames(cmd, &o.RunDir, map[string]names{"network": networkNames})
 	gateway := show.View{Name: "gateway", Short: "the OVN gateway's routers, their bindings and databases", Path: "/gateway", Table: printGateway}
 	for _, v := range append(show.Views(), gateway) {
@@ -32,14 +34,40 @@ func showCommand() *cobra.Command {
 	return cmd
 }
 
-// statusCommand returns "picot status", an alias of "picot show status" that matches "kubectl picot status".
+func addShowFlags(f *pflag.FlagSet, o *show.Options) {
+	addRunDirFlag(f, &o.RunDir)
+	f.StringVarP(&o.Output, "output", "o", "table", "output format: table (leaves out columns that do not fit the terminal), wide, json or yaml")
+	f.DurationVar(&o.Watch, "watch", 0, "print it again at this interval, and counters as frames per second")
+	f.Lookup("watch").NoOptDefVal = "2s"
+}
+
+// statusCommand returns "picot status", whose exit status has the same meaning as that of "kubectl picot status".
 func statusCommand() *cobra.Command {
-	cmd := showCommand()
-	views := cmd.Commands()
-	same := views[slices.IndexFunc(views, func(c *cobra.Command) bool { return c.Name() == "status" })]
-	cmd.ResetCommands()
-	cmd.Use, cmd.Short, cmd.RunE = same.Use, same.Short+" (same as show status)", same.RunE
+	o, views := show.Options{Check: checkStatus}, show.Views()
+	v := views[slices.IndexFunc(views, func(v show.View) bool { return v.Name == "status" })]
+	cmd := &cobra.Command{
+		Use: "status", Short: "Show whether the agent is ready, and its problems", Args: cobra.NoArgs,
+		Long: `Show whether the agent is ready, and each problem with its remedy. The exit status is 0 if the
+agent is ready and there is no problem, 1 otherwise. "picot show status" prints the same, but
+fails only if no agent answers.`,
+		RunE: func(cmd *cobra.Command, _ []string) error { return v.Print(cmd.Context(), cmd.OutOrStdout(), o) },
+	}
+	addShowFlags(cmd.Flags(), &o)
 	return cmd
+}
+
+// checkStatus returns an error unless the agent's status shows a healthy node.
+func checkStatus(body []byte) error {
+	var s status.Status
+	switch err := json.Unmarshal(body, &s); {
+	case err != nil:
+		return fmt.Errorf("decode the agent's status: %w", err)
+	case !s.Ready:
+		return errors.New("the agent is not ready")
+	case len(s.Waiting)+len(s.Problems) > 0: // a ready agent lists the reasons of an unready OVN gateway in Waiting
+		return errors.New("the agent is ready, but reports problems")
+	}
+	return nil
 }
 
 func topCommand() *cobra.Command {

@@ -69,15 +69,27 @@ func TestShowJSONHasWhatTheTableHas(t *testing.T) {
 	}
 }
 
-func TestStatusIsShowStatus(t *testing.T) {
-	runDir := answering(t, func() any { return status.Status{Node: "node1", Problems: []string{"a problem"}} })
-	for format, want := range map[string]string{"table": "problem    a problem", "json": `"problems":["a problem"]`} {
-		var out bytes.Buffer
-		cmd := root()
-		cmd.SetArgs([]string{"status", "-o", format, "--run-dir", runDir})
-		cmd.SetOut(&out)
-		if err := cmd.ExecuteContext(t.Context()); err != nil || !strings.Contains(out.String(), want) {
-			t.Errorf("-o %s: %v: no %q in\n%s", format, err, want, &out)
+// "picot show status" must succeed in any case, because kubectl picot reads the status of unready agents with it.
+func TestStatusFailsUnlessTheAgentIsHealthy(t *testing.T) {
+	for name, c := range map[string]struct {
+		status  status.Status
+		printed string
+		fails   bool
+	}{
+		"healthy":           {status.Status{Node: "node1", Ready: true}, "node1", false},
+		"not ready":         {status.Status{Waiting: []string{"a reason"}}, "a reason", true},
+		"problem":           {status.Status{Ready: true, Problems: []string{"a problem"}}, "a problem", true},
+		"gateway not ready": {status.Status{Ready: true, Waiting: []string{"a database"}}, "a database", true},
+	} {
+		runDir := answering(t, func() any { return c.status })
+		for line, fails := range map[string]bool{"status": c.fails, "status -o json": c.fails, "show status": false, "show status -o json": false} {
+			var out bytes.Buffer
+			cmd := root()
+			cmd.SetArgs(append(strings.Fields(line), "--run-dir", runDir))
+			cmd.SetOut(&out)
+			if err := cmd.ExecuteContext(t.Context()); (err != nil) != fails || !strings.Contains(out.String(), c.printed) {
+				t.Errorf("%s: picot %s: error %v, want one: %t, and %q in\n%s", name, line, err, fails, c.printed, &out)
+			}
 		}
 	}
 }

@@ -37,6 +37,8 @@ type Options struct {
 	Network string        // the name of the only network whose rows are printed; empty prints all networks
 	Sort    string        // the title of the column by which to sort the table; may be empty
 	Watch   time.Duration // the interval at which the output is refreshed; 0 prints it only once
+	// Check, if set, gets the agent's answer after it was printed, and Print returns its error. Watch ignores it.
+	Check func(body []byte) error
 }
 
 func (o *Options) validate() error {
@@ -61,9 +63,17 @@ func (v *View) Print(ctx context.Context, out io.Writer, o Options) error {
 		return o.watch(ctx, out, v, func(body []byte) error { return o.table(out, v, body) })
 	}
 	body, err := control.Get(ctx, o.RunDir, v.Path)
+	if err == nil {
+		err = v.write(out, o, body)
+	}
+	if err == nil && o.Check != nil {
+		err = o.Check(body)
+	}
+	return err
+}
+
+func (v *View) write(out io.Writer, o Options, body []byte) error {
 	switch {
-	case err != nil:
-		return err
 	case o.isTable():
 		return o.table(out, v, body)
 	case v.part == nil:
