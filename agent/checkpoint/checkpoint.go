@@ -17,13 +17,11 @@ package checkpoint
 
 import (
 	"bufio"
-	"cmp"
 	"encoding/gob"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
-	"iter"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -55,7 +53,8 @@ type File struct {
 }
 
 // format is the version of the file layout. Increase it for a change that gob cannot decode compatibly.
-const format = 2
+// That includes a field of filePart or of package model that is renamed or moved: gob matches fields by name.
+const format = 3
 
 const (
 	// writeInterval is the minimum time between two writes of the checkpoint file. A crash loses only the
@@ -76,21 +75,20 @@ type fileHeader struct {
 	Node   string
 }
 
-// filePart is one gob-encoded record of the checkpoint file. It holds objects to add or update, and the keys
-// of objects to delete.
+// filePart is one gob-encoded record of the checkpoint file. It is a model.Delta with lists instead of maps,
+// because gob cannot encode a nil pointer in a map.
 type filePart struct {
-	Networks  []model.Network
-	Endpoints []model.Endpoint
-	Nodes     []model.Node
-	FDB       []fdbEntry
-	Neighbors []neighbor
-	Secrets   model.Secrets // the zero value leaves the secrets unchanged
+	Networks       []change[string, model.Network]
+	Endpoints      []change[model.EndpointKey, model.Endpoint]
+	Nodes          []change[string, model.Node]
+	FDB, Neighbors []change[model.Key, model.Binding]
+	Secrets        model.Secrets // the zero value leaves the secrets unchanged
+}
 
-	NoNetworks  []string
-	NoEndpoints []model.EndpointKey
-	NoNodes     []string
-	NoFDB       []fdbKey
-	NoNeighbors []neighborKey
+// change sets the object with a key, or deletes it if Value is nil.
+type change[K comparable, V any] struct {
+	Key   K
+	Value *V
 }
 
 // New returns the checkpoint of a node in its run directory. It opens nothing yet.
@@ -145,42 +143,7 @@ func (c *File) load(bindings bool) (s model.State, ok bool, err error) {
 		if !bindings {
 			p.FDB, p.Neighbors = nil, nil
 		}
-		p.apply(&s)
-	}
-}
-
-// apply applies the additions and deletions in this part of the checkpoint file to the state s.
-func (p *filePart) apply(s *model.State) {
-	for _, v := range p.Networks {
-		s.Networks[v.Name] = v
-	}
-	for _, v := range p.Endpoints {
-		s.Endpoints[v.EndpointKey] = v
-	}
-	for _, v := range p.Nodes {
-		s.Nodes[v.Name] = v
-	}
-	for _, v := range p.FDB {
-		s.FDB[v.FDBKey.key()] = v.binding()
-	}
-	for _, v := range p.Neighbors {
-		s.Neighbors[v.NeighborKey.key()] = v.binding()
-	}
-	s.Secrets = cmp.Or(p.Secrets, s.Secrets)
-	deleteAll(s.Networks, p.NoNetworks)
-	deleteAll(s.Endpoints, p.NoEndpoints)
-	deleteAll(s.Nodes, p.NoNodes)
-	for _, k := range p.NoFDB {
-		delete(s.FDB, k.key())
-	}
-	for _, k := range p.NoNeighbors {
-		delete(s.Neighbors, k.key())
-	}
-}
-
-func deleteAll[K comparable, V any](m map[K]V, keys []K) {
-	for _, k := range keys {
-		delete(m, k)
+		s.Apply(p.delta())
 	}
 }
 
@@ -278,7 +241,7 @@ func (c *File) write(s model.State) func() error {
 }
 
 // replace atomically replaces the checkpoint file, and keeps the new file open for appending.
-func (c *File) replace(parts iter.Seq[*filePart]) (err error) {
+func (c *File) replace(parts []*filePart) (err error) {
 	c.close()
 	for _, left := range Incomplete(filepath.Dir(c.path)) {
 		_ = os.Remove(left) // ignore the error: a leftover temporary file only wastes disk space
@@ -298,7 +261,7 @@ func (c *File) replace(parts iter.Seq[*filePart]) (err error) {
 	if err := encoder.Encode(fileHeader{Format: format, Node: c.node}); err != nil {
 		return err
 	}
-	for p := range parts {
+	for _, p := range parts {
 		if err := encoder.Encode(p); err != nil {
 			return err
 		}
@@ -311,67 +274,43 @@ func (c *File) replace(parts iter.Seq[*filePart]) (err error) {
 }
 
 // partsOf splits the desired state into filePart values for the checkpoint file. It copies only pointers to
-// the bindings, and the returned iterator builds one filePart at a time. Any goroutine may use the iterator.
-func partsOf(s model.State) iter.Seq[*filePart] {
-	p := filePart{Secrets: s.Secrets}
-	for _, v := range s.Networks {
-		p.Networks = append(p.Networks, v)
+// the bindings. Any goroutine may use the result.
+func partsOf(s model.State) []*filePart {
+	objects := partOf(model.Diff(model.State{}, model.State{Networks: s.Networks, Endpoints: s.Endpoints, Nodes: s.Nodes}))
+	objects.Secrets = s.Secrets
+	parts := []*filePart{objects}
+	for some := range slices.Chunk(listOf(s.FDB), maxPartBindings) {
+		parts = append(parts, &filePart{FDB: some})
 	}
-	for _, v := range s.Endpoints {
-		p.Endpoints = append(p.Endpoints, v)
+	for some := range slices.Chunk(listOf(s.Neighbors), maxPartBindings) {
+		parts = append(parts, &filePart{Neighbors: some})
 	}
-	for _, v := range s.Nodes {
-		p.Nodes = append(p.Nodes, v)
-	}
-	type pair struct {
-		key     model.Key
-		binding *model.Binding
-	}
-	all := make([]pair, 0, len(s.FDB)+len(s.Neighbors))
-	for _, m := range []map[model.Key]*model.Binding{s.FDB, s.Neighbors} {
-		for k, b := range m {
-			all = append(all, pair{k, b})
-		}
-	}
-	return func(yield func(*filePart) bool) {
-		if !yield(&p) {
-			return
-		}
-		for some := range slices.Chunk(all, maxPartBindings) {
-			var p filePart
-			for _, x := range some {
-				p.addBinding(x.key, x.binding)
-			}
-			if !yield(&p) {
-				return
-			}
-		}
-	}
+	return parts
 }
 
 func partOf(d model.Delta) *filePart {
-	p := filePart{Secrets: d.Secrets}
-	for k, v := range d.Networks {
-		p.Networks, p.NoNetworks = split(p.Networks, p.NoNetworks, k, v)
-	}
-	for k, v := range d.Endpoints {
-		p.Endpoints, p.NoEndpoints = split(p.Endpoints, p.NoEndpoints, k, v)
-	}
-	for k, v := range d.Nodes {
-		p.Nodes, p.NoNodes = split(p.Nodes, p.NoNodes, k, v)
-	}
-	for k, v := range d.FDB {
-		p.addBinding(k, v)
-	}
-	for k, v := range d.Neighbors {
-		p.addBinding(k, v)
-	}
-	return &p
+	return &filePart{listOf(d.Networks), listOf(d.Endpoints), listOf(d.Nodes), listOf(d.FDB), listOf(d.Neighbors), d.Secrets}
 }
 
-func split[K, V any](there []V, gone []K, k K, v *V) ([]V, []K) {
-	if v == nil {
-		return there, append(gone, k)
+func (p *filePart) delta() model.Delta {
+	return model.Delta{
+		Networks: mapOf(p.Networks), Endpoints: mapOf(p.Endpoints), Nodes: mapOf(p.Nodes),
+		FDB: mapOf(p.FDB), Neighbors: mapOf(p.Neighbors), Secrets: p.Secrets,
 	}
-	return append(there, *v), gone
+}
+
+func listOf[K comparable, V any](m map[K]*V) []change[K, V] {
+	list := make([]change[K, V], 0, len(m))
+	for k, v := range m {
+		list = append(list, change[K, V]{k, v})
+	}
+	return list
+}
+
+func mapOf[K comparable, V any](list []change[K, V]) map[K]*V {
+	m := make(map[K]*V, len(list))
+	for _, c := range list {
+		m[c.Key] = c.Value
+	}
+	return m
 }
