@@ -10,31 +10,31 @@ import (
 
 // apiMetrics holds the descriptions of the metrics about the agent's requests to the API server.
 type apiMetrics struct {
-	writes, queued, deaf, pool *prometheus.Desc
+	writes, queued, watchFailures, pool *prometheus.Desc
 }
 
 func newAPIMetrics(desc describe) apiMetrics {
 	return apiMetrics{
-		writes: desc("api_writes_total", "Writes to the Kubernetes API by result: ok, conflict, transport or the API's reason.", "resource", "verb", "result"),
-		deaf:   desc("api_watch_failures", "Failures to list or watch the Kubernetes API that have lasted for 2 minutes; the agent is not ready."),
-		queued: desc("api_queued", "Objects that wait for a write, a retry, or its confirmation by the watch.", "class"),
-		pool:   desc("pool_addresses", "Addresses that a network allocates, by state: allocated or free. Learned ones count as free. Only the elected agent reports them.", "network", "family", "state"),
+		writes:        desc("api_writes_total", "Writes to the Kubernetes API by result: ok, conflict, transport or the API's reason.", "resource", "verb", "result"),
+		watchFailures: desc("api_watch_failures", "Failures to list or watch the Kubernetes API that have lasted for 2 minutes; the agent is not ready."),
+		queued:        desc("api_queued", "Objects that wait for a write, a retry, or its confirmation by the watch.", "class"),
+		pool:          desc("pool_addresses", "Addresses that a network allocates, by state: allocated or free. Learned ones count as free. Only the elected agent reports them.", "network", "family", "state"),
 	}
 }
 
-func (m *apiMetrics) collect(ch chan<- prometheus.Metric, s *status.API) {
+func (m *apiMetrics) collect(s *status.API, counter func(*prometheus.Desc, uint64, ...string), gauge func(*prometheus.Desc, float64, ...string)) {
 	if s == nil {
 		return
 	}
 	for _, w := range s.Writes {
-		ch <- prometheus.MustNewConstMetric(m.writes, prometheus.CounterValue, float64(w.Count), w.Resource, w.Verb, w.Result)
+		counter(m.writes, w.Count, w.Resource, w.Verb, w.Result)
 	}
-	ch <- prometheus.MustNewConstMetric(m.deaf, prometheus.GaugeValue, float64(s.FailingWatches))
+	gauge(m.watchFailures, float64(s.FailingWatches))
 	for _, p := range s.Pools {
-		ch <- prometheus.MustNewConstMetric(m.pool, prometheus.GaugeValue, float64(p.Allocated), p.Network, p.Family, "allocated")
-		ch <- prometheus.MustNewConstMetric(m.pool, prometheus.GaugeValue, float64(p.Free), p.Network, p.Family, "free")
+		gauge(m.pool, float64(p.Allocated), p.Network, p.Family, "allocated")
+		gauge(m.pool, float64(p.Free), p.Network, p.Family, "free")
 	}
 	for class, n := range s.Queued {
-		ch <- prometheus.MustNewConstMetric(m.queued, prometheus.GaugeValue, float64(n), class)
+		gauge(m.queued, float64(n), class)
 	}
 }

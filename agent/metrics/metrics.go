@@ -10,6 +10,7 @@ import (
 	"context"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -94,12 +95,26 @@ func (m *collector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.NewInvalidMetric(m.ready, err)
 		return
 	}
+	// A repeated series would fail the whole scrape, and so would a label that is not UTF-8. Both can come from
+	// a user's mistake, such as an endpoint that names an uplink. The first of the repeated series counts.
+	type series struct {
+		desc   *prometheus.Desc
+		labels string
+	}
+	sent := map[series]bool{}
+	send := func(d *prometheus.Desc, kind prometheus.ValueType, v float64, labels []string) {
+		for i, l := range labels {
+			labels[i] = strings.ToValidUTF8(l, "?")
+		}
+		if x := (series{d, strings.Join(labels, "\xff")}); !sent[x] {
+			sent[x] = true
+			ch <- prometheus.MustNewConstMetric(d, kind, v, labels...)
+		}
+	}
 	counter := func(d *prometheus.Desc, v uint64, labels ...string) {
-		ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(v), labels...)
+		send(d, prometheus.CounterValue, float64(v), labels)
 	}
-	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
-		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
-	}
+	gauge := func(d *prometheus.Desc, v float64, labels ...string) { send(d, prometheus.GaugeValue, v, labels) }
 	port := func(device, network string, up bool, t status.Traffic) {
 		for kind, v := range map[string]uint64{
 			"rx": t.RX, "tx": t.TX, "local": t.Local, "remote": t.Remote, "answered": t.Answered, "dropped": t.Dropped,
@@ -128,6 +143,9 @@ func (m *collector) Collect(ch chan<- prometheus.Metric) {
 		counter(m.icmp, t.ICMPErrors, device, network)
 		gauge(m.up, number(up), device, network)
 	}
+	for _, u := range s.AllUplinks() {
+		port(u.Device, "", u.Up, u.Traffic)
+	}
 	for _, p := range s.Ports {
 		port(p.Device, p.Network, p.Up, p.Traffic)
 		filled := 0
@@ -137,9 +155,6 @@ func (m *collector) Collect(ch chan<- prometheus.Metric) {
 		if len(p.Sockets) > 0 && p.Driver != status.DriverPacket { // a packet socket has no fill ring
 			gauge(m.fill, float64(filled), p.Device, p.Network)
 		}
-	}
-	for _, u := range s.AllUplinks() {
-		port(u.Device, "", u.Up, u.Traffic)
 	}
 	for _, w := range s.Workers {
 		counter(m.rounds, w.Rounds, strconv.Itoa(w.Worker))
@@ -172,7 +187,7 @@ func (m *collector) Collect(ch chan<- prometheus.Metric) {
 			gauge(m.problem, 1, text, strconv.FormatBool(i >= len(s.Waiting)))
 		}
 	}
-	m.api.collect(ch, s.API)
+	m.api.collect(s.API, counter, gauge)
 	m.learning.collect(s.Learning, counter, gauge)
 	m.took.collect(ch)
 }

@@ -1,0 +1,43 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package metrics
+
+import (
+	"context"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"picot.dev/picot/internal/control/status"
+)
+
+// The metrics must report a user's mistake, so the mistake must not fail the scrape.
+func TestMistakesDoNotFailTheScrape(t *testing.T) {
+	up := status.Uplink{Device: "eth0", Up: true}
+	for name, s := range map[string]status.Status{
+		"an endpoint names the uplink": {Uplinks: []status.Uplink{up}, Ports: []status.Port{{Device: "eth0", Error: "it is an uplink"}}},
+		"a pattern twice, one device":  {Uplinks: []status.Uplink{up, {Device: "eth*"}, {Device: "eth*"}}},
+		"the same problem twice":       {Uplinks: []status.Uplink{up}, Waiting: []string{"no device", "no device"}},
+		"a text that is not UTF-8":     {Uplinks: []status.Uplink{up}, Problems: []string{"file \xe4.yaml"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := prometheus.NewRegistry()
+			r.MustRegister(NewCollector(func(context.Context) (status.Status, error) { return s, nil }, NewTimings()))
+			families, err := r.Gather()
+			if err != nil {
+				t.Fatal(err)
+			}
+			ups := 0.0
+			for _, f := range families {
+				for _, m := range f.Metric {
+					if f.GetName() == "picot_port_up" {
+						ups += m.GetGauge().GetValue()
+					}
+				}
+			}
+			if ups != 1 {
+				t.Errorf("%v devices are up, want the uplink", ups)
+			}
+		})
+	}
+}
