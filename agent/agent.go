@@ -4,6 +4,7 @@ package agent
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -110,7 +111,7 @@ func New(c Config) (*Agent, error) {
 	}
 	queues := c.UplinkQueues()
 	u := c.ownership()
-	u.Instance, u.Engine = instance(), engineConfig(&c, queues)
+	u.Instance, u.Engine = rand.Text(), engineConfig(&c, queues)
 	owner, err := upgrade.Acquire(u)
 	if err != nil {
 		return nil, err

@@ -67,45 +67,32 @@ func Cleanup(c Config, dryRun bool, report func(string)) error {
 		do("nftables table "+portguard.WorkloadTable, portguard.RemoveWorkloads)
 	}
 	errs = append(errs, cleanRoutes(&c, do), cleanPortGuards(do), cleanVLANs(do))
-	for what, path := range map[string]string{
-		"control socket ": c.ControlPath(), "takeover socket ": c.ownership().SocketPath(), "checkpoint ": checkpoint.Path(c.RunDir),
-		"holders of external ports ": reconcile.HoldersPath(c.RunDir),
-	} {
+	remove := func(what, path string, how func(string) error) {
 		if _, err := os.Lstat(path); err == nil {
-			do(what+path, func() error { return os.Remove(path) })
+			do(what+" "+path, func() error { return how(path) })
 		}
 	}
-	if c.StateDir != "" {
-		last := LastSettings(c.StateDir, c.NodeName)
-		for _, path := range []string{last, last + ".new"} {
-			if _, err := os.Lstat(path); err == nil {
-				do("last working settings "+path, func() error { return os.Remove(path) })
-			}
-		}
-	}
-	gatewayDir := control.GatewayDir(c.RunDir)
-	if _, err := os.Lstat(gatewayDir); err == nil {
-		if _, err := control.Get(context.Background(), c.RunDir, "/gateway/health"); errors.Is(err, control.ErrNoGateway) {
-			do("directory of the stopped OVN gateway "+gatewayDir, func() error { return os.RemoveAll(gatewayDir) })
-		}
-	}
-	leases := cniapi.LeaseDir(c.RunDir)
-	if _, err := os.Lstat(leases); err == nil {
-		do("leases of host-local "+leases, func() error { return os.RemoveAll(leases) })
-	}
-	claims := cniapi.ClaimsIn(c.RunDir)
-	if _, err := os.Lstat(claims.Dir); err == nil {
-		do("claims of devices "+claims.Dir, func() error {
-			return errors.Join(claims.Release(func(string) bool { return true }), os.Remove(claims.Dir))
-		})
-	}
-	records := cniserver.RecordDir(c.RunDir)
-	if _, err := os.Lstat(records); err == nil {
-		do("records of the pods' interfaces "+records, func() error { return os.RemoveAll(records) })
-	}
+	remove("control socket", c.ControlPath(), os.Remove)
+	remove("takeover socket", c.ownership().SocketPath(), os.Remove)
+	remove("checkpoint", checkpoint.Path(c.RunDir), os.Remove)
 	for _, path := range checkpoint.Incomplete(c.RunDir) {
-		do("incomplete checkpoint "+path, func() error { return os.Remove(path) })
+		remove("incomplete checkpoint", path, os.Remove)
 	}
+	for _, suffix := range []string{"", ".new"} { // an agent that dies during a write leaves the second file
+		remove("holders of external ports", reconcile.HoldersPath(c.RunDir)+suffix, os.Remove)
+		if c.StateDir != "" {
+			remove("last working settings", LastSettings(c.StateDir, c.NodeName)+suffix, os.Remove)
+		}
+	}
+	if _, err := control.Get(context.Background(), c.RunDir, "/gateway/health"); errors.Is(err, control.ErrNoGateway) {
+		remove("directory of the stopped OVN gateway", control.GatewayDir(c.RunDir), os.RemoveAll)
+	}
+	remove("leases of host-local", cniapi.LeaseDir(c.RunDir), os.RemoveAll)
+	claims := cniapi.ClaimsIn(c.RunDir)
+	remove("claims of devices", claims.Dir, func(dir string) error {
+		return errors.Join(claims.Release(func(string) bool { return true }), os.Remove(dir))
+	})
+	remove("records of the pods' interfaces", cniserver.RecordDir(c.RunDir), os.RemoveAll)
 	if !dryRun {
 		// Remove the agent's directories. Errors are ignored, because a directory that is a mount point or is
 		// not empty should stay.
@@ -145,7 +132,8 @@ func cleanSettings(c *Config, do func(string, func() error)) error {
 	if err != nil {
 		return nil // the error of listing the pins was already reported by cleanPins
 	}
-	for _, name := range reconcile.OriginalsIn(c.RunDir).Names() {
+	originals := reconcile.OriginalsIn(c.RunDir)
+	for _, name := range originals.Names() {
 		do(fmt.Sprintf("recorded settings of device %s, after restoring them", name), func() error {
 			if slices.ContainsFunc(pins, func(p xdp.Pin) bool { return p.Name == name && p.Alive }) {
 				return errors.New("its program is still attached: remove it first")
@@ -153,7 +141,7 @@ func cleanSettings(c *Config, do func(string, func() error)) error {
 			l, err := netlink.LinkByName(name)
 			var none netlink.LinkNotFoundError
 			if errors.As(err, &none) {
-				return reconcile.OriginalsIn(c.RunDir).Forget(name)
+				return originals.Forget(name)
 			}
 			if err != nil {
 				return err
@@ -161,11 +149,11 @@ func cleanSettings(c *Config, do func(string, func() error)) error {
 			if x := l.Attrs().Xdp; x != nil && x.Attached || xdp.HasTC(l.Attrs().Index) {
 				return errors.New("a program is attached whose pin is not in --bpffs: give the agent's --bpffs and --node-name, or remove the program first")
 			}
-			return reconcile.OriginalsIn(c.RunDir).Restore(device.Netlink{}, name, l.Attrs().Index)
+			return originals.Restore(device.Netlink{}, name, l.Attrs().Index)
 		})
 	}
-	if entries, err := os.ReadDir(reconcile.OriginalsIn(c.RunDir).Dir); err == nil && len(entries) == 0 {
-		return os.Remove(reconcile.OriginalsIn(c.RunDir).Dir)
+	if entries, err := os.ReadDir(originals.Dir); err == nil && len(entries) == 0 {
+		return os.Remove(originals.Dir)
 	}
 	return nil
 }

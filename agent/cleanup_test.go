@@ -22,7 +22,7 @@ func TestCleanupRemovesOnlyOwnFiles(t *testing.T) {
 	own := map[string]bool{filepath.Join(c.RunDir, "notes"): false, LastSettings(c.StateDir, "n2"): false, filepath.Join(c.BPFFS, "n2", "pin"): false}
 	for _, path := range []string{
 		c.ControlPath(), c.ownership().SocketPath(), checkpoint.Path(c.RunDir), filepath.Join(c.RunDir, ".checkpoint-1"),
-		reconcile.HoldersPath(c.RunDir), LastSettings(c.StateDir, "n1"), LastSettings(c.StateDir, "n1") + ".new",
+		reconcile.HoldersPath(c.RunDir), reconcile.HoldersPath(c.RunDir) + ".new", LastSettings(c.StateDir, "n1"), LastSettings(c.StateDir, "n1") + ".new",
 		filepath.Join(control.GatewayDir(c.RunDir), "state"), filepath.Join(cniapi.LeaseDir(c.RunDir), "red"), filepath.Join(cniserver.RecordDir(c.RunDir), "pod"),
 	} {
 		own[path] = true

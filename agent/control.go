@@ -66,24 +66,20 @@ func (a *Agent) handleState(mux *http.ServeMux) {
 			reply(w, http.StatusOK, s)
 		}
 	})
-	mux.HandleFunc("GET /fdb", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("GET /fdb", tableHandler(a, fdbStatus))
+	mux.HandleFunc("GET /neighbors", tableHandler(a, neighborStatus))
+	mux.HandleFunc("GET /routes", tableHandler(a, routeStatus))
+}
+
+// tableHandler returns a handler that answers with rows of the current tables. It computes them outside the
+// event loop, because the tables can be large.
+func tableHandler[T any](a *Agent, rows func(*table.Snapshot) []T) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
 		var s *table.Snapshot
 		if a.runForRequest(w, r, func() { s = a.node.Snapshot() }) {
-			replyRows(w, fdbStatus(s))
+			replyRows(w, rows(s))
 		}
-	})
-	mux.HandleFunc("GET /neighbors", func(w http.ResponseWriter, r *http.Request) {
-		var s *table.Snapshot
-		if a.runForRequest(w, r, func() { s = a.node.Snapshot() }) {
-			replyRows(w, neighborStatus(s))
-		}
-	})
-	mux.HandleFunc("GET /routes", func(w http.ResponseWriter, r *http.Request) {
-		var s *table.Snapshot
-		if a.runForRequest(w, r, func() { s = a.node.Snapshot() }) {
-			replyRows(w, routeStatus(s))
-		}
-	})
+	}
 }
 
 // runForRequest runs f in the event loop and returns true. If the loop does not respond in time,

@@ -4,6 +4,7 @@ package agent
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -96,7 +97,7 @@ func connect(config *rest.Config, c *Config, took metrics.Timings, wall func() t
 		return nil, err
 	}
 	if k.node, err = lease.NewNode(lease.NodeOptions{
-		Config: config, Namespace: NodesNamespace, Node: c.NodeName, Instance: instance(),
+		Config: config, Namespace: NodesNamespace, Node: c.NodeName, Instance: rand.Text(),
 		Every: c.Leases.Interval, Duration: c.Leases.Stale, Log: c.Log,
 	}); err != nil {
 		return nil, err
@@ -139,7 +140,7 @@ func (k *kube) connectBindings(c *Config, took metrics.Timings, wall func() time
 	})
 	k.learner, err = learner.New(learner.Options{
 		Node: c.NodeName, Config: c.Learning, Write: k.learned.Write, Feed: feed, Migrated: k.static.Migrated, Announced: k.static.Announced,
-		Event: newLearningEvents(k.events, func(network string) string { return k.source.NetworkUID(network) }, c.Log).report, Wall: wall, Log: c.Log,
+		Event: newLearningEvents(k.events, k.source.NetworkUID, c.Log).report, Wall: wall, Log: c.Log,
 	})
 	return err
 }

@@ -3,8 +3,6 @@
 package agent
 
 import (
-	"crypto/rand"
-	"encoding/hex"
 	"time"
 
 	"picot.dev/picot/k8s/leader/lease"
@@ -57,13 +55,6 @@ func (l *Leases) times() reclaim.Options {
 }
 
 func (l *Leases) election() lease.Times { return lease.TimesOf(l.Election) }
-
-// instance returns a random ID that distinguishes this process from other agents on the same node.
-func instance() string {
-	var b [8]byte
-	_, _ = rand.Read(b[:]) // crypto/rand.Read never fails
-	return hex.EncodeToString(b[:])
-}
 
 // nodeDown records that this agent's probes have found another node to be down, or up again. Address learning
 // and the elected agent both use this information.

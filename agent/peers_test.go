@@ -25,13 +25,13 @@ import (
 // fakeUnderlay answers probes and echo requests after a millisecond, unless fault has another answer, of
 // which type 0 is none.
 type fakeUnderlay struct {
-	start  time.Time
-	echoes *outbox.Box[walk.EchoAnswer]
-	reader *outbox.Reader[walk.EchoAnswer]
-	sent   atomic.Int64
-	hangs  bool // nothing is sent
-	old    bool // the other nodes answer echo requests only
-	fault  func(frame []byte) *srv6.EchoAnswer
+	start    time.Time
+	echoes   *outbox.Box[walk.EchoAnswer]
+	reader   *outbox.Reader[walk.EchoAnswer]
+	sent     atomic.Int64
+	hangs    bool // nothing is sent
+	echoOnly bool // the other nodes answer echo requests only
+	fault    func(frame []byte) *srv6.EchoAnswer
 }
 
 func newUnderlay() *fakeUnderlay {
@@ -65,12 +65,12 @@ func (u *fakeUnderlay) SendUplink(_ int, _ uint64, frame []byte) (*atomic.Int64,
 func (u *fakeUnderlay) answer(frame []byte) (a srv6.EchoAnswer, ok bool) {
 	if n, ok := srv6.EchoReply(frame); ok {
 		a, ok = srv6.ParseEchoAnswer(frame[:n])
-		a.EchoOnly = a.EchoOnly || u.old
+		a.EchoOnly = a.EchoOnly || u.echoOnly
 		return a, ok
 	}
 	var o srv6.Outer
 	node := srv6.Locator{Hi: packet.IPv6(frame[packet.EthernetLen:]).Destination().Hi, Bits: 64}
-	if u.old || srv6.Decap(frame, node, srv6.DefaultFunction, &o) != srv6.OK {
+	if u.echoOnly || srv6.Decap(frame, node, srv6.DefaultFunction, &o) != srv6.OK {
 		return a, false
 	}
 	a, ok = srv6.ParseProbe(frame, &o)
@@ -197,22 +197,22 @@ func TestBadPathAmongGoodOnesIsNamed(t *testing.T) {
 	}
 }
 
-// An agent of the version before answers only echo requests. It is no problem at any moment of an
-// upgrade or a rollback, and its faults are still found.
+// Another SRv6 implementation, such as that of Linux, answers only echo requests. That is no problem, also while
+// a node changes between it and picot, and its faults are still found.
 func TestNodeThatAnswersOnlyEchoRequestsIsReached(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
-		for _, old := range []bool{true, false, true} {
-			w.ask(func() { w.underlay.old = old })
+		for _, echoOnly := range []bool{true, false, true} {
+			w.ask(func() { w.underlay.echoOnly = echoOnly })
 			before := w.node2().Answered
 			for range 60 {
 				w.pass(time.Second)
 				if s := w.node2(); s.Error != "" {
-					t.Fatalf("old %t: %s", old, s.Error)
+					t.Fatalf("echo only %t: %s", echoOnly, s.Error)
 				}
 			}
 			if s := w.node2(); s.Answered < before+3 || s.RecentLoss != 0 {
-				t.Errorf("old %t: %+v", old, s)
+				t.Errorf("echo only %t: %+v", echoOnly, s)
 			}
 		}
 		w.fault(func(frame []byte) *srv6.EchoAnswer {

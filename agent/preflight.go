@@ -57,7 +57,8 @@ func tryRunDir(c *Config) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(f.Close(), os.Remove(f.Name()))
+	// The file may be gone already, because a running agent removes such files when it writes its checkpoint.
+	return errors.Join(f.Close(), os.RemoveAll(f.Name()))
 }
 
 // CheckUplinks returns an error if an entry of --uplink matches no device. With --transport native it also

@@ -5,11 +5,13 @@ package agent
 import (
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	"picot.dev/picot/agent/linkmon"
 	"picot.dev/picot/agent/manifests"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/retry"
 	"picot.dev/picot/k8s/resolve"
 )
 
@@ -44,15 +46,13 @@ func (a *Agent) watch(ctx context.Context) (wait func(), err error) {
 	if err != nil {
 		return func() {}, fmt.Errorf("link monitor: %w", err)
 	}
-	const sources = 4
-	ended := make(chan struct{}, sources)
+	var running sync.WaitGroup
 	source := func(name string, run func() error) {
-		go func() {
-			defer func() { ended <- struct{}{} }()
+		running.Go(func() {
 			if err := run(); err != nil && ctx.Err() == nil {
 				a.failed <- fmt.Errorf("%s: %w", name, err)
 			}
-		}()
+		})
 	}
 	source("link monitor", func() error {
 		defer monitor.Close()
@@ -65,10 +65,7 @@ func (a *Agent) watch(ctx context.Context) (wait func(), err error) {
 			} else if err != nil {
 				a.log.Warn("route watch failed, restarting", "error", err)
 			}
-			select {
-			case <-ctx.Done():
-			case <-time.After(time.Second):
-			}
+			retry.Sleep(ctx, time.Second)
 		}
 	})
 	source("pin watch", func() error {
@@ -81,18 +78,11 @@ func (a *Agent) watch(ctx context.Context) (wait func(), err error) {
 				continue // the pin directory was recreated; watch the new directory
 			}
 			a.log.Warn("pin watch failed, restarting: until then only the periodic resync checks pins", "error", err)
-			select {
-			case <-ctx.Done():
-			case <-time.After(a.config.Refresh):
-			}
+			retry.Sleep(ctx, a.config.Refresh)
 		}
 	})
 	source("desired state", func() error { return a.follow(ctx) })
-	return func() {
-		for range sources {
-			<-ended
-		}
-	}, nil
+	return running.Wait, nil
 }
 
 // follow sends changes of the desired state to the event loop until ctx ends.
@@ -131,9 +121,7 @@ func (a *Agent) restore() {
 	if !ok {
 		return
 	}
-	if a.kube != nil {
-		a.kube.source.Remember(s)
-	}
+	a.kube.source.Remember(s)
 	a.node.Restore(s)
 	a.restored = true
 	a.log.Info("forwarding from the checkpoint until the API server answers", "endpoints", len(s.Endpoints), "bindings", len(s.FDB)+len(s.Neighbors))

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"picot.dev/picot/agent/upgrade"
@@ -109,4 +110,12 @@ func (a *Agent) startLearning(ctx context.Context) (stop func(), err error) {
 		return func() {}, nil
 	}
 	return a.learner.Start(ctx, a.engine.Observations()), nil
+}
+
+// serveDHCP answers DHCP and sends Router Advertisements until ctx ends. The function stop waits for that end,
+// because the server must not outlive the data path.
+func (a *Agent) serveDHCP(ctx context.Context) (stop func(), err error) {
+	var running sync.WaitGroup
+	running.Go(func() { a.dhcp.Run(ctx, a.engine) })
+	return running.Wait, nil
 }

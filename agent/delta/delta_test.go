@@ -79,8 +79,6 @@ func TestApplyWritesTheDifferenceOnly(t *testing.T) {
 			}
 		}, "b=99"},
 		{"removed behind our back", abc, func(t *Tracker[string, int]) { t.DeleteActual("c") }, "c=3"},
-		{"unknown", abc, func(t *Tracker[string, int]) { t.ForgetActual("a") }, "a=1"},
-		{"unknown and unwanted", abc, func(t *Tracker[string, int]) { t.ForgetActual("z") }, "-z"},
 		{"desired replaced", abc, func(t *Tracker[string, int]) {
 			t.ReplaceDesired(maps.All(map[string]int{"a": 1, "d": 4}))
 		}, "d=4 -b -c"},

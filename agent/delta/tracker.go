@@ -96,9 +96,6 @@ func (t *Tracker[K, V]) ReplaceDesired(want iter.Seq2[K, V]) {
 	}
 }
 
-// Desired returns the desired value of k.
-func (t *Tracker[K, V]) Desired(k K) (V, bool) { v, ok := t.desired[k]; return v, ok }
-
 // SetActual records that k currently has the value v.
 func (t *Tracker[K, V]) SetActual(k K, v V) {
 	t.actual[k] = state[V]{value: v}
@@ -108,13 +105,6 @@ func (t *Tracker[K, V]) SetActual(k K, v V) {
 // DeleteActual records that k currently does not exist.
 func (t *Tracker[K, V]) DeleteActual(k K) {
 	delete(t.actual, k)
-	t.update(k)
-}
-
-// ForgetActual marks the actual value of k as unknown. The next Apply writes k, or deletes k if it is not
-// desired.
-func (t *Tracker[K, V]) ForgetActual(k K) {
-	t.actual[k] = state[V]{unknown: true}
 	t.update(k)
 }
 

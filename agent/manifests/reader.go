@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -159,14 +160,7 @@ func isManifest(name string) bool {
 	return false
 }
 
-func (r *reader) names() []string {
-	names := make([]string, 0, len(r.files))
-	for name := range r.files {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	return names
-}
+func (r *reader) names() []string { return slices.Sorted(maps.Keys(r.files)) }
 
 // update reads the manifest file at path and decodes it if it has changed. cut is true if the file was
 // rewritten in place and seems incomplete (see [State.Cut]). After an error the earlier contents stay in

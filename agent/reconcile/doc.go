@@ -13,8 +13,12 @@
 // snapshot. A failed step does not stop the other steps: Apply retries it with backoff, and NotReady or
 // Problems reports it.
 //
-// Elect runs the elections of the Networks' external ports, and Apply opens those that this node holds
-// (external*.go).
+// The event loop also calls these methods when they are due:
+//
+//	Probe   checks the programs of all devices, and probes the other nodes (probe.go, peers.go)
+//	Choose  chooses native SRv6 or UDP for each other node (transport.go, choice.go)
+//	Query   repeats questions to other nodes, and checks the next hops of routes (query.go, nexthops*.go)
+//	Elect   runs the elections of external ports; Apply opens those that this node holds (external*.go)
 //
 // Pins and device settings that an earlier agent left behind are removed once it is certain that no endpoint
 // needs them (sweep.go).

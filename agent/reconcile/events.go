@@ -19,7 +19,7 @@ import (
 func (r *Reconciler) OnDesired(d model.Delta) {
 	for name, n := range d.Networks {
 		if old, ok := r.tables.state.Networks[name]; ok && n != nil && n.ID != old.ID {
-			r.log.Warn("a Network's id changed: nodes with the old id do not reach this one; give all nodes the same", "network", name, "from", old.ID, "to", n.ID)
+			r.log.Warn("a Network's id changed: nodes with the old id do not reach this one; use the same id on all nodes", "network", name, "from", old.ID, "to", n.ID)
 		}
 	}
 	r.announcer.onDesired(time.Now(), d)

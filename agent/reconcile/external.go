@@ -238,7 +238,7 @@ func (s *externals) ask() {
 				asked = append(asked, Asked{node, x.question(kind)})
 			}
 		}
-		s.Ask(kind, asked)
+		s.queries.ask(kind, asked)
 	}
 }
 
@@ -246,7 +246,7 @@ func (s *externals) ask() {
 func (s *externals) answers(x *externalPort) map[string]election.Answer {
 	answers := map[string]election.Answer{}
 	for _, node := range x.asked {
-		state, holder := s.Answer(Asked{node, x.question(srv6.AskExternalPort)}), s.Answer(Asked{node, x.question(srv6.AskExternalHolder)})
+		state, holder := s.queries.answer(Asked{node, x.question(srv6.AskExternalPort)}), s.queries.answer(Asked{node, x.question(srv6.AskExternalHolder)})
 		if state.Received && state.Missed <= 2 {
 			answers[node] = election.Decode(state.Value, holder.Value, []string{x.holder.Node, s.config.NodeName}, s.otherNodes())
 		}

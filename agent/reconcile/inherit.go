@@ -6,8 +6,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/vishvananda/netlink"
-
 	"picot.dev/picot/agent/linkmon"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/model"
@@ -104,9 +102,9 @@ func (r *Reconciler) inheritUplinks(ups []OpenUplink) {
 			continue
 		}
 		r.ups.move(x, l.Name)
-		nl, err := netlink.LinkByIndex(l.Index)
+		d, err := r.config.Devices.Query(l.Index)
 		if err == nil {
-			err = r.ups.takeProgram(x, l, self, nl.Attrs().NumRxQueues)
+			err = r.ups.takeProgram(x, l, self, d.Queues)
 		}
 		if err != nil {
 			r.log.Warn("uplink is attached from scratch", "device", o.Device, "error", err)
@@ -117,7 +115,7 @@ func (r *Reconciler) inheritUplinks(ups []OpenUplink) {
 // inherit takes over the program of one port and adds the port to the tables. The port keeps its driver,
 // because the old agent still forwards. If it needs the other driver, the first Apply changes that.
 func (p *ports) inherit(o OpenPort, e model.Endpoint, l linkmon.Link) error {
-	nl, err := netlink.LinkByIndex(l.Index)
+	d, err := p.kernel.Query(l.Index)
 	if err != nil {
 		return err
 	}
@@ -125,7 +123,7 @@ func (p *ports) inherit(o OpenPort, e model.Endpoint, l linkmon.Link) error {
 	if o.Packet {
 		mode = xdp.TC
 	}
-	program, err := p.program(l, mode, max(1, nl.Attrs().NumRxQueues))
+	program, err := p.program(l, mode, d.Queues)
 	if err != nil {
 		return err
 	}

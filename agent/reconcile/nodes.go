@@ -45,8 +45,10 @@ type nodes struct {
 	// ipv6 holds the indexes of the devices that have an IPv6 address. It is empty if IPv6 is disabled on this
 	// node, and nil if the kernel's addresses have never been read.
 	ipv6    map[int]bool
-	guarded bool         // true if picot's routes and rules were needed at the last lookup; see needsGuard
-	links   map[int]bool // the result of nativeLinks
+	guarded bool // true if picot's routes and rules were needed at the last lookup; see needsGuard
+	// nativeLinks holds the indexes of the devices over which native SRv6 could reach at least one other node,
+	// whether or not an uplink is attached to them.
+	nativeLinks map[int]bool
 	// mainTable holds the prefixes that the main routing table had when it was last read, without the default
 	// routes. It is nil before the first read.
 	mainTable prefixSet
@@ -87,10 +89,6 @@ func newNodes(c *Config, t *tables, ups *uplinks, udp *udpTransport) *nodes {
 		logged: map[string]string{}, mtuProblems: map[string]string{}, pathMTUs: map[string]pathMTU{}, askedMTU: map[string]time.Time{},
 	}
 }
-
-// nativeLinks returns the indexes of the devices over which native SRv6 could reach at least one other node,
-// whether or not an uplink is attached to them. The caller must not change the map.
-func (n *nodes) nativeLinks() map[int]bool { return n.links }
 
 // usesLink reports whether a next hop or the route to another node's address is on the device with this index.
 func (n *nodes) usesLink(index int) bool {
@@ -152,6 +150,11 @@ func (n *nodes) sync(now time.Time) (next time.Time) {
 	results, err := resolve(now, slices.Collect(maps.Values(targets)))
 	n.failed = errors.Join(n.failed, err)
 	n.logChange("next hops", err)
+	var unmanaged error
+	for _, f := range n.resolver.Failures() {
+		unmanaged = errors.Join(unmanaged, f.Err)
+	}
+	n.logChange("managed neighbours", unmanaged)
 	n.retryIfTransient(now, n.failed)
 	for _, retry := range []func() (time.Time, bool){n.driver.NextRetry, n.resolver.NextRetry} {
 		if t, ok := retry(); ok {
@@ -210,25 +213,21 @@ func (n *nodes) makePlans(now time.Time, names map[string]bool) {
 	}
 }
 
-// updateLinks updates the result of nativeLinks, and reports whether it changed.
+// updateLinks updates n.nativeLinks, and reports whether it changed.
 func (n *nodes) updateLinks() (changed bool) {
-	before := n.links
-	n.links = map[int]bool{}
+	before := n.nativeLinks
+	n.nativeLinks = map[int]bool{}
 	for _, p := range n.plans {
 		for _, link := range p.links {
-			n.links[link] = true
+			n.nativeLinks[link] = true
 		}
 	}
-	return !maps.Equal(before, n.links)
+	return !maps.Equal(before, n.nativeLinks)
 }
 
 // scheduleLookup schedules a lookup of the next hops of all nodes for the time t, unless an earlier lookup is
 // already scheduled.
-func (n *nodes) scheduleLookup(t time.Time) {
-	if n.next.IsZero() || t.Before(n.next) {
-		n.next = t
-	}
-}
+func (n *nodes) scheduleLookup(t time.Time) { n.next = Earliest(n.next, t) }
 
 // retryIfTransient schedules another lookup if err shows that the kernel could not answer for the moment. It
 // reports whether it has done so.

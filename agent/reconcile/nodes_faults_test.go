@@ -4,7 +4,9 @@ package reconcile
 
 import (
 	"fmt"
+	"log/slog"
 	"reflect"
+	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -43,5 +45,16 @@ func TestPathsToANodeOutlastAFailedRead(t *testing.T) {
 				t.Errorf("got %+v, although the route is gone", got)
 			}
 		})
+	}
+}
+
+func TestNeighborThatCannotBeManagedIsLogged(t *testing.T) {
+	p := newPair(t, model.Auto, true)
+	var log strings.Builder
+	p.nodes.log = slog.New(slog.NewTextHandler(&log, nil))
+	p.kernel.FailWith(routestest.Manage, -1, unix.EPERM)
+	p.kernel.FailWith(routestest.Unmanage, -1, unix.EPERM)
+	if p.lookUp(); !strings.Contains(log.String(), unix.EPERM.Error()) {
+		t.Errorf("the log lacks the error:\n%s", &log)
 	}
 }

@@ -212,8 +212,8 @@ func TestOnlyForcedNativeBypassesAMesh(t *testing.T) {
 				if transport == model.Native && len(got.hops) != 1 {
 					t.Errorf("got %+v, want a native next hop", got)
 				}
-				if transport == model.Auto && (len(got.hops) > 0 || !strings.Contains(got.noNative, why) || len(p.nodes.nativeLinks()) > 0) {
-					t.Errorf("got %+v and the devices %v, want no native SRv6", got, p.nodes.nativeLinks())
+				if transport == model.Auto && (len(got.hops) > 0 || !strings.Contains(got.noNative, why) || len(p.nodes.nativeLinks) > 0) {
+					t.Errorf("got %+v and the devices %v, want no native SRv6", got, p.nodes.nativeLinks)
 				}
 				p.kernel.SetPath(peer4, onLink)
 				p.OnRoutes()
@@ -247,7 +247,7 @@ func TestUplinkIsWorthAttachingOnlyIfNativeCouldWork(t *testing.T) {
 			p.peer.Locator = netip.MustParsePrefix(c.locator)
 			p.toLocator(c.hop)
 			got := p.lookUp()
-			if links := p.nodes.nativeLinks(); links[c.hop.Link] != c.want || len(got.hops) > 0 || got.noNative == "" {
+			if links := p.nodes.nativeLinks; links[c.hop.Link] != c.want || len(got.hops) > 0 || got.noNative == "" {
 				t.Errorf("got the devices %v and %+v, want the device: %t", links, got, c.want)
 			}
 		})
@@ -259,7 +259,7 @@ func TestDefaultRouteIsWorthAttachingForANodeWithoutUDP(t *testing.T) {
 	p.peer.Locator = netip.MustParsePrefix("fd00:0:0:2::/64")
 	p.publish()
 	p.toLocator(routes.Hop{Link: uplinkIndex, Gateway: router, Default: true})
-	if got := p.lookUp(); !p.nodes.nativeLinks()[uplinkIndex] {
+	if got := p.lookUp(); !p.nodes.nativeLinks[uplinkIndex] {
 		t.Errorf("got %+v, and no device to attach to", got)
 	}
 }

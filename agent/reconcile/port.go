@@ -92,7 +92,6 @@ func (p *ports) ensure(e model.Endpoint, l linkmon.Link) error {
 
 func samePort(a, b table.Port) bool {
 	same := slices.Equal(a.Addresses, b.Addresses) && slices.Equal(a.Virtual, b.Virtual) && a.Guest.Equal(b.Guest)
-	a.Addresses, b.Addresses = nil, nil
 	return same && a.ID == b.ID && a.Name == b.Name && a.Network == b.Network && a.MAC == b.MAC &&
 		a.Bandwidth == b.Bandwidth && a.NoGRO == b.NoGRO && a.Packet == b.Packet &&
 		a.Segment == b.Segment && a.Security == b.Security && a.Roles == b.Roles && a.MTU == b.MTU && a.ClampMSS == b.ClampMSS && a.Worker == b.Worker && a.Down == b.Down && a.Standby == b.Standby
@@ -177,17 +176,21 @@ func (p *ports) repairPort(a *port) error {
 	if err = errors.Join(err, p.silence(a, a.link.Index)); a.usesPacket() {
 		return err
 	}
-	var repaired []string
-	errs := []error{err}
-	for q, fd := range p.sockets.PortSockets(a.entry.ID.Index()) {
-		filled, err := a.program.KeepSocket(q, fd)
-		errs = append(errs, err)
-		if filled && err == nil {
+	repaired, failed := keepSockets(a.program, p.sockets.PortSockets(a.entry.ID.Index()))
+	p.repairs += logRepairs(p.log, a.link.Name, repaired)
+	return errors.Join(err, failed)
+}
+
+// keepSockets puts sockets back into a program's socket map, and names the slots that were empty. The argument
+// "sockets" has their descriptors by queue.
+func keepSockets(program device.Program, sockets map[int]int) (repaired []string, err error) {
+	for q, fd := range sockets {
+		filled, failed := program.KeepSocket(q, fd)
+		if err = errors.Join(err, failed); filled && failed == nil {
 			repaired = append(repaired, fmt.Sprintf("slot %d", q))
 		}
 	}
-	p.repairs += logRepairs(p.log, a.link.Name, repaired)
-	return errors.Join(errs...)
+	return repaired, err
 }
 
 // repairProgram restores the XDP program of a port and its pins. If the program may no longer be attached,
@@ -247,9 +250,7 @@ func (p *ports) bringUp(now time.Time) (next time.Time) {
 		}
 		if err != nil {
 			p.fail(now, name, fmt.Errorf("%s: interface %s: %w", p.describe(a.key), name, err))
-			if due := p.retry[name].due; next.IsZero() || due.Before(next) {
-				next = due
-			}
+			next = Earliest(next, p.retry[name].due)
 			continue
 		}
 		a.needsUp = false

@@ -113,10 +113,14 @@ const (
 // ErrNotClosed reports that the agent cannot close a port and must exit.
 var ErrNotClosed = errors.New("cannot close a port: the agent exits, so that the kernel closes it")
 
-func (b *backoff) failed(now time.Time, err error) {
+// failed records a failed attempt and schedules the next one. It reports whether err differs from the previous
+// error, and so should be logged.
+func (b *backoff) failed(now time.Time, err error) (isNew bool) {
+	isNew = err != nil && (b.err == nil || b.err.Error() != err.Error())
 	b.err, b.last = err, now
 	b.failures++
 	b.due = now.Add(retry.Backoff{Min: firstRetry, Max: lastRetry}.Delay(b.failures))
+	return isNew
 }
 
 // retrySoon schedules the next retry earlier. Call it after a change that may have fixed the failure.
@@ -199,9 +203,7 @@ func (p *ports) sync(now time.Time) (next time.Time) {
 			delete(p.retry, name)
 			continue
 		}
-		if next.IsZero() || b.due.Before(next) {
-			next = b.due
-		}
+		next = Earliest(next, b.due)
 	}
 	// If some ports were not processed yet, ask the caller to call sync again at once.
 	if p.dirty {
@@ -363,8 +365,7 @@ func (p *ports) fail(now time.Time, name string, err error) {
 		b = &backoff{}
 		p.retry[name] = b
 	}
-	if b.err == nil || b.err.Error() != err.Error() {
+	if b.failed(now, err) {
 		p.log.Error("port not ready", "device", name, "error", err)
 	}
-	b.failed(now, err)
 }

@@ -69,15 +69,7 @@ type queries struct {
 	next  time.Time // the time of the next round
 }
 
-// Ask replaces the questions of one kind that Query repeats. A question that stays keeps its Answer.
-func (r *Reconciler) Ask(kind srv6.QuestionKind, asked []Asked) { r.queries.ask(kind, asked) }
-
-// Answer returns the current result of a question that was passed to Ask. It can change in each call of Query.
-func (r *Reconciler) Answer(a Asked) Answer { return r.queries.answer(a) }
-
-// SetAnswer sets the answer that this node gives to q after the next Apply. The value 0 removes the answer.
-func (r *Reconciler) SetAnswer(q srv6.Question, value uint32) { r.tables.setAnswer(q, value) }
-
+// setAnswer sets the answer that this node gives to q after the next Apply. The value 0 removes the answer.
 func (t *tables) setAnswer(q srv6.Question, value uint32) { t.dirty = t.SetAnswer(q, value) || t.dirty }
 
 // NextQuery returns the time at which Query has work, or zero if it has none.
@@ -100,6 +92,7 @@ func (r *Reconciler) Query(now time.Time) {
 	r.queries.sendRound(now)
 }
 
+// ask replaces the questions of one kind that Query repeats. A question that stays keeps its Answer.
 func (q *queries) ask(kind srv6.QuestionKind, asked []Asked) {
 	wanted := make(map[Asked]bool, len(asked))
 	for _, a := range asked {
@@ -110,6 +103,7 @@ func (q *queries) ask(kind srv6.QuestionKind, asked []Asked) {
 	maps.DeleteFunc(q.all, func(a Asked, _ *question) bool { return a.Kind == kind && !wanted[a] })
 }
 
+// answer returns the current result of a question that was passed to ask. It can change in each call of Query.
 func (q *queries) answer(a Asked) Answer {
 	if x := q.all[a]; x != nil {
 		return x.Answer

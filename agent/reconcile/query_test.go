@@ -28,7 +28,7 @@ func askingNode(t *testing.T, nodes, questions int) (r *Reconciler, asked []Aske
 			asked = append(asked, Asked{hopName(i), srv6.Question{Kind: srv6.AskExternalPort, Network: id + 1}})
 		}
 	}
-	r.Ask(srv6.AskExternalPort, asked)
+	r.queries.ask(srv6.AskExternalPort, asked)
 	return r, asked, func() int {
 		now, underlay.sent = now.Add(QueryEvery), 0
 		r.Query(now)
@@ -50,8 +50,8 @@ func TestQuestionsToAThousandNodesTakeTurns(t *testing.T) {
 			t.Fatalf("a round sends %d packets, and %d await a reply", sent, len(r.queries.sent))
 		}
 	}
-	if i := slices.IndexFunc(asked, func(a Asked) bool { return !r.Answer(a).Silent() }); i >= 0 {
-		t.Errorf("%s was asked only %d times", asked[i].Node, r.Answer(asked[i]).Missed)
+	if i := slices.IndexFunc(asked, func(a Asked) bool { return !r.queries.answer(a).Silent() }); i >= 0 {
+		t.Errorf("%s was asked only %d times", asked[i].Node, r.queries.answer(asked[i]).Missed)
 	}
 }
 
@@ -63,7 +63,7 @@ func TestQueryToANodeThatIsDownCarriesNoSecret(t *testing.T) {
 			t.Fatal("the node gets a query by UDP")
 		}
 	}
-	if !r.Answer(asked[0]).Silent() {
+	if !r.queries.answer(asked[0]).Silent() {
 		t.Error("the node does not count as silent")
 	}
 }
@@ -91,7 +91,7 @@ func TestOnlyTheNewestReplyOfTheAskedNodeCounts(t *testing.T) {
 		r.queries.receive(walk.EchoAnswer{
 			EchoAnswer: srv6.EchoAnswer{Token: c.token, Type: c.kind, From: packet.IP{Hi: hopLocator(c.from).Hi}}, Answers: srv6.Answers{c.value},
 		})
-		if got := r.Answer(asked[0]); got.Value != c.want || got.Received != (c.want != 0) {
+		if got := r.queries.answer(asked[0]); got.Value != c.want || got.Received != (c.want != 0) {
 			t.Errorf("after %s the answer is %+v, want %d", c.name, got, c.want)
 		}
 	}

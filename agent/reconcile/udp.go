@@ -65,7 +65,7 @@ func (u *udpTransport) whyNot(a netip.Addr) string {
 // wanted reports whether the agent should receive at its UDP port. Without a secret it could accept no packet,
 // so it does not open the port.
 func (u *udpTransport) wanted() bool {
-	return u.config.Transport != model.Native && u.tables.state.Secrets.Current != 0
+	return u.config.Transport != model.Native && u.tables.hasSecret()
 }
 
 // waiting reports whether the sockets are wanted but not open yet.
@@ -100,10 +100,9 @@ func (u *udpTransport) open(now time.Time) {
 		err = fmt.Errorf("%w: stop that process (ss -ulpn sport = %d shows it), or choose another --udp-port", err, port)
 	}
 	err = fmt.Errorf("open UDP port %d: %w", port, err)
-	if u.backoff.err == nil || u.backoff.err.Error() != err.Error() {
+	if u.backoff.failed(now, err) {
 		u.log.Error("the UDP transport is not available", "error", err)
 	}
-	u.backoff.failed(now, err)
 }
 
 // closeUnwanted closes the sockets other than keep, once they have been unwanted for udpLinger.

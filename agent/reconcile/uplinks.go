@@ -4,7 +4,6 @@ package reconcile
 
 import (
 	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 	"time"
@@ -191,10 +190,9 @@ func (u *uplinks) removePin(x *uplink) error {
 
 func (u *uplinks) fail(now time.Time, x *uplink, err error) {
 	err, x.idle = u.describe(x, err), ""
-	if x.backoff.err == nil || x.backoff.err.Error() != err.Error() {
+	if x.backoff.failed(now, err) {
 		u.log.Error("uplink not ready", "device", x.name, "error", err)
 	}
-	x.backoff.failed(now, err)
 }
 
 // repair restores the pins, the XDP program and the socket map entries of an uplink after another process
@@ -206,19 +204,13 @@ func (u *uplinks) repair(now time.Time, x *uplink) {
 		x.socketsLost, x.programLost = true, true
 		return
 	}
-	errs, sockets := []error{err}, u.sockets.UplinkSockets(x.number)
+	sockets := u.sockets.UplinkSockets(x.number)
 	// Read the uplink's number of transmit queues again, because the kernel sends no netlink event when
 	// "ethtool -L" changes that number.
 	u.sockets.SendOn(x.number, x.name, len(sockets))
-	for q, fd := range sockets {
-		filled, err := x.program.KeepSocket(q, fd)
-		errs = append(errs, err)
-		if filled && err == nil {
-			repaired = append(repaired, fmt.Sprintf("slot %d", q))
-		}
-	}
-	u.repairs += logRepairs(u.log, x.name, repaired)
-	if err := errors.Join(errs...); err != nil {
+	slots, failed := keepSockets(x.program, sockets)
+	u.repairs += logRepairs(u.log, x.name, append(repaired, slots...))
+	if err := errors.Join(err, failed); err != nil {
 		u.fail(now, x, err)
 		return
 	}

@@ -188,7 +188,7 @@ func (u *uplinks) whyUseless(x *uplink, l linkmon.Link, self *model.Node) string
 		return x.name + " has no IPv6 address, not even a link-local one"
 	case len(u.survey.peers.sample) == 0:
 		return "there is no other node"
-	case len(self.Via) == 0 && !u.nodes.nativeLinks()[l.Index]:
+	case len(self.Via) == 0 && !u.nodes.nativeLinks[l.Index]:
 		return "native SRv6 could reach no other node over " + x.name
 	}
 	return ""

@@ -106,8 +106,8 @@ func TestKernelECMPResolvesAndFollows(t *testing.T) {
 	if show := l.node1.IP(t, "neigh show"); strings.Count(show, "managed") != 2 {
 		t.Errorf("want both gateways managed again:\n%s", show)
 	}
-	if err := r.Release(time.Now()); err != nil {
-		t.Fatal(err)
+	if _, err := r.Resolve(time.Now(), nil); err != nil || len(r.Failures()) > 0 {
+		t.Fatal(err, r.Failures())
 	}
 	if show := l.node1.IP(t, "neigh show"); strings.Contains(show, "managed") {
 		t.Errorf("left managed:\n%s", show)
@@ -284,8 +284,8 @@ func TestKernelGuardAndLocatorRoutes(t *testing.T) {
 		if hops := l.resolved(t, r, 1); hops[0].Gateway != gwA || hops[0].LinkIndex != l.index(t, "eth0") {
 			t.Errorf("%+v", hops)
 		}
-		if err := r.Release(time.Now()); err != nil {
-			t.Error(err)
+		if _, err := r.Resolve(time.Now(), nil); err != nil || len(r.Failures()) > 0 {
+			t.Error(err, r.Failures())
 		}
 	})
 	t.Run("removed behind our back", func(t *testing.T) {

@@ -271,12 +271,3 @@ func (r *Resolver) Failures() []delta.Failure[NeighborKey] { return r.managed.Fa
 
 // NextRetry returns when the caller should call Resolve again to retry failures, and false if there are none.
 func (r *Resolver) NextRetry() (time.Time, bool) { return r.managed.NextRetry() }
-
-// Release clears the managed flag of all neighbours that picot manages.
-func (r *Resolver) Release(now time.Time) error {
-	_, err := r.Resolve(now, nil)
-	for _, f := range r.managed.Failures() {
-		err = errors.Join(err, f.Err)
-	}
-	return err
-}

@@ -112,8 +112,8 @@ func TestResolverLeavesForeignNeighborsAlone(t *testing.T) {
 	if res := resolve(t, r, now, sid2)[sid2]; len(res.NextHops) != 2 {
 		t.Errorf("%+v", res)
 	}
-	if err := r.Release(now); err != nil {
-		t.Error(err)
+	if _, err := r.Resolve(now, nil); err != nil || len(r.Failures()) > 0 {
+		t.Error(err, r.Failures())
 	}
 	if m := k.Mutations(); len(m) != 0 {
 		t.Errorf("touched: %q", m)

@@ -12,6 +12,8 @@ import (
 	"runtime"
 	"syscall"
 	"time"
+
+	"picot.dev/picot/internal/retry"
 )
 
 const (
@@ -103,10 +105,8 @@ func restartCrashed(ctx context.Context, log *slog.Logger, run func(context.Cont
 		}
 		pause := time.Duration(crashes-1) * time.Second
 		log.Error("the agent failed and is started again", "error", err, "crashes", crashes, "after", pause)
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, pause) {
 			return err
-		case <-time.After(pause):
 		}
 	}
 }

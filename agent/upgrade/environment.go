@@ -17,7 +17,7 @@ import (
 
 // environment identifies an agent's machine, network namespace and pin directory. A takeover requires the
 // same environment: an agent in another one would stop a healthy agent and then find none of its devices. A
-// zero field is unknown and matches any value, because older builds do not send it.
+// zero field could not be read, and matches any value.
 type environment struct {
 	Netns uint64 // the inode number that identifies the agent's network namespace (namespaces(7))
 	// Cookie is an ID of the agent's network namespace that the kernel never reuses (SO_NETNS_COOKIE, Linux
@@ -35,7 +35,7 @@ func environmentOf(c *Config) (h environment) {
 		h.Netns = st.Ino
 	}
 	if fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0); err == nil {
-		h.Cookie = netnsCookie(fd)
+		h.Cookie, _ = unix.GetsockoptUint64(fd, unix.SOL_SOCKET, unix.SO_NETNS_COOKIE)
 		_ = unix.Close(fd)
 	}
 	if unix.Stat(c.PinDir(), &st) == nil {
@@ -44,24 +44,6 @@ func environmentOf(c *Config) (h environment) {
 	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	h.Boot = strings.TrimSpace(string(boot))
 	return h
-}
-
-func netnsCookie(fd int) uint64 {
-	cookie, err := unix.GetsockoptUint64(fd, unix.SOL_SOCKET, unix.SO_NETNS_COOKIE)
-	if err != nil {
-		return 0
-	}
-	return cookie
-}
-
-// callerCookie returns the network namespace cookie of the process that connected. An accepted unix socket
-// belongs to the client's namespace (unix_stream_connect in net/unix/af_unix.c), so this also works for a
-// build that does not send its environment.
-func callerCookie(conn *net.UnixConn) (cookie uint64) {
-	if raw, err := conn.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { cookie = netnsCookie(int(fd)) })
-	}
-	return cookie
 }
 
 // differs describes the first difference between two environments, with both values and the remedy. It

@@ -14,6 +14,7 @@ import (
 	"picot.dev/picot/agent/reconcile"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/internal/retry"
 )
 
 // This file is the old agent's side of a takeover.
@@ -115,10 +116,7 @@ func (a *Server) Serve(ctx context.Context) (stop func(), err error) {
 				// Accepting a connection can fail temporarily, for example with too many open files, so retry
 				// after a pause.
 				a.config.Log.Warn("takeover socket", "error", err)
-				select {
-				case <-ctx.Done():
-				case <-time.After(acceptRetryDelay):
-				}
+				retry.Sleep(ctx, acceptRetryDelay)
 				continue
 			}
 			conversations.Go(func() {
@@ -152,9 +150,6 @@ func (a *Server) handOver(ctx context.Context, conn *net.UnixConn) error {
 	if err := receiveMessage(conn, &h); err != nil {
 		return fmt.Errorf("hello: %w", err)
 	}
-	if cookie := callerCookie(conn); cookie != 0 {
-		h.Home.Cookie = cookie
-	}
 	if h.Leave {
 		return a.leave(ctx, conn, h, end)
 	}
@@ -181,8 +176,6 @@ func (a *Server) handOver(ctx context.Context, conn *net.UnixConn) error {
 	}
 	fds := []int{a.Engine.Memory().FD(), int(pins.Fd())}
 	if o.Claim {
-		// Also send the socket that keeps other agents out of this network namespace. A new agent of an older
-		// build ignores it.
 		fds = append(fds, a.claimFD())
 	}
 	if err := sendFDs(conn, fds); err != nil {

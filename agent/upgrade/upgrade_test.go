@@ -80,7 +80,7 @@ func TestHomesThatDiffer(t *testing.T) {
 		want   []string // none: they fit
 	}{
 		"the same":             {change: func(*environment) {}},
-		"an older build":       {change: func(h *environment) { *h = environment{} }},
+		"nothing is known":     {change: func(h *environment) { *h = environment{} }},
 		"another namespace":    {func(h *environment) { h.Netns = 41 }, []string{"net:[41]", "net:[40]", "hostNetwork: true"}},
 		"an inode used again":  {func(h *environment) { h.Cookie = 6 }, []string{"cookie 6", "cookie 5", "hostNetwork: true"}},
 		"another bpffs":        {func(h *environment) { h.PinDev = unix.Mkdev(0, 32) }, []string{"0:32", "0:31", "--bpffs"}},

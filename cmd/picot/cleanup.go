@@ -58,12 +58,12 @@ namespaces and the CRD from being deleted.`,
 // that remain.
 func cleanCluster(cmd *cobra.Command, c *agent.Config, cluster, dryRun bool, report func(string)) error {
 	if !cluster || (c.Kubeconfig == "") != c.InCluster {
-		return errors.New("--cluster: give --kubeconfig FILE or --in-cluster with it, and neither without it")
+		return errors.New("use --cluster together with either --kubeconfig FILE or --in-cluster")
 	}
 	var useless error
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		if !slices.Contains([]string{"cluster", "kubeconfig", "in-cluster", "dry-run"}, f.Name) {
-			useless = errors.Join(useless, fmt.Errorf("--%s is of a node: leave it out with --cluster, and run picot cleanup on the node", f.Name))
+			useless = errors.Join(useless, fmt.Errorf("--%s applies only to a node: leave it out with --cluster, and run picot cleanup on the node", f.Name))
 		}
 	})
 	if useless != nil {

@@ -14,7 +14,7 @@ import (
 	"picot.dev/picot/internal/control/status"
 )
 
-// The type names is a function that returns the valid values of a flag, given the running agent's status.
+// names returns the valid values of a flag, given the running agent's status.
 // Shell completion offers these values.
 type names func(s *status.Status) []string
 
