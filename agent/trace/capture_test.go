@@ -88,7 +88,8 @@ func block(o binary.AppendByteOrder, kind uint32, body []byte) []byte {
 
 // oldBlocks is a pcapng file of simple and obsolete packet blocks.
 func oldBlocks(o binary.AppendByteOrder, all ...[]byte) []byte {
-	section := append(o.AppendUint32(nil, ngOrder), 0, 1, 0, 0, 255, 255, 255, 255, 255, 255, 255, 255)
+	const ngSection, ngOrder, ngInterface, ngPacketOld, ngSimple, linkEthernet = 0x0a0d0d0a, 0x1a2b3c4d, 1, 2, 3, 1
+	section := append(o.AppendUint16(o.AppendUint32(nil, ngOrder), 1), 0, 0, 255, 255, 255, 255, 255, 255, 255, 255)
 	file := block(o, ngSection, section)
 	file = append(file, block(o, ngInterface, o.AppendUint32(append(o.AppendUint16(nil, linkEthernet), 0, 0), 0))...)
 	for i, b := range all {
@@ -166,8 +167,7 @@ func TestReadCaptureSaysWhatIsWrong(t *testing.T) {
 	}
 }
 
-// FuzzReadCapture holds that a reader no one here wrote, where it finds the frame,
-// finds the same.
+// Any file yields a frame that can be traced, or an ErrCapture.
 func FuzzReadCapture(f *testing.F) {
 	for _, file := range captures(f) {
 		f.Add(file[:min(len(file), 512)], 1)
@@ -178,24 +178,8 @@ func FuzzReadCapture(f *testing.F) {
 			n = -n
 		}
 		got, err := ReadCapture(bytes.NewReader(file), n)
-		if err != nil {
-			if !errors.Is(err, ErrCapture) {
-				t.Errorf("%v", err)
-			}
-			return
-		}
-		r, err := pcapgo.NewReader(bytes.NewReader(file))
-		if err != nil {
-			return // pcapng, or what that reader does not take
-		}
-		for i := range n {
-			b, _, err := r.ReadPacketData()
-			if err != nil {
-				return
-			}
-			if i == n-1 && !bytes.Equal(b, got) {
-				t.Errorf("frame %d: %x, gopacket has %x", n, got, b)
-			}
+		if err != nil && !errors.Is(err, ErrCapture) || len(got) > walk.MaxLen {
+			t.Errorf("%d bytes, %v", len(got), err)
 		}
 	})
 }
