@@ -109,8 +109,6 @@ func cleanPins(c *Config, do func(string, func() error)) error {
 	for _, pin := range pins {
 		what := fmt.Sprintf("XDP program and pin of %s device %s", pin.Kind, pin.Name)
 		switch {
-		case pin.Legacy && !pin.Alive:
-			what = "pin of an older build: " + pin.Name
 		case !pin.Alive:
 			what = fmt.Sprintf("pin of deleted device %s", pin.Name)
 		case pin.TC:

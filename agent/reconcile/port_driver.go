@@ -130,7 +130,7 @@ func attachProgram(k device.Kernel, o xdp.AttachOptions) (device.Program, error)
 	pins, perr := k.Pins(o.PinDir)
 	err = errors.Join(err, perr)
 	for _, pin := range pins {
-		if pin.Name == o.Name && !pin.Legacy {
+		if pin.Name == o.Name {
 			if rerr := k.RemovePin(pin); rerr != nil {
 				return nil, errors.Join(err, fmt.Errorf("remove its program: %w", rerr))
 			}

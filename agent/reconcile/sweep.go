@@ -89,11 +89,6 @@ func (p *ports) sweep(certain bool) (left int, err error) {
 }
 
 func (p *ports) wants(pin xdp.Pin, want map[string]model.Endpoint, self bool) bool {
-	if l, there := p.links[pin.Name]; pin.Legacy && (!there || !pin.Alive || l.Index != pin.IfIndex) {
-		// This pin is at the path that older builds of picot used. It is unwanted, because its program is no
-		// longer attached to the device of that name.
-		return false
-	}
 	if pin.Kind == xdp.Uplink {
 		return self && p.isUplink(pin.Name)
 	}

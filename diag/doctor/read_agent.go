@@ -106,7 +106,7 @@ func readLeftovers(c *Config, a *Agent) {
 	pins, err := xdp.List(c.PinDir())
 	a.LeftErr = err
 	for _, p := range pins {
-		if p.Legacy || !p.Alive || !a.uses(p.Name) {
+		if !p.Alive || !a.uses(p.Name) {
 			a.Leftovers = append(a.Leftovers, fmt.Sprintf("pin of %s device %s", p.Kind, p.Name))
 		}
 	}

@@ -72,8 +72,8 @@ func (s *site) pinMap(name, path string) {
 	s.must(errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), m.Pin(path)))
 }
 
-// An agent that finds what other builds left, with maps of other layouts, under
-// other names and in other places, comes up and forwards over the very same
+// An agent that finds what other builds left, with maps of other layouts and under
+// other names, comes up and forwards over the very same
 // links; what no one wants goes, and what is another owner's stays.
 func TestAgentComesUpOverLeftoversOfOtherBuilds(t *testing.T) {
 	t.Parallel()
@@ -86,12 +86,11 @@ func TestAgentComesUpOverLeftoversOfOtherBuilds(t *testing.T) {
 	}
 	links := map[string]uint32{
 		s.a1.Device:      s.plantOlder(s.a1.Device, "picot_work_tag", ebpf.Array, filepath.Join(own, s.a1.Device)),
-		s.a2.Device:      s.plantOlder(s.a2.Device, "picot_port", ebpf.PerCPUArray, filepath.Join(own, "v0", s.a2.Device)),
+		s.a2.Device:      s.plantOlder(s.a2.Device, "picot_port", ebpf.PerCPUArray, filepath.Join(own, s.a2.Device)),
 		lab.UplinkDevice: s.plantOlder(lab.UplinkDevice, "picot_up_tag", ebpf.Hash, filepath.Join(own, lab.UplinkDevice)),
 	}
 	s.plantOlder("old0", "picot_work_tag", ebpf.Array, filepath.Join(own, "old0"))
 	s.must(os.MkdirAll(filepath.Join(own, "garbage", "deep"), 0o700))
-	s.pinMap("picot_old", filepath.Join(own, "loose"))
 	theirs := []string{filepath.Join(own, "theirs", "map"), filepath.Join(own, s.a1.Device, "theirs"),
 		filepath.Join(s.BPFFS(), "foreign", "map"), filepath.Join(s.BPFFS(), "picot_map")}
 	for i, path := range theirs {

@@ -17,9 +17,8 @@ import (
 // device is never without a program. The XSKMAP keeps its sockets, unless it has fewer slots than Queues;
 // then an empty one replaces it.
 //
-// Attach also cleans up: it removes the pins of a deleted device, moves the link pin of an older picot
-// version to the current path, removes that version's other files, and recreates maps that have another
-// layout.
+// Attach also removes the pins of a deleted device and the pins that this version does not use, and recreates
+// maps that have another layout.
 //
 // Errors wrap [ErrNoDevice], [ErrForeignProgram], [ErrForeignPin], [ErrPinBusy], [ErrMode], [ErrExchange],
 // [ErrNotNative], [ErrNotBPFFS], or an errno.
@@ -31,16 +30,12 @@ func Attach(o AttachOptions) (*Program, error) {
 	if err != nil {
 		return nil, fmt.Errorf("attach %q: %w", o.Name, err)
 	}
-	escaped, err := pinDirName(o.Name)
-	if err != nil {
-		return nil, err
-	}
 	if err := requireBPFFS(o.PinDir); err != nil {
 		return nil, fmt.Errorf("attach %q: %w", o.Name, err)
 	}
-	dir := filepath.Join(o.PinDir, escaped)
+	dir := filepath.Join(o.PinDir, pinEscape.Replace(o.Name))
 
-	old, err := o.openEarlier(dev, dir)
+	old, err := openEarlier(dir)
 	if err != nil {
 		return nil, fmt.Errorf("attach %q: %w", o.Name, err)
 	}
@@ -58,10 +53,9 @@ func Attach(o AttachOptions) (*Program, error) {
 	return p, nil
 }
 
-// openEarlier opens the BPF link that an earlier picot process left attached. It looks for the link's pin in
-// dir, and then for a link of the same device that is pinned under another name. It returns nil if it finds
-// neither.
-func (o *AttachOptions) openEarlier(dev *device, dir string) (*pinned, error) {
+// openEarlier opens the BPF link that an earlier picot process left attached and pinned in dir. It returns nil
+// if there is none.
+func openEarlier(dir string) (*pinned, error) {
 	old, err := openPinned(filepath.Join(dir, pinLink))
 	if err != nil {
 		return nil, err
@@ -75,11 +69,6 @@ func (o *AttachOptions) openEarlier(dev *device, dir string) (*pinned, error) {
 		old.link.Close()
 		if err := removeFile(filepath.Join(dir, pinLink)); err != nil {
 			return nil, err
-		}
-	}
-	if len(dev.programs) > 0 {
-		if old, err := o.adopt(dev, dir); old != nil || err != nil {
-			return old, err
 		}
 	}
 	return nil, clearPath(dir)
@@ -155,7 +144,7 @@ func takeOver(o *AttachOptions, dev *device, dir string, old *pinned) (*Program,
 		return nil, fmt.Errorf("attach %s: pin %s belongs to interface index %d, which still exists; detach that first, or use another name: %w",
 			dev.name, dir, old.ifindex, ErrPinBusy)
 	}
-	mode := dev.mode()
+	mode := dev.mode
 	if old.tc {
 		mode = TC
 	}
@@ -184,7 +173,7 @@ func takeOver(o *AttachOptions, dev *device, dir string, old *pinned) (*Program,
 	}
 	_, err = keepPins(dir, keep, old.link)
 	if err == nil {
-		// Remove any other files that an older picot version left in the device's pin directory.
+		// Remove any other files that another version of picot left in the device's pin directory.
 		err = clearDir(dir, pinFiles...)
 	}
 	if err != nil {

@@ -7,7 +7,7 @@ import "errors"
 // Errors returned by this package, to be tested with [errors.Is].
 var (
 	// ErrForeignProgram means that the device already has an XDP program, and that it is not the one that
-	// picot pinned under the name in the Options. That program stays attached.
+	// picot pinned under the name in AttachOptions. That program stays attached.
 	ErrForeignProgram = errors.New("foreign XDP program")
 	// ErrPinBusy means that the pin of this name belongs to another device that still exists. Removing the
 	// pin would detach that device's program.
@@ -15,8 +15,8 @@ var (
 	// ErrForeignPin means that other software has pinned a BPF link at picot's path. The pin stays, because
 	// removing it could detach that software's program.
 	ErrForeignPin = errors.New("the pin path is used by a foreign link")
-	// ErrExchange means that the kernel refuses to replace the attached XDP program of an older picot version
-	// with the new one, or that a foreign tc program runs before picot's.
+	// ErrExchange means that the kernel refuses to replace the attached XDP program of another picot version
+	// with this version's, or that a foreign tc program runs before picot's.
 	ErrExchange = errors.New("the pinned program cannot be replaced")
 	// ErrMode means that the pinned program runs in another mode than requested. The kernel cannot change
 	// the mode without detaching it.

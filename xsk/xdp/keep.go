@@ -73,7 +73,6 @@ func (p *Program) KeepSocket(queue int, fd int) (repaired bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("keep socket of %s queue %d: %w", p.name, queue, err)
 	}
-	p.slots[queue] = fd
 	return false, nil
 }
 

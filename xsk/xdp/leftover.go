@@ -17,9 +17,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// An older version of picot may have left pins in PinDir that have other paths or map layouts. The functions
-// in this file remove them. They recognise picot's BPF objects by the names that the kernel stores for them,
-// and never remove the objects of other software.
+// A killed agent or another version of picot may have left pins in PinDir that this process does not need. The
+// functions in this file remove them. They recognise picot's BPF objects by the names that the kernel stores for
+// them, and never remove the objects of other software.
 
 // pathKind classifies a path in a bpffs.
 type pathKind uint8
@@ -150,87 +150,6 @@ func clearPath(dir string) error {
 		return err
 	}
 	return removeFile(dir)
-}
-
-// adopt looks for the device's BPF link at the paths where older picot versions pinned it, moves the pin into
-// dir, and opens the link. It returns nil if there is no such link.
-func (o *AttachOptions) adopt(dev *device, dir string) (*pinned, error) {
-	for _, path := range legacyPaths(o.PinDir) {
-		p, err := openPinned(path)
-		if err != nil || p == nil {
-			continue
-		}
-		_, err = p.kind()
-		p.link.Close()
-		if err != nil || p.ifindex != o.IfIndex || !dev.runs(p.program) {
-			continue
-		}
-		// An older picot version may have pinned its BPF link at the very path where the new pin directory
-		// must be created. In that case, move the pin out of the way first.
-		if path == dir {
-			path += "-older"
-			err = os.Rename(dir, path)
-		}
-		err = errors.Join(err, os.MkdirAll(dir, 0o700), os.Rename(path, filepath.Join(dir, pinLink)))
-		if err != nil {
-			return nil, fmt.Errorf("take over the pin of an older build: %w", err)
-		}
-		removeEmptyUpTo(o.PinDir, path)
-		return openPinned(filepath.Join(dir, pinLink))
-	}
-	return nil, nil
-}
-
-// legacyPaths returns the files in pinDir, up to two directories deep, whose paths this build does not use.
-func legacyPaths(pinDir string) (paths []string) {
-	var walk func(dir string, depth int)
-	walk = func(dir string, depth int) {
-		entries, err := os.ReadDir(dir)
-		if err != nil {
-			return
-		}
-		for _, e := range entries {
-			path := filepath.Join(dir, e.Name())
-			switch {
-			case e.IsDir() && depth < 2:
-				walk(path, depth+1)
-			case !e.IsDir() && !(depth == 1 && slices.Contains(pinFiles, e.Name())):
-				paths = append(paths, path)
-			}
-		}
-	}
-	walk(pinDir, 0)
-	return paths
-}
-
-// removeEmptyUpTo removes the empty parent directories of path, up to but not including root.
-func removeEmptyUpTo(root, path string) {
-	for dir := filepath.Dir(path); dir != root && len(dir) > len(root); dir = filepath.Dir(dir) {
-		if os.Remove(dir) != nil {
-			return
-		}
-	}
-}
-
-// listLegacy returns the pins that older picot versions left in pinDir at paths that this version does not
-// use: attached BPF links, and files directly in pinDir.
-func listLegacy(pinDir string) (pins []Pin) {
-	for _, path := range legacyPaths(pinDir) {
-		is, alive := classify(path)
-		loose := filepath.Dir(path) == pinDir
-		if is == foreign || !alive && !loose {
-			continue
-		}
-		found := Pin{Legacy: true, Name: PinName(filepath.Base(path)), dir: pinDir, file: path}
-		if !loose {
-			found.Name = PinName(filepath.Base(filepath.Dir(path)))
-		}
-		if alive && found.read(path) != nil {
-			continue
-		}
-		pins = append(pins, found)
-	}
-	return pins
 }
 
 // holdsOurs reports whether there is something to clean up in dir. That is so if dir is empty, or if it

@@ -151,7 +151,7 @@ func (w *wire) sweep(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, pin := range pins {
-		if pin.Name == portDev && !pin.Legacy {
+		if pin.Name == portDev {
 			continue
 		}
 		if pin.Alive {
@@ -171,8 +171,7 @@ func TestLeftoversOfOtherBuilds(t *testing.T) {
 	whole := []ebpf.MapSpec{goodXSKs, goodCounters}
 	for name, c := range map[string]struct {
 		plant func(*testing.T, *wire)
-		of    *older // on the device, its link pinned at link
-		link  string
+		of    *older // on the device
 		maps  []string
 		left  []string // of others
 		fresh bool     // another link: this one cannot be exchanged
@@ -189,22 +188,13 @@ func TestLeftoversOfOtherBuilds(t *testing.T) {
 		"one map more": {of: &older{program: "picot_work_tag", maps: append([]ebpf.MapSpec{{Name: "picot_bytes", Type: ebpf.PerCPUArray, KeySize: 4, ValueSize: 8, MaxEntries: 64},
 			{Name: "picot_conf", Type: ebpf.Array, KeySize: 4, ValueSize: 64, MaxEntries: 2}}, whole...)},
 			maps: []string{portDir + "/bytes", portDir + "/conf", xsks, counters}},
-		"another program's name":           {of: &older{program: "picot_port", maps: whole}, maps: []string{xsks, counters}},
-		"the other kind's program":         {of: &older{program: "picot_up_plain", maps: whole}, maps: []string{xsks, counters}},
-		"link pinned in a directory above": {of: &older{program: "picot_work_tag", maps: whole}, link: "port%2e7-link", maps: []string{"port%2e7-xsks", "port%2e7-counters"}},
-		"link pinned in its place":         {of: &older{program: "picot_work_tag", maps: whole}, link: portDir},
-		"link pinned by another name":      {of: &older{program: "picot_work_tag", maps: whole}, link: portDir + "/xdp_link", maps: []string{xsks, portDir + "/stats"}},
-		"directories by version":           {of: &older{program: "picot_work_tag", maps: whole}, link: "v0/" + portDir + "/link", maps: []string{"v0/" + portDir + "/xsks", "v0/" + portDir + "/counters"}},
+		"another program's name":   {of: &older{program: "picot_port", maps: whole}, maps: []string{xsks, counters}},
+		"the other kind's program": {of: &older{program: "picot_up_plain", maps: whole}, maps: []string{xsks, counters}},
 		"garbage": {fresh: true, plant: func(t *testing.T, w *wire) {
 			mkdir(t, w, portDir+"/"+pinLink, portDir+"/"+pinXSKs, "gone0", "v0/gone1/deep")
 			w.pinMap(t, "picot_old", portDir+"/"+pinProgram)
 			w.pinMap(t, "picot_old", "v0/gone1/xsks")
-			w.pinMap(t, "picot_old", "loose")
-			for _, at := range []string{portDir + "/" + pinCounters, "dangling", "gone2"} {
-				if err := os.Symlink("nowhere", filepath.Join(w.pinDir, at)); err != nil {
-					t.Fatal(err)
-				}
-			}
+			testnet.Must(t, os.Symlink("nowhere", filepath.Join(w.pinDir, portDir, pinCounters)))
 		}},
 		"map in the link's place": {fresh: true, plant: func(t *testing.T, w *wire) { w.pinMap(t, "someones", portDir+"/"+pinLink) }},
 		"map in the directory's":  {fresh: true, plant: func(t *testing.T, w *wire) { w.pinMap(t, "someones", portDir) }},
@@ -229,11 +219,7 @@ func TestLeftoversOfOtherBuilds(t *testing.T) {
 			w := newWire(t, 1500, 1)
 			before := link.ID(0)
 			if c.of != nil {
-				at := c.link
-				if at == "" {
-					at = portDir + "/" + pinLink
-				}
-				before = w.plant(t, *c.of, at, c.maps...)
+				before = w.plant(t, *c.of, portDir+"/"+pinLink, c.maps...)
 			}
 			if c.plant != nil {
 				c.plant(t, w)

@@ -61,7 +61,7 @@ func programName(k Kind, tags bool) string {
 const uplinkPrefix = prefix + "up"
 
 // kindOf derives two things from an XDP program's name: whether the program is for an uplink or a workload
-// port, and whether it is picot's. It compares only prefixes, because the name may come from an older picot
+// port, and whether it is picot's. It compares only prefixes, because the name may come from another picot
 // version and the kernel truncates it to 15 bytes.
 //
 // An unknown name counts as Workload, so that the agent sets the device down before it detaches the program.
@@ -169,7 +169,7 @@ func constants(info *ebpf.ProgramInfo) ([]byte, error) {
 		if info, err := m.Info(); err == nil {
 			name = info.Name
 		}
-		// Recognise the .rodata map by its name as well as its type, because the program of an older picot
+		// Recognise the .rodata map by its name as well as its type, because the program of another picot
 		// version may have other array maps.
 		if m.Type() != ebpf.Array || m.KeySize() != 4 || !strings.HasSuffix(name, rodata) {
 			m.Close()

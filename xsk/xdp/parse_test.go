@@ -42,14 +42,3 @@ func FuzzPinName(f *testing.F) {
 		}
 	})
 }
-
-func FuzzLinkPayload(f *testing.F) {
-	f.Add([]byte{20, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xed, 0xff, 0xff, 0xff})
-	f.Add(append([]byte{40, 0, 0, 0, 16, 0}, make([]byte, 34)...))
-	f.Fuzz(func(t *testing.T, message []byte) {
-		payload, err := linkPayload(message)
-		if err == nil {
-			parseDevice(payload)
-		}
-	})
-}

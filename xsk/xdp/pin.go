@@ -36,10 +36,8 @@ type Pin struct {
 	Alive     bool // true if the pinned BPF link is attached to an existing device
 	LinkID    uint32
 	ProgramID uint32
-	Legacy    bool // true if an older picot version made the pin, at a path that this version does not use
 
-	dir  string
-	file string // the path of a pin that an older picot version made; such a pin is a single file
+	dir string
 }
 
 // hook attaches a program to a device. It is a BPF link for XDP or tcx, or a [filter].
@@ -193,8 +191,8 @@ func removeFile(path string) error {
 	return nil
 }
 
-// List returns picot's pins below pinDir. It includes those of deleted devices, incomplete ones, and those of
-// older builds. A missing pinDir is no error.
+// List returns picot's pins below pinDir. It includes those of deleted devices, and incomplete ones. A missing
+// pinDir is no error.
 func List(pinDir string) ([]Pin, error) {
 	entries, err := os.ReadDir(pinDir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -222,7 +220,7 @@ func List(pinDir string) ([]Pin, error) {
 		}
 		pins = append(pins, found)
 	}
-	return append(pins, listLegacy(pinDir)...), errors.Join(errs...)
+	return pins, errors.Join(errs...)
 }
 
 // read opens the BPF link that is pinned at path, and stores its device, kind and IDs in p. If no link is
@@ -247,11 +245,7 @@ func (p Pin) Remove() error {
 	if p.dir == "" {
 		return errors.New("remove pin: not a pin of List")
 	}
-	path := p.file
-	if path == "" {
-		path = filepath.Join(p.dir, pinLink)
-	}
-	open, err := openPinned(path)
+	open, err := openPinned(filepath.Join(p.dir, pinLink))
 	if err != nil {
 		return fmt.Errorf("remove pin %s: %w", p.Name, err)
 	}
@@ -261,13 +255,7 @@ func (p Pin) Remove() error {
 		err = detach(open.link)
 		open.link.Close()
 	}
-	if p.file == "" {
-		err = errors.Join(err, clearDir(p.dir))
-	} else {
-		err = errors.Join(err, removeFile(p.file))
-		removeEmptyUpTo(p.dir, p.file)
-	}
-	if err != nil {
+	if err := errors.Join(err, clearDir(p.dir)); err != nil {
 		return fmt.Errorf("remove pin %s: %w", p.Name, err)
 	}
 	return nil

@@ -20,11 +20,11 @@ import (
 
 func ids(t *testing.T, p *Program) (linkID, programID uint32) {
 	t.Helper()
-	l, prog, err := p.IDs()
+	info, err := inspect(p.link)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return l, prog
+	return uint32(info.linkID), uint32(info.program)
 }
 
 func TestReuseKeepsLinkProgramAndCounters(t *testing.T) {
@@ -64,13 +64,13 @@ func TestChangeExchangesTheProgramWithoutAGap(t *testing.T) {
 
 	o.Queues = 16
 	third := w.attach(t, o)
-	if l3, _ := ids(t, third); l3 != l1 || len(third.Slots()) != 16 {
-		t.Errorf("link %d -> %d, %d slots; want the same link, 16 slots", l1, l3, len(third.Slots()))
+	if l3, _ := ids(t, third); l3 != l1 || third.slots != 16 {
+		t.Errorf("link %d -> %d, %d slots; want the same link, 16 slots", l1, l3, third.slots)
 	}
 	o.Queues = 2 // fewer fit into what is there
 	fourth := w.attach(t, o)
-	if l4, p4 := ids(t, fourth); l4 != l1 || len(fourth.Slots()) != 16 {
-		t.Errorf("link %d -> %d, program %d, %d slots; want the same link, 16 slots", l1, l4, p4, len(fourth.Slots()))
+	if l4, p4 := ids(t, fourth); l4 != l1 || fourth.slots != 16 {
+		t.Errorf("link %d -> %d, program %d, %d slots; want the same link, 16 slots", l1, l4, p4, fourth.slots)
 	}
 }
 
@@ -85,8 +85,8 @@ func TestSocketsStayWhileTheProgramIsTakenOver(t *testing.T) {
 	inside := ipv6Frame(netip.MustParseAddr("2001:db8:0:1::1"), "x")
 	for _, o.Locator = range []netip.Prefix{o.Locator, netip.MustParsePrefix("2001:db8::/60")} {
 		next := w.attach(t, o)
-		if !next.Reused() || next.Slots()[0] != -1 {
-			t.Errorf("reused %v, slots %v", next.Reused(), next.Slots())
+		if !next.Reused() {
+			t.Error("the link was not reused")
 		}
 		w.send(t, inside)
 		if got := s.receive(t, 1); !bytes.Equal(got[0], inside) {

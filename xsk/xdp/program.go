@@ -5,9 +5,6 @@ package xdp
 import (
 	"errors"
 	"fmt"
-	"slices"
-
-	"github.com/cilium/ebpf"
 )
 
 // Program is an attached program with its maps.
@@ -15,7 +12,6 @@ type Program struct {
 	name   string
 	dir    string
 	mode   Mode
-	kind   Kind
 	reused bool
 
 	objs *objects
@@ -24,20 +20,18 @@ type Program struct {
 
 	ifindex int
 
-	// The field slots holds the file descriptor of the socket that this process has put into each XSKMAP
-	// slot, or -1 for none. This copy is needed because user space cannot read an XSKMAP.
-	slots []int
+	slots int // the number of slots in the XSKMAP
 }
 
 func newProgram(o *AttachOptions, dir string, objs *objects, l hook, mode Mode, reused bool) *Program {
-	var slots []int
+	slots := 0
 	if mode != TC {
-		slots = slices.Repeat([]int{-1}, int(objs.xsks.MaxEntries()))
+		slots = int(objs.xsks.MaxEntries())
 	}
 	// If the XDP program's ID cannot be read, it stays 0. No running program has that ID, so no other program
 	// can be mistaken for this one.
 	id, _ := programID(objs.program)
-	return &Program{name: o.Name, dir: dir, mode: mode, kind: o.Kind, reused: reused, objs: objs, id: uint32(id), link: l, ifindex: o.IfIndex, slots: slots}
+	return &Program{name: o.Name, dir: dir, mode: mode, reused: reused, objs: objs, id: uint32(id), link: l, ifindex: o.IfIndex, slots: slots}
 }
 
 // SetSocket makes the XDP program redirect the frames of a receive queue to the AF_XDP socket fd, which must
@@ -53,20 +47,6 @@ func (p *Program) SetSocket(queue int, fd int) error {
 	if err := p.objs.xsks.Put(uint32(queue), uint32(fd)); err != nil {
 		return fmt.Errorf("set socket of %s queue %d: %w", p.name, queue, err)
 	}
-	p.slots[queue] = fd
-	return nil
-}
-
-// ClearSocket empties the queue's XSKMAP slot, so that the queue's frames are dropped. An empty slot is no
-// error.
-func (p *Program) ClearSocket(queue int) error {
-	if err := p.checkQueue(queue); err != nil {
-		return err
-	}
-	if err := p.objs.xsks.Delete(uint32(queue)); err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {
-		return fmt.Errorf("clear socket of %s queue %d: %w", p.name, queue, err)
-	}
-	p.slots[queue] = -1
 	return nil
 }
 
@@ -74,15 +54,11 @@ func (p *Program) checkQueue(queue int) error {
 	if p.link == nil {
 		return fmt.Errorf("program of %s: %w", p.name, errClosed)
 	}
-	if queue < 0 || queue >= len(p.slots) {
-		return fmt.Errorf("queue %d of %s is not below its %d slots", queue, p.name, len(p.slots))
+	if queue < 0 || queue >= p.slots {
+		return fmt.Errorf("queue %d of %s is not below its %d slots", queue, p.name, p.slots)
 	}
 	return nil
 }
-
-// Slots returns the socket descriptor that this process has put into each XSKMAP slot. It is -1 for a slot
-// that is empty or was filled by another process.
-func (p *Program) Slots() []int { return slices.Clone(p.slots) }
 
 // Counters reads the program's frame counts from the kernel. In the mode TC it returns an error.
 func (p *Program) Counters() (Counters, error) {
@@ -100,11 +76,8 @@ func (p *Program) Counters() (Counters, error) {
 func (p *Program) Mode() Mode { return p.mode }
 
 // ID returns the kernel's ID of the XDP program that Attach left on the device. Another process may have
-// replaced that program since: [Program.IDs] returns the current ID, and [Program.Keep] restores the program.
+// replaced that program since: [Program.Keep] then restores it.
 func (p *Program) ID() uint32 { return p.id }
-
-// Kind returns the kind of port that the program was attached for.
-func (p *Program) Kind() Kind { return p.kind }
 
 // Reused reports whether Attach took over the BPF link that an earlier process had pinned, instead of
 // creating one.
@@ -114,19 +87,6 @@ func (p *Program) Reused() bool { return p.reused }
 // frame's bytes. If it cannot, VLAN offload must be turned off: tx-vlan-offload on a veth's peer, or
 // rx-vlan-offload on a NIC.
 func (p *Program) ReadsTags() bool { return p.objs.tags }
-
-// IDs returns the kernel's IDs of the BPF link and of the program that the link runs now, as bpftool shows
-// them.
-func (p *Program) IDs() (linkID, programID uint32, err error) {
-	if p.link == nil {
-		return 0, 0, fmt.Errorf("program of %s: %w", p.name, errClosed)
-	}
-	info, err := inspect(p.link)
-	if err != nil {
-		return 0, 0, fmt.Errorf("program of %s: %w", p.name, err)
-	}
-	return uint32(info.linkID), uint32(info.program), nil
-}
 
 // Detach removes the XDP program from the device, removes the pins, and closes p. If the device is a workload
 // port, the caller must set it down first, or its frames would reach the host's network stack.

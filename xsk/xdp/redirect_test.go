@@ -100,9 +100,6 @@ func TestWorkloadRedirectsToTheSlot(t *testing.T) {
 	w := newWire(t, 1500, 1)
 	p := w.attach(t, w.options(Workload))
 	s := w.open(t, p, 0)
-	if slots := p.Slots(); slots[0] != s.sock.FD() || slots[1] != -1 {
-		t.Errorf("slots %v, want the socket in slot 0 only", slots)
-	}
 	for i := range 20 {
 		w.send(t, frame(fmt.Sprintf("frame %2d", i)))
 	}
@@ -113,12 +110,7 @@ func TestWorkloadRedirectsToTheSlot(t *testing.T) {
 	}
 	wantCounters(t, p, Counters{Redirected: 20})
 
-	if err := p.ClearSocket(0); err != nil {
-		t.Fatal(err)
-	}
-	if err := p.ClearSocket(0); err != nil {
-		t.Errorf("clear an empty slot: %v", err)
-	}
+	testnet.Must(t, p.objs.xsks.Delete(uint32(0)))
 	w.send(t, repeat(frame("frame"), 5)...)
 	wantCounters(t, p, Counters{Redirected: 20, DroppedEmpty: 5})
 
@@ -136,7 +128,7 @@ func TestWorkloadRedirectsToTheSlot(t *testing.T) {
 	if n := w.stackSaw(t, "frame"); n != 0 {
 		t.Errorf("%d frames reached the stack", n)
 	}
-	for _, queue := range []int{-1, len(p.Slots())} {
+	for _, queue := range []int{-1, p.slots} {
 		if err := p.SetSocket(queue, 0); err == nil {
 			t.Errorf("queue %d accepted", queue)
 		}

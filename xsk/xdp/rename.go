@@ -66,7 +66,7 @@ func moveFrom(dir, pinDir string) (moved bool, err error) {
 	errs := []error{err}
 	for _, p := range pins {
 		to := filepath.Join(pinDir, filepath.Base(p.dir))
-		if p.Legacy || p.Alive && !p.InThisNamespace() {
+		if p.Alive && !p.InThisNamespace() {
 			continue
 		}
 		if _, err := os.Lstat(to); err == nil {
