@@ -5,11 +5,10 @@ package xsk
 import "golang.org/x/sys/unix"
 
 // KernelHeadroom is how many bytes the kernel leaves free at the start of a
-// chunk before a received frame (XDP_PACKET_HEADROOM), besides
-// [Options.Headroom].
+// chunk before a received frame (XDP_PACKET_HEADROOM).
 const KernelHeadroom = unix.XDP_PACKET_HEADROOM
 
-// MaxFrame is the length of the longest frame that fits into one chunk if Options.Headroom is 0.
+// MaxFrame is the length of the longest frame that fits into one chunk.
 const MaxFrame = ChunkSize - KernelHeadroom
 
 // Addr is the position of a byte in a [Memory], as an offset from the start of that Memory.
@@ -23,17 +22,12 @@ func (a Addr) Chunk() Addr { return a &^ (ChunkSize - 1) }
 type Desc struct {
 	Addr    Addr
 	Len     uint32 // the length of the frame or fragment in bytes
-	Options uint32 // a combination of OptionContinues and OptionTXMetadata, or 0
+	Options uint32 // OptionContinues or 0
 }
 
-const (
-	// OptionContinues marks a descriptor whose frame continues in the next descriptor. Receive sets it, and
-	// Transmit accepts it, only on a socket with Options.MultiBuffer.
-	OptionContinues = unix.XDP_PKT_CONTD
-	// OptionTXMetadata marks a descriptor whose frame is preceded by TXMetadataLen bytes of metadata.
-	// Transmit accepts it only on a socket with Options.TXMetadata.
-	OptionTXMetadata = unix.XDP_TX_METADATA
-)
+// OptionContinues marks a descriptor whose frame continues in the next descriptor. Receive sets it, and Transmit
+// accepts it, only on a socket with Options.MultiBuffer.
+const OptionContinues = unix.XDP_PKT_CONTD
 
 // ringAddr is a frame address in the form that AF_XDP rings use: an offset from the start of the socket's
 // UMEM, and not of the whole Memory.

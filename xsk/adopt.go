@@ -24,15 +24,15 @@ func FromFD(fd int, m *Memory, r Region, o Options) (*Socket, error) {
 	}
 	domain, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DOMAIN)
 	if err != nil {
-		return nil, fmt.Errorf("adopting fd %d: %w: %w", fd, ErrNotSocket, err)
+		return nil, fmt.Errorf("adopt fd %d: %w: %w", fd, ErrNotSocket, err)
 	}
 	if domain != unix.AF_XDP {
-		return nil, fmt.Errorf("adopting fd %d of address family %d: %w", fd, domain, ErrNotSocket)
+		return nil, fmt.Errorf("adopt fd %d of address family %d: %w", fd, domain, ErrNotSocket)
 	}
 	s := newSocket(fd, r, o)
 	if err := s.adopt(); err != nil {
 		s.unmap()
-		return nil, fmt.Errorf("adopting fd %d: %w", fd, err)
+		return nil, fmt.Errorf("adopt fd %d: %w", fd, err)
 	}
 	unix.CloseOnExec(fd)
 	return s, nil

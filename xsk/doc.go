@@ -27,7 +27,7 @@
 // # Concurrency
 //
 // One goroutine owns a Socket, and only it may use the rings (Fill, Receive, Transmit, Complete, Kick,
-// WakeFill and the methods that count ring entries). Any goroutine may call FD, Stats, Options and Region
+// WakeFill and the methods that count ring entries). Any goroutine may call FD, Stats and Options
 // until Close. Any goroutine may use a Memory, but only the owner of a frame may access its bytes.
 //
 // # Closing
@@ -37,6 +37,6 @@
 // waits a limited time for a busy queue.
 //
 // All unsafe code of the module is in this package's *_unsafe.go files. That is why it also has the
-// system calls for batches of UDP datagrams ([DatagramWriter] and [DatagramReader]), and the
-// AF_PACKET socket of the second port driver ([PacketSocket]).
+// system calls for batches of UDP datagrams ([DatagramWriter] and [DatagramReader]), the AF_PACKET
+// socket of the port driver af_packet ([PacketSocket]), and the ethtool requests for receive side scaling.
 package xsk

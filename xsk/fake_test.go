@@ -50,7 +50,7 @@ func TestKickClassification(t *testing.T) {
 // The fake behaves on each errno as the devices in the tests alongside it.
 func TestFakeErrnos(t *testing.T) {
 	m := xsktest.Memory(t, 1, 64)
-	o := xsk.Options{Fill: 64, Completion: 64, RX: 64, TX: 64, TXMetadata: true}
+	o := xsk.Options{Fill: 64, Completion: 64, RX: 64, TX: 64}
 	s, k := xsktest.New(t, m, m.Whole(), o)
 	send := func(i int) { s.Transmit([]xsk.Desc{{Addr: xsk.Addr(i*xsk.ChunkSize + 256), Len: 60}}) }
 	var out [64]xsk.Addr
@@ -104,17 +104,6 @@ func TestFakeErrnos(t *testing.T) {
 	k.Release(true)
 	if n := s.Complete(out[:]); n != 3 || out[0] != 2*xsk.ChunkSize+256 {
 		t.Errorf("released %v", out[:n])
-	}
-
-	m.Frame(256-xsk.TXMetadataLen, 8)[0] = 0xff
-	s.Transmit([]xsk.Desc{{Addr: 256, Len: 60, Options: xsk.OptionTXMetadata}})
-	for range 3 {
-		if got := s.Kick(); got != xsk.KickPoisoned || s.TXQueued() != 1 || s.Complete(out[:]) != 1 {
-			t.Errorf("poisoned: %v", got)
-		}
-	}
-	if s.Faults().ExcessCompletions != 2 {
-		t.Errorf("%+v", s.Faults())
 	}
 
 	k.Delete()

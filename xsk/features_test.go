@@ -229,25 +229,8 @@ func TestStatsCountEveryLoss(t *testing.T) {
 	if s.Received() != 8 {
 		t.Errorf("%d frames in a ring of 8", s.Received())
 	}
-	s.Kick()
-	statsReach(t, s, func(st xsk.Stats) bool { return st.TXRingEmpty >= 1 })
 	st, _ := s.Stats()
 	t.Logf("%+v", st)
-}
-
-// Headroom moves the frame in its chunk.
-func TestHeadroom(t *testing.T) {
-	inNetns(t)
-	m := xsktest.Memory(t, 1, 64)
-	a, b := veth(t, "v", 1, 1500)
-	s := open(t, m, m.Whole(), a, xsk.Options{Headroom: 64})
-	slot(t, redirector(t, a, false), s)
-	app := openPacket(t, b)
-	s.Fill(chunks(m.Whole(), 3, 1))
-	app.send(t, frame(1, 64))
-	if d := receiveOne(t, s); d.Addr != 3*xsk.ChunkSize+xsk.KernelHeadroom+64 {
-		t.Errorf("received at %d of chunk %d", d.Addr-d.Addr.Chunk(), d.Addr.Chunk()/xsk.ChunkSize)
-	}
 }
 
 // poll never wakes on a link that goes down, nor on its deletion: anyone who

@@ -22,8 +22,8 @@ const (
 	KickDown
 	// KickGone (ENXIO, EBADF) means that the device was deleted or the socket closed. Close the port.
 	KickGone
-	// KickPoisoned (EINVAL) means that the first frame in the TX ring has invalid metadata. That frame blocks
-	// the ring, and every Kick adds it to the completion ring once more. Close and reopen the socket.
+	// KickPoisoned (EINVAL) means that the kernel rejects the socket's queue or the first frame in its TX ring,
+	// so that no frame can leave. Close and reopen the socket.
 	KickPoisoned
 	// KickNoBufs (ENOBUFS, ENOMEM) means that the kernel had no memory for the packet. No frame is lost;
 	// retry later.

@@ -225,7 +225,6 @@ func TestOpenRefuses(t *testing.T) {
 		"ring of 3":            {IfIndex: index, RX: 3},
 		"negative ring":        {IfIndex: index, TX: -64},
 		"huge ring":            {IfIndex: index, Fill: 1 << 21},
-		"headroom of a chunk":  {IfIndex: index, Headroom: xsk.MaxFrame},
 		"budget below kernel":  {IfIndex: index, TXBudget: 16},
 		"budget over ring":     {IfIndex: index, TX: 64, TXBudget: 128},
 		"no such zero-copy":    {IfIndex: index, ZeroCopy: 9},

@@ -89,7 +89,7 @@ func createMemory(o MemoryOptions, huge bool) (*Memory, error) {
 	}
 	fd, err := unix.MemfdCreate("picot-umem", flags)
 	if err != nil {
-		return nil, fmt.Errorf("creating frame memory: %w", err)
+		return nil, fmt.Errorf("create frame memory: %w", err)
 	}
 	m, err := setUpMemory(fd, size, o, huge)
 	if err != nil {
@@ -103,13 +103,13 @@ const hugePage = 2 << 20
 
 func setUpMemory(fd, size int, o MemoryOptions, huge bool) (*Memory, error) {
 	if err := unix.Ftruncate(fd, int64(size)); err != nil {
-		return nil, fmt.Errorf("sizing frame memory to %d bytes: %w", size, err)
+		return nil, fmt.Errorf("resize frame memory to %d bytes: %w", size, err)
 	}
 	// Seal the size of the memfd, so that a process that inherits the memfd cannot shrink it while it is
 	// mapped.
 	const seals = unix.F_SEAL_SHRINK | unix.F_SEAL_GROW | unix.F_SEAL_SEAL
 	if _, err := unix.FcntlInt(uintptr(fd), unix.F_ADD_SEALS, seals); err != nil {
-		return nil, fmt.Errorf("sealing frame memory: %w", err)
+		return nil, fmt.Errorf("seal frame memory: %w", err)
 	}
 	m, err := mapMemory(fd, size, o)
 	if err != nil {
@@ -122,7 +122,7 @@ func setUpMemory(fd, size int, o MemoryOptions, huge bool) (*Memory, error) {
 		// reserved, a cgroup limit could otherwise kill the process with SIGBUS at the first access.
 		if err := unix.Madvise(m.mapping, unix.MADV_POPULATE_WRITE); err != nil {
 			unix.Munmap(m.mapping)
-			return nil, fmt.Errorf("populating %d bytes of huge pages: %w", size, err)
+			return nil, fmt.Errorf("populate %d bytes of huge pages: %w", size, err)
 		}
 	}
 	return m, nil
@@ -146,7 +146,7 @@ func (m *Memory) place(nodes []int) error {
 func mapMemory(fd, size int, o MemoryOptions) (*Memory, error) {
 	mapping, err := unix.Mmap(fd, 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	if err != nil {
-		return nil, fmt.Errorf("mapping %d bytes of frame memory: %w", size, err)
+		return nil, fmt.Errorf("map %d bytes of frame memory: %w", size, err)
 	}
 	n := o.size()
 	return &Memory{
@@ -167,11 +167,11 @@ func MemoryFromFD(fd int, o MemoryOptions) (*Memory, error) {
 	}
 	var st unix.Stat_t
 	if err := unix.Fstat(fd, &st); err != nil {
-		return nil, fmt.Errorf("adopting frame memory fd %d: %w", fd, err)
+		return nil, fmt.Errorf("adopt frame memory fd %d: %w", fd, err)
 	}
 	var fs unix.Statfs_t
 	if err := unix.Fstatfs(fd, &fs); err != nil {
-		return nil, fmt.Errorf("adopting frame memory fd %d: %w", fd, err)
+		return nil, fmt.Errorf("adopt frame memory fd %d: %w", fd, err)
 	}
 	huge := uint32(fs.Type) == unix.HUGETLBFS_MAGIC
 	size := o.size()
@@ -179,7 +179,7 @@ func MemoryFromFD(fd int, o MemoryOptions) (*Memory, error) {
 		size = (size + hugePage - 1) &^ (hugePage - 1)
 	}
 	if st.Size != int64(size) {
-		return nil, fmt.Errorf("adopting frame memory fd %d of %d bytes as %d shards of %d chunks: %w",
+		return nil, fmt.Errorf("adopt frame memory fd %d of %d bytes as %d shards of %d chunks: %w",
 			fd, st.Size, o.Shards, o.ChunksPerShard, ErrMemoryGeometry)
 	}
 	m, err := mapMemory(fd, size, o)
@@ -200,7 +200,7 @@ func (m *Memory) Populate() error {
 	for rest := m.mapping; len(rest) > 0; {
 		n := min(populateAtOnce, len(rest))
 		if err := unix.Madvise(rest[:n], unix.MADV_POPULATE_WRITE); err != nil {
-			return fmt.Errorf("populating %d bytes of frame memory: %w", len(m.mapping), err)
+			return fmt.Errorf("populate %d bytes of frame memory: %w", len(m.mapping), err)
 		}
 		rest = rest[n:]
 	}
@@ -235,9 +235,6 @@ func (m *Memory) Close() error {
 // FD returns the memfd, so that it can be passed to another process. The caller must not close it.
 func (m *Memory) FD() int { return m.fd }
 
-// Shards is the number of shards.
-func (m *Memory) Shards() int { return m.shards }
-
 // ChunksPerShard is the number of chunks of each shard.
 func (m *Memory) ChunksPerShard() int { return m.chunksPerShard }
 
@@ -265,7 +262,7 @@ func (m *Memory) Chunk(a Addr) []byte {
 	return m.data[a : a+ChunkSize : a+ChunkSize]
 }
 
-// ShardBase is the address of the first byte of shard i, 0 <= i < Shards.
+// ShardBase is the address of the first byte of shard i.
 func (m *Memory) ShardBase(i int) Addr {
 	return Addr(i) * Addr(m.chunksPerShard) * ChunkSize
 }

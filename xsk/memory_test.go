@@ -19,8 +19,8 @@ import (
 func TestMemoryGeometry(t *testing.T) {
 	m := xsktest.Memory(t, 3, 16)
 	const shard = 16 * xsk.ChunkSize
-	if m.Len() != 3*shard || m.Shards() != 3 || m.ChunksPerShard() != 16 {
-		t.Fatalf("%d bytes, %d shards of %d", m.Len(), m.Shards(), m.ChunksPerShard())
+	if m.Len() != 3*shard || m.ShardOf(xsk.Addr(m.Len())) != 3 || m.ChunksPerShard() != 16 {
+		t.Fatalf("%d bytes, %d shards of %d", m.Len(), m.ShardOf(xsk.Addr(m.Len())), m.ChunksPerShard())
 	}
 	for i := range 3 {
 		r := m.Shard(i)
@@ -86,8 +86,8 @@ func TestMemoryRefusesGeometry(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if m.Shards() != 1 || m.ChunksPerShard() != xsk.DefaultChunksPerShard {
-		t.Errorf("default: %d shards of %d", m.Shards(), m.ChunksPerShard())
+	if m.ShardOf(xsk.Addr(m.Len())) != 1 || m.ChunksPerShard() != xsk.DefaultChunksPerShard {
+		t.Errorf("default: %d shards of %d", m.ShardOf(xsk.Addr(m.Len())), m.ChunksPerShard())
 	}
 	if m.Close() != nil || !errors.Is(m.Close(), os.ErrClosed) {
 		t.Error("closing twice")

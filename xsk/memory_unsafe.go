@@ -16,7 +16,7 @@ func preferNode(mapping []byte, node int) error {
 	const bits = 64
 	var mask [16]uint64
 	if node < 0 || node >= len(mask)*bits {
-		return fmt.Errorf("preferring NUMA node %d: %w", node, unix.EINVAL)
+		return fmt.Errorf("prefer NUMA node %d: %w", node, unix.EINVAL)
 	}
 	mask[node/bits] = 1 << (node % bits)
 	// The system call mbind ignores the last bit of the NUMA node mask, so pass the mask's length in bits
@@ -24,7 +24,7 @@ func preferNode(mapping []byte, node int) error {
 	_, _, errno := unix.Syscall6(unix.SYS_MBIND, uintptr(unsafe.Pointer(&mapping[0])), uintptr(len(mapping)),
 		unix.MPOL_PREFERRED, uintptr(unsafe.Pointer(&mask)), uintptr(len(mask)*bits+1), 0)
 	if errno != 0 {
-		return fmt.Errorf("preferring NUMA node %d: %w", node, errno)
+		return fmt.Errorf("prefer NUMA node %d: %w", node, errno)
 	}
 	return nil
 }

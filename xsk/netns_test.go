@@ -5,7 +5,6 @@ package xsk_test
 import (
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"os"
 	"runtime"
 	"testing"
@@ -168,36 +167,4 @@ func frame(seq, n int) []byte {
 
 func seqOf(b []byte) int { return int(binary.BigEndian.Uint32(b[14:])) }
 
-func TestMain(m *testing.M) {
-	before := openFiles()
-	code := m.Run()
-	if leaked := leakedFiles(before); code == 0 && len(leaked) > 0 {
-		fmt.Fprintln(os.Stderr, "FAIL: leaked descriptors:", leaked)
-		code = 1
-	}
-	os.Exit(code)
-}
-
-func openFiles() map[string]string {
-	files := map[string]string{}
-	entries, err := os.ReadDir("/proc/self/fd")
-	if err != nil {
-		return files
-	}
-	for _, e := range entries {
-		if to, err := os.Readlink("/proc/self/fd/" + e.Name()); err == nil {
-			files[e.Name()] = to
-		}
-	}
-	return files
-}
-
-// leakedFiles lists what is open besides before and the runtime's own epoll.
-func leakedFiles(before map[string]string) (leaked []string) {
-	for fd, to := range openFiles() {
-		if _, old := before[fd]; !old && to != "anon_inode:[eventpoll]" && to != "anon_inode:[eventfd]" {
-			leaked = append(leaked, fd+" -> "+to)
-		}
-	}
-	return leaked
-}
+func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }

@@ -29,12 +29,10 @@ const (
 	// KernelTXBudget is the number of descriptors that the kernel sends per system call, unless the socket
 	// option XDP_MAX_TX_SKB_BUDGET raises it.
 	KernelTXBudget = 32
-	// TXMetadataLen is sizeof(struct xsk_tx_metadata).
-	TXMetadataLen = 24
 )
 
-// Options configures a socket. Only IfIndex is required. FromFD needs the same ring sizes, Headroom,
-// MultiBuffer and TXMetadata that the socket was opened with.
+// Options configures a socket. Only IfIndex is required. FromFD needs the same ring sizes and
+// MultiBuffer that the socket was opened with.
 type Options struct {
 	IfIndex int // the interface index of the socket's device, in the calling thread's network namespace
 	Queue   int
@@ -42,7 +40,6 @@ type Options struct {
 	// The number of entries in each ring must be a power of two. 0 means DefaultRing.
 	Fill, Completion, RX, TX int
 
-	Headroom int // the number of bytes left free before a received frame, in addition to KernelHeadroom
 	ZeroCopy ZeroCopy
 	// NeedWakeup makes the kernel set a flag when it needs a call of [Socket.Kick] or [Socket.WakeFill], so
 	// that the caller can skip these system calls at other times.
@@ -51,9 +48,6 @@ type Options struct {
 	// TXBudget is the maximum number of descriptors that one call of [Socket.Kick] sends. It can be from 32
 	// to the size of the TX ring; 0 means the kernel's default.
 	TXBudget int
-	// TXMetadata allows descriptors with OptionTXMetadata. Every transmitted frame then needs TXMetadataLen
-	// free bytes before it in its chunk.
-	TXMetadata bool
 
 	// SndBuf is the size of the socket's send buffer, which limits the bytes of packets in flight
 	// (SO_SNDBUFFORCE; the kernel doubles the value). 0 means one chunk size for each entry of the TX ring.
@@ -80,14 +74,11 @@ func (o Options) withDefaults() (Options, error) {
 			return o, fmt.Errorf("%w: %s ring of %d entries: use a power of two up to %d", ErrOptions, r.name, n, maxRing)
 		}
 	}
-	if o.Headroom < 0 || o.Headroom >= MaxFrame {
-		return o, fmt.Errorf("%w: headroom %d: use 0..%d", ErrOptions, o.Headroom, MaxFrame-1)
-	}
 	if o.TXBudget != 0 && (o.TXBudget < KernelTXBudget || o.TXBudget > o.TX) {
 		return o, fmt.Errorf("%w: tx budget %d: use %d up to the tx ring's %d", ErrOptions, o.TXBudget, KernelTXBudget, o.TX)
 	}
 	if o.ZeroCopy > ZeroCopyRequire {
-		return o, fmt.Errorf("%w: zero-copy mode %d is none", ErrOptions, o.ZeroCopy)
+		return o, fmt.Errorf("%w: unknown zero-copy mode %d", ErrOptions, o.ZeroCopy)
 	}
 	if o.SndBuf < 0 {
 		return o, fmt.Errorf("%w: the send buffer must not be negative", ErrOptions)
@@ -111,35 +102,22 @@ func (o Options) checkDevice() error {
 // refused returns the bits of Desc.Options that a socket with the configuration o does not allow in a
 // transmitted descriptor.
 func (o Options) refused() uint32 {
-	allowed := uint32(0)
 	if o.MultiBuffer {
-		allowed |= OptionContinues
+		return ^uint32(OptionContinues)
 	}
-	if o.TXMetadata {
-		allowed |= OptionTXMetadata
-	}
-	return ^allowed
-}
-
-func (o Options) metadata() uint64 {
-	if o.TXMetadata {
-		return TXMetadataLen
-	}
-	return 0
+	return ^uint32(0)
 }
 
 // Fallback is a requested feature that the kernel or driver refused. The socket works without it.
 type Fallback struct {
-	What string // the refused feature: "zero-copy", "tx budget", "send buffer" or "busy poll"
+	What string // the refused feature: "zero-copy", "tx budget" or "send buffer"
 	Err  error
 }
 
 // Negotiated lists the features that a socket actually has.
 type Negotiated struct {
 	ZeroCopy    bool // true if the socket option XDP_OPTIONS reports zero-copy mode
-	NeedWakeup  bool
 	MultiBuffer bool
-	TXMetadata  bool
 	TXBudget    int
 	Fallbacks   []Fallback
 }

@@ -34,7 +34,7 @@ type PacketSocket struct{ fd int }
 func OpenPacket(ifindex int) (*PacketSocket, error) {
 	s, err := openPacket(ifindex, unix.ETH_P_ALL, unix.PACKET_AUXDATA, unix.PACKET_IGNORE_OUTGOING)
 	if err == nil {
-		setBuffer(s.fd, unix.SO_RCVBUFFORCE, unix.SO_RCVBUF, packetReceiveBuffer)
+		SetBuffer(s.fd, unix.SO_RCVBUFFORCE, unix.SO_RCVBUF, packetReceiveBuffer)
 	}
 	return s, err
 }
@@ -77,7 +77,7 @@ func openPacket(ifindex int, etherType uint16, options ...int) (*PacketSocket, e
 	for _, o := range options {
 		err = errors.Join(err, setInt(fd, unix.SOL_PACKET, o, 1))
 	}
-	setBuffer(fd, unix.SO_SNDBUFFORCE, unix.SO_SNDBUF, packetSendBuffer)
+	SetBuffer(fd, unix.SO_SNDBUFFORCE, unix.SO_SNDBUF, packetSendBuffer)
 	if err == nil {
 		err = unix.Bind(fd, &unix.SockaddrLinklayer{Ifindex: ifindex, Protocol: bits.ReverseBytes16(etherType)})
 	}
@@ -87,9 +87,9 @@ func openPacket(ifindex int, etherType uint16, options ...int) (*PacketSocket, e
 	return &PacketSocket{fd: fd}, nil
 }
 
-// setBuffer sets the size of a socket's buffer. In a user namespace the option "force" is not permitted, and
-// the node's sysctl limits the size.
-func setBuffer(fd, force, limited, size int) {
+// SetBuffer sets the size of a socket's buffer with the option "force", such as SO_RCVBUFFORCE. In a user namespace
+// that is not permitted, so it then uses the option "limited", for which the node's sysctl limits the size.
+func SetBuffer(fd, force, limited, size int) {
 	if setInt(fd, unix.SOL_SOCKET, force, size) != nil {
 		_ = setInt(fd, unix.SOL_SOCKET, limited, size)
 	}

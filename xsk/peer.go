@@ -14,12 +14,11 @@ import (
 //
 // Besides the socket's owner, one goroutine may use each ring.
 type Peer struct {
-	// OnKick, OnWakeFill and the other hooks are called in place of the simulated socket's system calls. If a
+	// These hooks are called in place of the simulated socket's system calls. If a
 	// hook is nil, its system call succeeds.
 	OnKick     func() unix.Errno
 	OnWakeFill func() unix.Errno
 	OnStats    func() Stats
-	OnClose    func() error
 
 	fill, completion shared[ringAddr]
 	rx, tx           shared[ringDesc]
@@ -69,12 +68,7 @@ func (p *Peer) stats() (Stats, error) {
 	return p.OnStats(), nil
 }
 
-func (p *Peer) close() error {
-	if p.OnClose == nil {
-		return nil
-	}
-	return p.OnClose()
-}
+func (p *Peer) close() error { return nil }
 
 // take returns the oldest entry of a ring, or false if the ring is empty. If advance is true, it also removes
 // the entry.

@@ -27,7 +27,7 @@ func OpenPromiscuous(ifindex int) (*PacketSocket, error) {
 	if err != nil {
 		return nil, err
 	}
-	setBuffer(s.fd, unix.SO_RCVBUFFORCE, unix.SO_RCVBUF, packetReceiveBuffer)
+	SetBuffer(s.fd, unix.SO_RCVBUFFORCE, unix.SO_RCVBUF, packetReceiveBuffer)
 	untagged := []unix.SockFilter{
 		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: filterVLANTagPresent},
 		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: 0, Jt: 2},

@@ -100,15 +100,15 @@ func TestTransmitRefuses(t *testing.T) {
 	m := xsktest.Memory(t, 3, 8)
 	r := m.Shard(1)
 	for name, d := range map[string]xsk.Desc{
-		"below the region":    {Addr: r.Base() - 1, Len: 1},
-		"above the region":    {Addr: r.Base() + 8*xsk.ChunkSize, Len: 60},
-		"far away":            {Addr: 1 << 63, Len: 60},
-		"empty":               {Addr: r.Base(), Len: 0},
-		"over the chunk":      {Addr: r.Base() + 4000, Len: 97},
-		"over any chunk":      {Addr: r.Base(), Len: 1<<32 - 1},
-		"stray bit":           {Addr: r.Base(), Len: 60, Options: xsk.OptionContinues},
-		"metadata not wanted": {Addr: r.Base() + 256, Len: 60, Options: xsk.OptionTXMetadata},
-		"unknown bit":         {Addr: r.Base(), Len: 60, Options: 1 << 31},
+		"below the region": {Addr: r.Base() - 1, Len: 1},
+		"above the region": {Addr: r.Base() + 8*xsk.ChunkSize, Len: 60},
+		"far away":         {Addr: 1 << 63, Len: 60},
+		"empty":            {Addr: r.Base(), Len: 0},
+		"over the chunk":   {Addr: r.Base() + 4000, Len: 97},
+		"over any chunk":   {Addr: r.Base(), Len: 1<<32 - 1},
+		"stray bit":        {Addr: r.Base(), Len: 60, Options: xsk.OptionContinues},
+		"TX metadata":      {Addr: r.Base() + 256, Len: 60, Options: 1 << 1},
+		"unknown bit":      {Addr: r.Base(), Len: 60, Options: 1 << 31},
 	} {
 		s, k := xsktest.New(t, m, r, small)
 		good := xsk.Desc{Addr: r.Base() + 4000, Len: 96}
@@ -119,16 +119,6 @@ func TestTransmitRefuses(t *testing.T) {
 		if st, _ := s.Stats(); len(k.Sent()) != 1 || st.TXInvalid != 0 {
 			t.Errorf("%s: %+v", name, st)
 		}
-	}
-	// Where metadata is negotiated every frame needs room for it.
-	o := small
-	o.TXMetadata = true
-	s, _ := xsktest.New(t, m, r, o)
-	if n := s.Transmit([]xsk.Desc{{Addr: r.Base() + 23, Len: 60}}); n != 0 {
-		t.Error("took a frame without room for metadata")
-	}
-	if n := s.Transmit([]xsk.Desc{{Addr: r.Base() + 24, Len: 60, Options: xsk.OptionTXMetadata}}); n != 1 {
-		t.Error("refused a frame with metadata")
 	}
 }
 

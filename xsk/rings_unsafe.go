@@ -20,7 +20,7 @@ var (
 func (s *Socket) mapRings() error {
 	var off unix.XDPMmapOffsets
 	if err := getsockopt(s.fd, unix.SOL_XDP, unix.XDP_MMAP_OFFSETS, &off); err != nil {
-		return fmt.Errorf("reading ring offsets: %w", err)
+		return fmt.Errorf("read ring offsets: %w", err)
 	}
 	fill, err := mapRing[ringAddr](s, "fill", unix.XDP_UMEM_PGOFF_FILL_RING, off.Fr, s.options.Fill)
 	if err != nil {
@@ -47,7 +47,7 @@ func mapRing[E ringAddr | ringDesc](s *Socket, name string, pgoff int64, off uni
 	size := int(off.Desc) + entries*int(unsafe.Sizeof(e))
 	mem, err := unix.Mmap(s.fd, pgoff, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED|unix.MAP_POPULATE)
 	if err != nil {
-		return shared[E]{}, fmt.Errorf("mapping the %s ring of %d entries: %w", name, entries, err)
+		return shared[E]{}, fmt.Errorf("map the %s ring of %d entries: %w", name, entries, err)
 	}
 	touch(mem)
 	s.rings = append(s.rings, mem)

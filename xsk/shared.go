@@ -35,10 +35,7 @@ func (s *Socket) attach(fill, completion shared[ringAddr], rx, tx shared[ringDes
 	s.fill = fillRing{producer: fill.asProducer(), flags: fill.flags, entries: fill.entries}
 	s.completion = completionRing{consumer: completion.asConsumer(), entries: completion.entries}
 	s.rx = rxRing{consumer: rx.asConsumer(), entries: rx.entries}
-	s.tx = txRing{
-		producer: tx.asProducer(), flags: tx.flags, entries: tx.entries,
-		metadata: s.options.metadata(), refused: s.options.refused(),
-	}
+	s.tx = txRing{producer: tx.asProducer(), flags: tx.flags, entries: tx.entries, refused: s.options.refused()}
 	s.countOutstanding()
 }
 

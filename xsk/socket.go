@@ -69,7 +69,7 @@ func Open(m *Memory, r Region, o Options) (*Socket, error) {
 	}
 	fd, err := unix.Socket(unix.AF_XDP, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
-		return nil, fmt.Errorf("making an AF_XDP socket: %w", err)
+		return nil, fmt.Errorf("open an AF_XDP socket: %w", err)
 	}
 	s := newSocket(fd, r, o)
 	if err := s.setUp(m); err != nil {
@@ -100,9 +100,7 @@ func (m *Memory) check(r Region) error {
 }
 
 func newSocket(fd int, r Region, o Options) *Socket {
-	s := &Socket{fd: fd, region: r, options: o, negotiated: Negotiated{
-		NeedWakeup: o.NeedWakeup, MultiBuffer: o.MultiBuffer, TXMetadata: o.TXMetadata,
-	}}
+	s := &Socket{fd: fd, region: r, options: o, negotiated: Negotiated{MultiBuffer: o.MultiBuffer}}
 	// The system calls get a pointer to the socket's file descriptor instead of a copy. After Close they then
 	// see -1, and cannot use a descriptor number that has been reused.
 	s.kernel = (*descriptor)(&s.fd)
@@ -110,7 +108,7 @@ func newSocket(fd int, r Region, o Options) *Socket {
 }
 
 func (s *Socket) setUp(m *Memory) error {
-	if err := registerUMEM(s.fd, m, s.region, s.options); err != nil {
+	if err := registerUMEM(s.fd, m, s.region); err != nil {
 		return err
 	}
 	for _, r := range []struct {
@@ -124,7 +122,7 @@ func (s *Socket) setUp(m *Memory) error {
 		{"tx", unix.XDP_TX_RING, s.options.TX},
 	} {
 		if err := unix.SetsockoptInt(s.fd, unix.SOL_XDP, r.opt, r.entries); err != nil {
-			return fmt.Errorf("sizing the %s ring to %d: %w", r.name, r.entries, err)
+			return fmt.Errorf("create the %s ring of %d entries: %w", r.name, r.entries, err)
 		}
 	}
 	if err := s.mapRings(); err != nil {
@@ -194,9 +192,9 @@ func (s *Socket) bindWait(flags uint16) error {
 		case err == nil:
 			return nil
 		case err != unix.EBUSY:
-			return fmt.Errorf("binding: %w", err)
+			return fmt.Errorf("bind: %w", err)
 		case !time.Now().Before(deadline):
-			return fmt.Errorf("binding: %w (%w): stop its owner", ErrQueueBusy, err)
+			return fmt.Errorf("bind: %w (%w): stop its owner", ErrQueueBusy, err)
 		}
 		time.Sleep(time.Millisecond)
 	}
@@ -228,9 +226,6 @@ func (s *Socket) unmap() error {
 // FD returns the socket's descriptor, for an XSKMAP, epoll or another process. The caller must not close it.
 // It is -1 after Close.
 func (s *Socket) FD() int { return s.fd }
-
-// Region returns the part of the memory that the socket has registered.
-func (s *Socket) Region() Region { return s.region }
 
 // Options returns the features that the socket actually has, which may be fewer than were requested.
 func (s *Socket) Options() Negotiated { return s.negotiated }

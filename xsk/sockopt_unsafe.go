@@ -19,7 +19,7 @@ func getsockopt[T any](fd, level, opt int, v *T) error {
 		return errno
 	}
 	if n != uint32(unsafe.Sizeof(*v)) {
-		return fmt.Errorf("socket option %d gave %d bytes, this needs a newer kernel: %w", opt, n, unix.EOPNOTSUPP)
+		return fmt.Errorf("socket option %d has only %d bytes: use a newer kernel: %w", opt, n, unix.EOPNOTSUPP)
 	}
 	return nil
 }
@@ -35,7 +35,6 @@ func statistics(fd int) (Stats, error) {
 		TXInvalid:   st.Tx_invalid_descs,
 		RXRingFull:  st.Rx_ring_full,
 		RXFillEmpty: st.Rx_fill_ring_empty_descs,
-		TXRingEmpty: st.Tx_ring_empty_descs,
 	}, nil
 }
 
@@ -48,21 +47,16 @@ func zeroCopyMode(fd int) (bool, error) {
 }
 
 // registerUMEM registers region r of m as the socket's frame memory. The kernel pins the pages.
-func registerUMEM(fd int, m *Memory, r Region, o Options) error {
+func registerUMEM(fd int, m *Memory, r Region) error {
 	reg := unix.XDPUmemReg{
-		Addr:     uint64(uintptr(unsafe.Pointer(&m.data[r.base]))),
-		Len:      r.size,
-		Size:     ChunkSize,
-		Headroom: uint32(o.Headroom),
-	}
-	if o.TXMetadata {
-		reg.Flags = unix.XDP_UMEM_TX_METADATA_LEN
-		reg.Tx_metadata_len = TXMetadataLen
+		Addr: uint64(uintptr(unsafe.Pointer(&m.data[r.base]))),
+		Len:  r.size,
+		Size: ChunkSize,
 	}
 	_, _, errno := unix.Syscall6(unix.SYS_SETSOCKOPT, uintptr(fd), unix.SOL_XDP, unix.XDP_UMEM_REG,
 		uintptr(unsafe.Pointer(&reg)), unsafe.Sizeof(reg), 0)
 	if errno != 0 {
-		return fmt.Errorf("registering %d chunks (RLIMIT_MEMLOCK or memory may be short): %w", r.Chunks(), errno)
+		return fmt.Errorf("register %d chunks (RLIMIT_MEMLOCK or memory may be short): %w", r.Chunks(), errno)
 	}
 	return nil
 }

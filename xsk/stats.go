@@ -13,14 +13,13 @@ type Stats struct {
 	TXInvalid   uint64
 	RXRingFull  uint64 // the number of frames dropped because the RX ring was full
 	RXFillEmpty uint64 // the number of frames dropped because the fill ring was empty
-	TXRingEmpty uint64 // how often the kernel found the TX ring empty when it wanted to send
 }
 
 // Stats reads the socket's counters from the kernel. Any goroutine may call it until Close.
 func (s *Socket) Stats() (Stats, error) {
 	st, err := s.kernel.stats()
 	if err != nil {
-		return st, fmt.Errorf("reading AF_XDP statistics of ifindex %d queue %d: %w", s.options.IfIndex, s.options.Queue, err)
+		return st, fmt.Errorf("read AF_XDP statistics of ifindex %d queue %d: %w", s.options.IfIndex, s.options.Queue, err)
 	}
 	return st, nil
 }
@@ -28,7 +27,7 @@ func (s *Socket) Stats() (Stats, error) {
 func (s *Socket) readOptions() error {
 	zc, err := zeroCopyMode(s.fd)
 	if err != nil {
-		return fmt.Errorf("reading AF_XDP options: %w", err)
+		return fmt.Errorf("read AF_XDP options: %w", err)
 	}
 	s.negotiated.ZeroCopy = zc
 	return nil

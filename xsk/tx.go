@@ -7,17 +7,14 @@ type txRing struct {
 	producer
 	flags   *uint32
 	entries []ringDesc
-	// The method push uses the following fields to keep invalid descriptors off the TX ring. The kernel would
-	// skip an invalid descriptor without returning its chunk, so the chunk would be lost
-	// (xp_aligned_validate_desc in net/xdp/xsk_queue.h).
-	metadata uint64 // the number of bytes reserved for TX metadata before every frame
-	refused  uint32 // the bits of Desc.Options that this socket does not allow
+	refused uint32 // the bits of Desc.Options that this socket does not allow
 }
 
 // push writes descs to the ring and returns how many it wrote. It stops when the ring is full or a descriptor
-// is invalid.
+// is invalid. The kernel would skip such a descriptor without returning its chunk, so the chunk would be lost
+// (xp_aligned_validate_desc in net/xdp/xsk_queue.h).
 func (r *txRing) push(descs []Desc, in Region, rejected *uint64) int {
-	entries, next, metadata, refused := r.entries, r.next, r.metadata, r.refused
+	entries, next, refused := r.entries, r.next, r.refused
 	n := min(len(descs), int(r.room(uint32(len(descs)))))
 	if n == 0 || len(entries) == 0 {
 		return 0
@@ -25,7 +22,7 @@ func (r *txRing) push(descs []Desc, in Region, rejected *uint64) int {
 	for i, d := range descs[:n] {
 		rel := uint64(d.Addr - in.base)
 		off := rel % ChunkSize
-		if rel >= in.size || d.Len == 0 || off < metadata || off+uint64(d.Len) > ChunkSize || d.Options&refused != 0 {
+		if rel >= in.size || d.Len == 0 || off+uint64(d.Len) > ChunkSize || d.Options&refused != 0 {
 			*rejected++
 			n = i
 			break

@@ -93,14 +93,6 @@ func (s *Sockets) add(list *[]int, options ...option) (int, error) {
 	return fd, nil
 }
 
-// setBuffer sets the size of a socket's buffer. Without the privilege for the option "force", the socket gets
-// the largest size that the host allows.
-func setBuffer(fd, force, limited, size int) {
-	if unix.SetsockoptInt(fd, unix.SOL_SOCKET, force, size) != nil {
-		_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, limited, size) // a smaller buffer works too
-	}
-}
-
 func (s *Sockets) bind(fd, port int) error {
 	if s.IPv6 {
 		return unix.Bind(fd, &unix.SockaddrInet6{Port: port})
@@ -130,7 +122,7 @@ func (s *Sockets) openReceivers(n int, mark uint32) error {
 		if err != nil {
 			return err
 		}
-		setBuffer(fd, unix.SO_RCVBUFFORCE, unix.SO_RCVBUF, receiveBuffer)
+		xsk.SetBuffer(fd, unix.SO_RCVBUFFORCE, unix.SO_RCVBUF, receiveBuffer)
 		if err = s.bind(fd, int(s.Port)); errors.Is(err, unix.EADDRINUSE) {
 			return ErrPortInUse
 		}
@@ -175,7 +167,7 @@ func (s *Sockets) openSenders() error {
 		if err != nil {
 			return err
 		}
-		setBuffer(fd, unix.SO_SNDBUFFORCE, unix.SO_SNDBUF, sendBuffer)
+		xsk.SetBuffer(fd, unix.SO_SNDBUFFORCE, unix.SO_SNDBUF, sendBuffer)
 		if err := attach(fd, unix.SO_ATTACH_FILTER, unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: 0}); err != nil {
 			return err
 		}

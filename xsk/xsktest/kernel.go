@@ -41,7 +41,6 @@ type Kernel struct {
 	failures []unix.Errno // the errors that the next calls of Socket.Kick return, without sending frames
 	kicks    int
 	wakes    int
-	poisoned int
 	partial  []byte // the bytes collected so far of a transmitted frame that spans several chunks
 	sent     [][]byte
 }

@@ -12,8 +12,7 @@ func (k *Kernel) Deliver(frame []byte) bool {
 	if k.down || k.gone {
 		return false
 	}
-	start := xsk.KernelHeadroom + k.opts.Headroom
-	room := xsk.ChunkSize - start
+	const start, room = xsk.KernelHeadroom, xsk.MaxFrame
 	if len(frame) > room && !k.opts.MultiBuffer {
 		k.stats.RXDropped++
 		return false
@@ -40,8 +39,8 @@ func (k *Kernel) Deliver(frame []byte) bool {
 		if need > 1 {
 			options = xsk.OptionContinues
 		}
-		copy(k.bytes(addr+uint64(start), n), frame[:n])
-		k.peer.PutRX(addr+uint64(start), uint32(n), options)
+		copy(k.bytes(addr+start, n), frame[:n])
+		k.peer.PutRX(addr+start, uint32(n), options)
 		frame, need = frame[n:], need-1
 	}
 	return true

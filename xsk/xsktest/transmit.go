@@ -3,7 +3,6 @@
 package xsktest
 
 import (
-	"slices"
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
@@ -39,7 +38,6 @@ func (k *Kernel) transmit() unix.Errno {
 		addr, n, options, ok := k.peer.PeekTX()
 		switch {
 		case !ok:
-			k.stats.TXRingEmpty++
 			return 0
 		case !k.valid(addr, n, options):
 			k.peer.TakeTX()
@@ -47,10 +45,6 @@ func (k *Kernel) transmit() unix.Errno {
 			continue
 		case k.peer.CompletionFree() <= len(k.inflight):
 			return unix.EAGAIN
-		case options&xsk.OptionTXMetadata != 0 && !k.metadataValid(addr):
-			k.poisoned++
-			k.peer.PutCompletion(addr)
-			return unix.EINVAL
 		}
 		k.peer.TakeTX()
 		if k.busy > 0 {
@@ -69,24 +63,7 @@ func (k *Kernel) transmit() unix.Errno {
 
 // valid checks a TX descriptor as the kernel's xp_aligned_validate_desc does.
 func (k *Kernel) valid(addr uint64, n, options uint32) bool {
-	meta := uint64(0)
-	if k.opts.TXMetadata {
-		meta = xsk.TXMetadataLen
-	}
-	off := addr % xsk.ChunkSize
-	return n > 0 && addr < uint64(k.region.Len()) && off >= meta && off+uint64(n) <= xsk.ChunkSize &&
-		options&^(xsk.OptionContinues|xsk.OptionTXMetadata) == 0
-}
-
-// metadataValid reports whether the TX metadata before the frame at addr is valid. It checks only the flags,
-// because it is an unknown flag that blocks the TX ring of a real socket.
-func (k *Kernel) metadataValid(addr uint64) bool {
-	if !k.opts.TXMetadata {
-		return false
-	}
-	const known = unix.XDP_TXMD_FLAGS_TIMESTAMP | unix.XDP_TXMD_FLAGS_CHECKSUM | unix.XDP_TXMD_FLAGS_LAUNCH_TIME
-	flags := k.bytes(addr-xsk.TXMetadataLen, xsk.TXMetadataLen)
-	return flags[0]&^known == 0 && !slices.ContainsFunc(flags[1:8], func(b byte) bool { return b != 0 })
+	return n > 0 && addr < uint64(k.region.Len()) && addr%xsk.ChunkSize+uint64(n) <= xsk.ChunkSize && options&^xsk.OptionContinues == 0
 }
 
 func (k *Kernel) send(addr uint64, n, options uint32) {
