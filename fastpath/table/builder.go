@@ -3,7 +3,6 @@
 package table
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"slices"
 
@@ -193,8 +192,4 @@ func (a *allocator) allocate(released uint64) (uint16, error) {
 
 func (a *allocator) release(index uint16, version uint64) {
 	a.free = append(a.free, freed{index, version})
-}
-
-func invalid(format string, args ...any) error {
-	return fmt.Errorf("%w: "+format, append([]any{ErrInvalid}, args...)...)
 }

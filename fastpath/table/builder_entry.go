@@ -27,8 +27,8 @@ type claimKey struct {
 	mac     uint64
 }
 
-// SetFDB adds or changes an FDB entry. Its network, port or node need not exist yet. SetFDB returns a
-// [MACConflictError] if another port or node holds the MAC statically, or if a static entry would use the
+// SetFDB adds or changes an FDB entry. Its network, port or node need not exist yet. The error wraps
+// [ErrConflict] if another port or node holds the MAC statically, or if a static entry would use the
 // gateway's MAC. Other errors wrap [ErrInvalid] or [ErrFull].
 func (b *Builder) SetFDB(id NetworkID, e FDBEntry) error {
 	if e.MAC.IsZero() || e.MAC.IsGroup() || e.Segment > MaxSegment {
@@ -76,20 +76,17 @@ func (b *Builder) SetFDB(id NetworkID, e FDBEntry) error {
 	return nil
 }
 
-// checkClaim returns a MACConflictError if e conflicts with the gateway's MAC or with a static entry of
+// checkClaim returns an error if e conflicts with the gateway's MAC or with a static entry of
 // another port or node.
 func (b *Builder) checkClaim(n *network, mac uint64, e FDBEntry) error {
-	conflict := func(holder string) error {
-		return &MACConflictError{Network: n.id, MAC: e.MAC, Claim: b.owner(e.Node, e.Port), Holder: holder}
-	}
 	if n.known && e.Static && e.MAC == n.spec.Gateway.MAC {
-		return conflict("the gateway")
+		return macConflict(n.id, e.MAC, b.owner(e.Node, e.Port), "the gateway")
 	}
 	held, ok := n.fdb[mac]
 	if !ok || !held.static || held.port == e.Port && held.nodeName() == e.Node {
 		return nil
 	}
-	return conflict(b.owner(held.nodeName(), held.port))
+	return macConflict(n.id, e.MAC, b.owner(e.Node, e.Port), b.owner(held.nodeName(), held.port))
 }
 
 // nodeName returns the name of the entry's node, or "" if the entry refers to a local port.

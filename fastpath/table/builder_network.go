@@ -65,7 +65,7 @@ func (b *Builder) dropNetwork(n *network) {
 // SetNetwork adds or changes a network. Its errors wrap [ErrInvalid] or [ErrFull], or are a
 // [NetworkConflictError]. In two cases it returns an error but still sets the network. If the isolation rules
 // are invalid, the network denies all traffic between segments. If a static FDB entry has the gateway's MAC
-// ([MACConflictError]), that entry is ignored.
+// ([ErrConflict]), that entry is ignored.
 func (b *Builder) SetNetwork(c model.Network) error {
 	if err := checkNetwork(&c); err != nil {
 		return err
@@ -100,7 +100,7 @@ func (b *Builder) SetNetwork(c model.Network) error {
 	b.compileGateway(n, c.Gateway)
 	b.compileExternal(n)
 	if e, ok := n.fdb[c.Gateway.MAC.Uint64()]; ok && e.static && err == nil {
-		err = &MACConflictError{Network: id, MAC: c.Gateway.MAC, Claim: b.owner(e.nodeName(), e.port), Holder: "the gateway"}
+		err = macConflict(id, c.Gateway.MAC, b.owner(e.nodeName(), e.port), "the gateway")
 	}
 	return err
 }
@@ -175,12 +175,4 @@ func compilePrefix(p netip.Prefix) prefix {
 }
 
 // highBits returns a word with its n highest bits set. n is clamped to 0..64.
-func highBits(n int) uint64 {
-	switch {
-	case n <= 0:
-		return 0
-	case n >= 64:
-		return ^uint64(0)
-	}
-	return ^uint64(0) << (64 - n)
-}
+func highBits(n int) uint64 { return ^(^uint64(0) >> max(n, 0)) }

@@ -47,7 +47,7 @@ func (b *Builder) dropNode(n *node) {
 
 // SetNode adds or changes a node. The FDB entries that refer to the node need no update. The local node may
 // be set too: its locator is then checked for conflicts, but packets from that locator are never accepted.
-// The error wraps [ErrInvalid] or is a [LocatorConflictError].
+// The error wraps [ErrInvalid] or [ErrConflict].
 func (b *Builder) SetNode(c Node) error {
 	if c.Locator.Bits == 0 || c.Locator.Hi == 0 {
 		return invalid("node %q: locator %s: must be a prefix of 32 to 64 bits", c.Name, c.Locator)
@@ -56,7 +56,7 @@ func (b *Builder) SetNode(c Node) error {
 	moved := held == nil || !held.known || held.spec.Locator != c.Locator
 	if moved {
 		if o := b.overlapping(c.Name, c.Locator); o != nil {
-			return &LocatorConflictError{Name: c.Name, Holder: o.name, Locator: c.Locator, Held: o.spec.Locator}
+			return conflictf("node %q: locator %s overlaps %s of node %q: choose another locator", c.Name, c.Locator, o.spec.Locator, o.name)
 		}
 	}
 	n, err := b.node(c.Name)

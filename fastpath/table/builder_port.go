@@ -37,7 +37,7 @@ func (b *Builder) NewPortID() (PortID, error) {
 }
 
 // SetPort adds or changes a port. FDB entries that refer to the port take effect if they are in its network.
-// The error wraps [ErrInvalid] or [ErrQuarantined], or is a [PortConflictError].
+// The error wraps [ErrInvalid], [ErrQuarantined] or [ErrConflict].
 func (b *Builder) SetPort(c Port) error {
 	i := c.ID.Index()
 	if i == 0 || c.Segment > MaxSegment {
@@ -46,7 +46,7 @@ func (b *Builder) SetPort(c Port) error {
 	if i < len(b.ports) {
 		switch p := &b.ports[i]; {
 		case p.present && p.spec.ID != c.ID:
-			return &PortConflictError{ID: c.ID, Held: p.spec.ID, Name: c.Name, Holder: p.spec.Name}
+			return conflictf("port %q: index %d is held by port %q: delete that first", c.Name, i, p.spec.Name)
 		case !p.present && p.last != 0 && p.last != c.ID && p.version >= b.released:
 			return fmt.Errorf("port %q: index %d: %w until snapshot %d is released", c.Name, i, ErrQuarantined, p.version)
 		}
@@ -87,12 +87,12 @@ func (b *Builder) SetPort(c Port) error {
 
 // DeletePort deletes a port. Its FDB entries remain, but have no effect until the port is added again.
 func (b *Builder) DeletePort(id PortID) {
-	i := id.Index()
-	if i >= len(b.ports) || !b.ports[i].present || b.ports[i].spec.ID != id {
+	p := b.port(id)
+	if p == nil {
 		return
 	}
-	n := b.ports[i].network
-	b.ports[i] = portState{last: id, version: b.version}
+	n := p.network
+	*p = portState{last: id, version: b.version}
 	b.portsDirty = true
 	b.compileClaims(id)
 	b.leaveNetwork(n)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 
-	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -38,39 +37,19 @@ func (e *NetworkConflictError) Error() string {
 }
 func (e *NetworkConflictError) Unwrap() error { return ErrConflict }
 
-// LocatorConflictError reports that the locators of two nodes overlap.
-type LocatorConflictError struct {
-	Name, Holder string
-	Locator      srv6.Locator
-	Held         srv6.Locator
+// conflict is an error that wraps [ErrConflict] without adding to its own text.
+type conflict string
+
+func (c conflict) Error() string { return string(c) }
+func (conflict) Unwrap() error   { return ErrConflict }
+
+func conflictf(format string, args ...any) error { return conflict(fmt.Sprintf(format, args...)) }
+
+// macConflict reports that a MAC has two owners in a network. Each is "port NAME", "node NAME" or "the gateway".
+func macConflict(id NetworkID, mac packet.MAC, claim, holder string) error {
+	return conflictf("network %d: MAC %s of %s is held by %s: give one of them another MAC", id, mac, claim, holder)
 }
 
-func (e *LocatorConflictError) Error() string {
-	return fmt.Sprintf("node %q: locator %s overlaps %s of node %q: choose another locator", e.Name, e.Locator, e.Held, e.Holder)
+func invalid(format string, args ...any) error {
+	return fmt.Errorf("%w: "+format, append([]any{ErrInvalid}, args...)...)
 }
-func (e *LocatorConflictError) Unwrap() error { return ErrConflict }
-
-// MACConflictError reports that a MAC has two owners in a network, and that at least one of them has it
-// statically. The fields Claim and Holder name the two owners, in the form "port NAME", "node NAME" or "the
-// gateway".
-type MACConflictError struct {
-	Network       NetworkID
-	MAC           packet.MAC
-	Claim, Holder string
-}
-
-func (e *MACConflictError) Error() string {
-	return fmt.Sprintf("network %d: MAC %s of %s is held by %s: give one of them another MAC", e.Network, e.MAC, e.Claim, e.Holder)
-}
-func (e *MACConflictError) Unwrap() error { return ErrConflict }
-
-// PortConflictError reports that another port already has the same port index.
-type PortConflictError struct {
-	ID, Held     PortID
-	Name, Holder string
-}
-
-func (e *PortConflictError) Error() string {
-	return fmt.Sprintf("port %q: index %d is held by port %q: delete that first", e.Name, e.ID.Index(), e.Holder)
-}
-func (e *PortConflictError) Unwrap() error { return ErrConflict }

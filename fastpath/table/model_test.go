@@ -223,7 +223,7 @@ func step(t *testing.T, rng *rand.Rand, b *Builder, m *slowModel) {
 		held, ok := m.fdb[id][mac]
 		refuse := ok && held.Static && (held.Port != e.Port || held.Node != e.Node)
 		err = b.SetFDB(id, e)
-		if conflict := (*MACConflictError)(nil); refuse != errors.As(err, &conflict) {
+		if refuse != errors.Is(err, ErrConflict) {
 			t.Fatalf("%+v over %+v: %v", e, held, err)
 		}
 		if refuse {
