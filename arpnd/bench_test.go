@@ -5,6 +5,7 @@ package arpnd
 import (
 	"testing"
 
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -58,7 +59,7 @@ func TestNoAllocations(t *testing.T) {
 	if got := testing.AllocsPerRun(100, func() {
 		BuildGARP(chunk, owner4, owner)
 		BuildUnsolicitedNA(chunk, owner6, owner, true)
-		BuildProbe(chunk, Prober{MAC: ProbeMAC()}, owner6, owner)
+		BuildProbe(chunk, Prober{MAC: model.ReservedMAC()}, owner6, owner)
 		bucket.Take(1)
 	}); got != 0 {
 		t.Errorf("builders: %v allocations", got)

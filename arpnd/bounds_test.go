@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"testing"
 
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -21,7 +22,7 @@ func TestARPReplyNeedsAWholeRequestAndRoom(t *testing.T) {
 	frame := request().frame(t)
 	l, m := mustParse(t, frame)
 	for _, x := range []struct{ length, room, want int }{{42, 42, 42}, {41, 42, 0}, {42, 41, 0}} {
-		if got := Reply(bytes.Clone(frame)[:x.room:x.room], x.length, &l, &m, ProbeMAC(), false); got != x.want {
+		if got := Reply(bytes.Clone(frame)[:x.room:x.room], x.length, &l, &m, model.ReservedMAC(), false); got != x.want {
 			t.Errorf("%+v: %d bytes", x, got)
 		}
 	}

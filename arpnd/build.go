@@ -5,7 +5,6 @@ package arpnd
 import (
 	"encoding/binary"
 
-	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -64,14 +63,9 @@ func BuildUnsolicitedNA(dst []byte, ip packet.IP, mac packet.MAC, router bool) i
 	return NALen
 }
 
-// ProbeMAC returns the source MAC of the ARP and NDP probes that check whether a silent host still exists.
-// Networks with a gateway MAC use that MAC instead. ProbeMAC is locally administered, is the same on every
-// node, and must never be learned. picot uses the answer to a probe for learning, and then drops it.
-func ProbeMAC() packet.MAC { return model.ReservedMAC() }
-
 // Prober holds the source addresses and VLAN tags of a probe that [BuildProbe] writes.
 type Prober struct {
-	// MAC is the network's gateway MAC, or ProbeMAC.
+	// MAC is the network's gateway MAC, or model.ReservedMAC.
 	MAC packet.MAC
 	// IP is the network's gateway address. It is ignored if it is zero or not of the target's address family.
 	IP packet.IP

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"testing"
 
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -63,10 +64,10 @@ func TestBuildProbe(t *testing.T) {
 		ip     packet.IP
 		sender packet.IP
 	}{
-		{"IPv4", Prober{MAC: ProbeMAC()}, owner4, none4},
+		{"IPv4", Prober{MAC: model.ReservedMAC()}, owner4, none4},
 		{"IPv4, gateway", Prober{MAC: gateway, IP: asker4}, owner4, asker4},
 		{"IPv4, gateway has only IPv6", Prober{MAC: gateway, IP: asker6}, owner4, none4},
-		{"IPv6", Prober{MAC: ProbeMAC()}, owner6, addr("fe80::70:69ff:fe63:6f74")},
+		{"IPv6", Prober{MAC: model.ReservedMAC()}, owner6, addr("fe80::70:69ff:fe63:6f74")},
 		{"IPv6, gateway", Prober{MAC: gateway, IP: asker6}, owner6, asker6},
 		{"IPv6, gateway has only IPv4", Prober{MAC: gateway, IP: asker4}, owner6, addr("fe80::ff:fe00:1")},
 	} {
@@ -103,8 +104,8 @@ func TestBuildProbeTagged(t *testing.T) {
 	}
 }
 
-func TestProbeMACIsALocalAddress(t *testing.T) {
-	if m := ProbeMAC(); m.IsGroup() || m[0]&2 == 0 {
+func TestReservedMACIsALocalAddress(t *testing.T) {
+	if m := model.ReservedMAC(); m.IsGroup() || m[0]&2 == 0 {
 		t.Errorf("%v", m)
 	}
 }

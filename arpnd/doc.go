@@ -10,9 +10,9 @@
 //	Reply     overwrites the request with its answer
 //	Evidence  Message -> the facts that learning may conclude
 //
-// The package also builds the frames that picot itself sends to local ports. BuildGARP and BuildUnsolicitedNA
-// update the caches of hosts after an address has moved, and BuildProbe checks whether a silent host still
-// exists. Bucket limits the rate of answers on a port.
+// The package also builds the frames that picot itself sends to local ports. BuildGARP, BuildUnsolicitedNA and
+// BuildRARP announce that an address has moved, BuildProbe checks whether a silent host still exists, and
+// BuildRequest asks the hosts behind an external port. Bucket limits the rate of answers on a port.
 //
 // No function reads a clock or a table, does I/O or allocates. Any goroutine may call any function, as long
 // as goroutines do not share a Message, Bucket or frame. docs/arp-ndp.md lists the rules and their RFCs.

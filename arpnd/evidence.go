@@ -2,7 +2,10 @@
 
 package arpnd
 
-import "picot.dev/picot/internal/packet"
+import (
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+)
 
 // Class rates how reliably a frame shows where its sender's MAC and IP address are.
 type Class uint8
@@ -31,7 +34,7 @@ func (c Class) String() string {
 // is true, the message also claims that the sender has the IP address ip. If the rating is Weak, ip may only
 // refresh a Neighbor that the host already has.
 //
-// A message proves nothing if its sender MAC differs from the Ethernet source, or if it comes from ProbeMAC
+// A message proves nothing if its sender MAC differs from the Ethernet source, or if it comes from picot's MAC
 // (rules A8 and N10 in docs/arp-ndp.md). ARP probes and duplicate address detection yield no address, because
 // their sender does not own it yet (RFC 5227 section 2.1.1, RFC 4862 section 5.4.3). A Neighbor Advertisement
 // yields its target address, and is Weak unless it has the Override flag (RFC 4861 section 7.2.8, RFC 4429
@@ -99,9 +102,9 @@ func FrameEvidence(frame []byte, l *packet.Layout) (class Class, ip packet.IP, o
 	return Packet, ip, true
 }
 
-// isHost reports whether a host may own mac: it must be unicast, not zero, and not picot's own ProbeMAC.
+// isHost reports whether a host may own mac: it must be unicast, not zero, and not picot's own.
 func isHost(mac packet.MAC) bool {
-	return !mac.IsGroup() && !mac.IsZero() && mac != ProbeMAC()
+	return !mac.IsGroup() && !mac.IsZero() && mac != model.ReservedMAC()
 }
 
 // claimable reports whether a single host can own ip, which excludes unspecified, loopback, multicast and

@@ -9,6 +9,7 @@ import (
 	"github.com/gopacket/gopacket/layers"
 
 	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -85,7 +86,7 @@ func TestEvidence(t *testing.T) {
 		{"unicast RA", raUnicast.frame, passed(ll)},
 		{"redirect: its TLLAO is the next hop's", redirect.frame, passed(ll)},
 		{"group as Ethernet source", arpFrom(allRouters, packet.Broadcast, asker4, owner4), nothing},
-		{"N10: from the probes' own MAC", arpFrom(ProbeMAC(), packet.Broadcast, asker4, owner4), nothing},
+		{"N10: from the probes' own MAC", arpFrom(model.ReservedMAC(), packet.Broadcast, asker4, owner4), nothing},
 		{"zero Ethernet source", arp{op: 1, dst: packet.Broadcast, spa: asker4, tpa: owner4}.frame, nothing},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -132,7 +133,7 @@ func TestFrameEvidence(t *testing.T) {
 		{"IPv6 from a mapped address", udp6(owner, asker4), macWeak},
 		{"IPv4 from a group", udp4(asker, owner, addr("224.1.1.1")), macWeak},
 		{"not IP", testnet.Serialize(t, append(link(asker, owner, nil, 0x88b5), gopacket.Payload("x"))...), macWeak},
-		{"N10: from the probes' own MAC", udp4(ProbeMAC(), owner, asker4), nothing},
+		{"N10: from the probes' own MAC", udp4(model.ReservedMAC(), owner, asker4), nothing},
 		{"group source MAC", udp4(packet.Broadcast, owner, asker4), nothing},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

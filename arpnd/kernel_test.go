@@ -12,6 +12,7 @@ import (
 
 	"picot.dev/picot/arpnd/wiretest"
 	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -183,9 +184,9 @@ func TestKernelAnswersProbes(t *testing.T) {
 		op   Op
 		want Class
 	}{
-		{"ARP", Prober{MAC: ProbeMAC()}, asker4, ARPReply, Strong},
+		{"ARP", Prober{MAC: model.ReservedMAC()}, asker4, ARPReply, Strong},
 		{"ARP from the gateway", Prober{MAC: gateway, IP: addr("10.0.0.1")}, asker4, ARPReply, Strong},
-		{"NS", Prober{MAC: ProbeMAC()}, asker6, NA, Weak},
+		{"NS", Prober{MAC: model.ReservedMAC()}, asker6, NA, Weak},
 		{"NS from the gateway", Prober{MAC: gateway, IP: addr("fe80::1")}, asker6, NA, Weak},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -206,7 +207,7 @@ func TestKernelAnswersProbes(t *testing.T) {
 			})
 		})
 	}
-	if out := s.IP(t, "-4 neigh show dev eth0"); strings.Contains(out, ProbeMAC().String()) {
+	if out := s.IP(t, "-4 neigh show dev eth0"); strings.Contains(out, model.ReservedMAC().String()) {
 		t.Errorf("the pod remembers who probed without an address: %s", out)
 	}
 }

@@ -34,9 +34,6 @@ var opNames = [numOps]string{
 // String returns a short lower-case name that does not change between versions.
 func (o Op) String() string { return name(opNames[:], int(o)) }
 
-// IsND reports whether the message is one of the five Neighbor Discovery messages of RFC 4861.
-func (o Op) IsND() bool { return o >= RS && o <= Redirect }
-
 // Malformed is the reason why an ARP or NDP message is invalid. The zero value, OK, means that the message is valid.
 // Each other value has its own drop reason and counter.
 type Malformed uint8

@@ -20,7 +20,7 @@ func oracle(t testing.TB, frame []byte, l *packet.Layout, m *Message) {
 	if m.Op == RARP {
 		return // gopacket has no layer for it
 	}
-	if m.Op.IsND() {
+	if m.Op >= RS {
 		frame = withoutExtensions(frame, l)
 	}
 	p := gopacket.NewPacket(frame, layers.LayerTypeEthernet, gopacket.Default)
@@ -37,7 +37,7 @@ func oracle(t testing.TB, frame []byte, l *packet.Layout, m *Message) {
 	if tags != int(l.Tags) {
 		t.Fatalf("%d tags, gopacket %d", l.Tags, tags)
 	}
-	if m.Op.IsND() {
+	if m.Op >= RS {
 		oracleND(t, p, m)
 		return
 	}

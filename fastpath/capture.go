@@ -146,9 +146,7 @@ func (e *Engine) StartCapture(o CaptureOptions) (*Capture, error) {
 		}
 		c.reasons[r] = true
 	}
-	if err := c.makeRecords(e); err != nil {
-		return nil, err
-	}
+	c.makeRecords(e)
 	e.paused(func() {
 		for i, w := range e.workers {
 			w.capture = c.workers[i]
@@ -173,12 +171,8 @@ func recordsEach(workers, snaplen int) int {
 
 // makeRecords allocates all memory for a capture and touches every page, so that the workers never wait for a
 // page fault.
-func (c *Capture) makeRecords(e *Engine) error {
+func (c *Capture) makeRecords(e *Engine) {
 	each := recordsEach(len(e.workers), c.options.Snaplen)
-	all := 1
-	for all < each*len(e.workers) {
-		all *= 2
-	}
 	data := make([]byte, each*len(e.workers)*c.options.Snaplen)
 	for i := 0; i < len(data); i += 4096 {
 		data[i] = 1
@@ -198,18 +192,12 @@ func (c *Capture) makeRecords(e *Engine) error {
 		for i := range w.free {
 			w.free[i] = capSlot(id*each + i + 1)
 		}
-		var err error
-		if w.returned, err = spsc.New[capSlot](each); err != nil {
-			return err
-		}
+		w.returned = spsc.New[capSlot](each)
 		// A capture record reaches Capture.Drain through the ring of the worker that sends the frame. Any
 		// worker may have received that frame, so each ring must have room for the records of all workers.
-		if w.finished, err = spsc.New[capSlot](all); err != nil {
-			return err
-		}
+		w.finished = spsc.New[capSlot](len(c.records))
 		c.workers = append(c.workers, w)
 	}
-	return nil
 }
 
 // EndCapture stops a capture in all workers at the same moment. Drain still returns the frames that were
@@ -225,9 +213,6 @@ func (e *Engine) EndCapture(c *Capture) {
 	})
 	e.capture = nil
 }
-
-// Capturing reports whether a capture is running.
-func (e *Engine) Capturing() bool { return e.capture != nil }
 
 // Published returns the most recently published snapshot. Any goroutine may call it.
 func (e *Engine) Published() *table.Snapshot { return e.snapshot.Load() }

@@ -265,9 +265,7 @@ func TestCaptureMemoryIsBounded(t *testing.T) {
 			e.workers = append(e.workers, &worker{rows: make([]row, 1)})
 		}
 		c := &Capture{options: CaptureOptions{Snaplen: x.snaplen}}
-		if err := c.makeRecords(e); err != nil {
-			t.Fatal(err)
-		}
+		c.makeRecords(e)
 		total := (cap(c.taken) + len(c.records)) * slot
 		for i := range c.records {
 			total += cap(c.records[i].Data) + record

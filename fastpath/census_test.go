@@ -59,3 +59,12 @@ func TestCountingFramesStopsNoWorker(t *testing.T) {
 	}
 	testnet.Until(t, "frames of the other worker are received", func() bool { return r.Counters(from.Index()).RX == 101 })
 }
+
+// Unaccounted returns the number of received frames that have no verdict. It is 0 once the port is idle.
+func (c Counters) Unaccounted() int64 {
+	n := int64(c.RX)
+	for _, v := range c.Verdicts {
+		n -= int64(v)
+	}
+	return n
+}

@@ -32,15 +32,6 @@ type Counters struct {
 	Drops    [walk.NumReasons]uint64
 }
 
-// Unaccounted returns the number of received frames that have no verdict. It is 0 once the port is idle.
-func (c Counters) Unaccounted() int64 {
-	n := int64(c.RX)
-	for _, v := range c.Verdicts {
-		n -= int64(v)
-	}
-	return n
-}
-
 // These constants are the indexes of a port's counters in a [row].
 const (
 	cellRX = iota

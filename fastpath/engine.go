@@ -213,7 +213,8 @@ func build(c Config, mem *xsk.Memory) (*Engine, error) {
 		}
 		e.workers = append(e.workers, w)
 	}
-	return e, e.connect()
+	e.connect()
+	return e, nil
 }
 
 func (e *Engine) newWorker(id int) (*worker, error) {
@@ -262,7 +263,7 @@ func (e *Engine) newWorker(id int) (*worker, error) {
 // connect creates two rings from every worker to every other worker. The first ring carries frames that the
 // other worker should send. The second returns used buffers to the worker that owns them. It has room for all
 // of that worker's buffers, so returning a buffer never fails.
-func (e *Engine) connect() error {
+func (e *Engine) connect() {
 	for _, a := range e.workers {
 		own := 0
 		for _, s := range e.shards {
@@ -270,27 +271,15 @@ func (e *Engine) connect() error {
 				own += s.total
 			}
 		}
-		size := 1
-		for size < own {
-			size *= 2
-		}
 		for _, b := range e.workers {
 			if a == b {
 				continue
 			}
-			to, err := spsc.New[handoffDesc](handoffRing)
-			if err != nil {
-				return err
-			}
-			home, err := spsc.New[xsk.Addr](size)
-			if err != nil {
-				return err
-			}
+			to, home := spsc.New[handoffDesc](handoffRing), spsc.New[xsk.Addr](own)
 			b.out[a.id], a.in[b.id] = to, to
 			b.returnOut[a.id], a.returnIn[b.id] = home, home
 		}
 	}
-	return nil
 }
 
 // MemoryOptions returns the options for the frame memory of an Engine with configuration c. During an
@@ -365,9 +354,6 @@ func (e *Engine) counters(row int) Counters {
 }
 
 func (e *Engine) clock() int64 { return int64(time.Since(e.start)) }
-
-// UplinkQueues returns the maximum number of queues that the engine can use on an uplink.
-func (e *Engine) UplinkQueues(uplink int) int { return len(e.owners[uplink]) }
 
 // UseQueues makes the workers send only on the first n queues of an uplink.
 func (e *Engine) UseQueues(uplink, n int) { e.inUse[uplink].Store(int32(n)) }

@@ -4,6 +4,7 @@ package fastpath
 
 import (
 	"fmt"
+	"slices"
 
 	"picot.dev/picot/xsk"
 )
@@ -162,12 +163,7 @@ func (s *shard) join(k *sock) error {
 
 func (s *shard) leave(k *sock) {
 	s.orphan(k)
-	for i, m := range s.members {
-		if m == k {
-			s.members = append(s.members[:i], s.members[i+1:]...)
-			return
-		}
-	}
+	s.members = slices.DeleteFunc(s.members, func(m *sock) bool { return m == k })
 }
 
 // deficit returns how many buffers socket k's fill ring lacks to reach its guaranteed share. The chunks that

@@ -99,8 +99,7 @@ func TestFullHandoffRingFreesEveryChunk(t *testing.T) {
 				device, counters = r.uplinks[0], func() Counters { return r.UplinkCounters(0) }
 			}
 			// The sender gets a full ring that no worker reads.
-			full, err := spsc.New[handoffDesc](1)
-			r.Must(err)
+			full := spsc.New[handoffDesc](1)
 			full.Push(handoffDesc{})
 			r.paused(func() { from.out[to] = full })
 			const frames = 10

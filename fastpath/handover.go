@@ -52,12 +52,8 @@ var ErrHandover = errors.New("handover refused")
 
 // Geometry describes the settings that must be equal in both processes for a handover.
 func (c Config) Geometry() string {
-	text := fmt.Sprintf("%d workers, %d ports, %d a shard of %d chunks, uplink queues %v",
-		c.Workers, c.MaxPorts, c.PortsPerShard, c.ChunksPerShard, c.UplinkQueues)
-	if xsk.ChunkSize != 2048 {
-		text += fmt.Sprintf(", chunks of %d bytes", xsk.ChunkSize)
-	}
-	return text
+	return fmt.Sprintf("%d workers, %d ports, shards of %d ports and %d chunks of %d bytes, uplink queues %v",
+		c.Workers, c.MaxPorts, c.PortsPerShard, c.ChunksPerShard, xsk.ChunkSize, c.UplinkQueues)
 }
 
 // Offer describes the engine for a new process and returns the sockets' file descriptors, which the Engine

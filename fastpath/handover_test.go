@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -267,7 +268,7 @@ func FuzzState(f *testing.F) {
 		} else if !errors.Is(err, ErrHandover) {
 			t.Error(err)
 		}
-		if _, err := e.readState(h, state[:n-1]); !errors.Is(err, ErrHandover) {
+		if _, err := e.readState(h, state[:n-1]); !errors.Is(err, ErrHandover) || strings.Contains(err.Error(), "%!") {
 			t.Errorf("a short state: %v", err)
 		}
 	})

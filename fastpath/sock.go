@@ -34,7 +34,7 @@ type sock struct {
 
 	inFill         int    // the number of buffers that were put on the fill ring and have not come back yet
 	depth          int    // the number of buffers to keep in the fill ring, which depends on the receive rate
-	ring           int    // the number of entries in the fill ring; an older agent may have chosen fewer than fillRingSize
+	ring           int    // the number of entries in the fill ring, as the process that opened the socket chose it
 	depthAdjusted  int64  // the monotonic time at which adjustDepth last measured the receive rate
 	receivedBefore uint64 // the value of the field "received" when adjustDepth last measured the receive rate
 	watched        bool   // true while the socket is in the worker's epoll set; an idle socket always is
@@ -282,7 +282,7 @@ const (
 	SocketUp       SocketState = iota
 	SocketDown                 // the socket's device is down; the worker regularly tries to send again
 	SocketGone                 // the device was deleted; the agent must remove the port
-	SocketPoisoned             // the first frame in the tx ring can never be sent; the agent must replace the socket
+	SocketPoisoned             // the kernel can send no further frame of the tx ring; the agent must replace the socket
 )
 
 // String returns the state's name.

@@ -196,12 +196,11 @@ func (w *worker) register(k *sock) error {
 	return nil
 }
 
-// RemovePort detaches a workload port's sockets from their worker and closes them. The caller must first
-// remove them from the XSKMAP.
+// RemovePort detaches a workload port's sockets from their worker and closes them. The kernel then
+// removes them from the XSKMAP.
 func (e *Engine) RemovePort(port int) error { return e.removeAll(port, -1) }
 
-// RemoveUplink detaches an uplink's sockets from their workers and closes them. The caller must first remove
-// them from the XSKMAP.
+// RemoveUplink detaches an uplink's sockets from their workers and closes them.
 func (e *Engine) RemoveUplink(uplink int) error {
 	return e.removeAll(e.firstUplinkRow()+uplink, uplink)
 }
@@ -279,8 +278,8 @@ func (w *worker) unregister(k *sock) {
 		w.byPort[k.port] = nil
 		w.walk.Unobserve(k.port)
 	}
-	w.active = without(w.active, k)
-	w.sending = without(w.sending, k)
+	w.active = slices.DeleteFunc(w.active, func(s *sock) bool { return s == k })
+	w.sending = slices.DeleteFunc(w.sending, func(s *sock) bool { return s == k })
 	if fd := k.fd(); fd >= 0 {
 		// Ignore errors, because closing the socket removes it from the epoll set anyway.
 		_ = unix.EpollCtl(w.epfd, unix.EPOLL_CTL_DEL, fd, nil)
@@ -308,27 +307,16 @@ func (w *worker) reclaim(k *sock) {
 	w.publishHandoffs()
 }
 
-func without(list []*sock, k *sock) []*sock {
-	for i, s := range list {
-		if s == k {
-			return append(list[:i], list[i+1:]...)
-		}
-	}
-	return list
-}
-
 // SocketInfo describes the state and the statistics of one socket.
 type SocketInfo struct {
 	Port, Uplink, Queue int
 	Worker, Shard       int
 	State               SocketState
-	Packet              bool // true for the socket of an af_packet port, which has no rings
 	ZeroCopy            bool
 	Filled              int    // the number of buffers put into the fill ring that have not come back with a frame
 	Outstanding         int    // the number of descriptors that the kernel has not finished sending
 	Received, Sent      uint64 // the total numbers of received and sent descriptors; af_packet receives packets
 	Stats               xsk.Stats
-	Faults              xsk.Faults
 }
 
 // Sockets describes all sockets, including the statistics that the kernel keeps for them.
@@ -342,12 +330,12 @@ func (e *Engine) Sockets() ([]SocketInfo, error) {
 		k := s.sock
 		info := SocketInfo{
 			Port: k.port, Uplink: k.uplink, Queue: k.queue, Worker: s.worker.id, Shard: k.shard.index,
-			Packet: k.xs == nil, ZeroCopy: k.xs != nil && k.xs.Options().ZeroCopy,
+			ZeroCopy: k.xs != nil && k.xs.Options().ZeroCopy,
 		}
 		e.runOn(s.worker, func() {
 			info.Received, info.Sent, info.State = k.received, k.sent, k.state
 			if k.xs != nil {
-				info.Filled, info.Outstanding, info.Faults = k.inFill, k.xs.Outstanding(), k.xs.Faults()
+				info.Filled, info.Outstanding = k.inFill, k.xs.Outstanding()
 			}
 		})
 		stats := k.xs.Stats

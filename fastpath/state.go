@@ -107,8 +107,11 @@ func (e *Engine) readCounters(b []byte, row int) {
 // b before using it. The workers must not be forwarding yet.
 func (e *Engine) readState(h *Handover, b []byte) (since int64, err error) {
 	want, err := h.StateLen()
-	if err != nil || h.Cells < 0 || len(b) < want || len(h.Sockets) != e.sockets() {
-		return 0, fmt.Errorf("%w: state of %d bytes for %d sockets; %d sockets here: %w", ErrHandover, len(b), len(h.Sockets), e.sockets(), err)
+	if err != nil {
+		return 0, fmt.Errorf("%w: %w", ErrHandover, err)
+	}
+	if h.Cells < 0 || len(b) < want || len(h.Sockets) != e.sockets() {
+		return 0, fmt.Errorf("%w: the state has %d bytes for %d sockets, want %d bytes for %d", ErrHandover, len(b), len(h.Sockets), want, e.sockets())
 	}
 	since = int64(binary.LittleEndian.Uint64(b))
 	b = b[stateHead:]

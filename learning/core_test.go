@@ -232,7 +232,7 @@ func TestGatewayIsNotLearned(t *testing.T) {
 	a := s.nodes[0]
 	addPort(s, a, "vm")
 	s.observe(a, "vm", gwMAC, ipN(1), arpnd.Strong, 0)
-	s.observe(a, "vm", arpnd.ProbeMAC(), ipN(2), arpnd.Strong, 0)
+	s.observe(a, "vm", model.ReservedMAC(), ipN(2), arpnd.Strong, 0)
 	s.observe(a, "vm", packet.Broadcast, ipN(3), arpnd.Strong, 0)
 	s.observe(a, "vm", packet.MAC{}, ipN(3), arpnd.Strong, 0)
 	if len(s.store) != 0 {

@@ -32,7 +32,7 @@ func (c *Core) Observe(o observe.Observation, now Now) {
 		c.stats.Off++
 		return
 	}
-	if o.Class == arpnd.None || o.MAC.IsGroup() || o.MAC.IsZero() || o.MAC == arpnd.ProbeMAC() {
+	if o.Class == arpnd.None || o.MAC.IsGroup() || o.MAC.IsZero() || o.MAC == model.ReservedMAC() {
 		return
 	}
 	if o.MAC == n.Gateway.MAC {

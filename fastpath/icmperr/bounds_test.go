@@ -42,7 +42,7 @@ func TestShortestQuotes(t *testing.T) {
 			frame := ptb(t, typePacketTooBig, MinMTU6, whole[:n])
 			l := layout(t, frame)
 			p, ok := ParsePTB(frame, &l)
-			if ok != (n >= header) || ok && (p.FlowLabel != 0xabcde || p.TOS != 0xb9 || p.End-p.Inner != n-header) {
+			if ok != (n >= header) || ok && (p.FlowLabel != 0xabcde || p.End-p.Inner != n-header) {
 				t.Errorf("%d of %d bytes: %t, %+v", n, header, ok, p)
 			}
 		}

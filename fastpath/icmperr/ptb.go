@@ -17,8 +17,7 @@ type PTB struct {
 	Src, Dst  packet.IP // the source and destination of the SRv6 packet that the Packet Too Big quotes
 	Final     packet.IP // the quoted packet's final SID: taken from its SRH, or Dst if it has no SRH
 	FlowLabel uint32    // the 20-bit flow label of the quoted outer header
-	TOS       uint8
-	Length    int // the full length of the packet that was too big, including its IPv6 header
+	Length    int       // the full length of the packet that was too big, including its IPv6 header
 	// Inner and End are offsets in the frame that carries the Packet Too Big message. The bytes between them
 	// are the start of the encapsulated Ethernet frame, as far as the message quotes it. This range may be
 	// empty. packet.ParseQuote can parse it.
@@ -62,7 +61,7 @@ func (p *PTB) parseQuote(q []byte) bool {
 	if word>>28 != 6 {
 		return false
 	}
-	p.TOS, p.FlowLabel = uint8(word>>20), word&0xfffff
+	p.FlowLabel = word & 0xfffff
 	p.Length = packet.IPv6Len + int(binary.BigEndian.Uint16(q[4:]))
 	p.Src, p.Dst = ip6At(q[8:]), ip6At(q[24:])
 	p.Final = p.Dst

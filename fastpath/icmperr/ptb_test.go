@@ -73,7 +73,7 @@ func TestParsePTB(t *testing.T) {
 			frame := ptb(t, 2, 1400, whole[:1232])
 			l := layout(t, frame)
 			got, ok := ParsePTB(frame, &l)
-			want := PTB{MTU: 1400, Router: router, Src: self, Dst: tc.dst, Final: sid, FlowLabel: 0xabcde, TOS: 0xb8,
+			want := PTB{MTU: 1400, Router: router, Src: self, Dst: tc.dst, Final: sid, FlowLabel: 0xabcde,
 				Length: len(whole), Inner: 62 + tc.header, End: 62 + 1232}
 			if !ok || got != want {
 				t.Fatalf("%v\ngot  %+v\nwant %+v", ok, got, want)

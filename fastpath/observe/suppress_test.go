@@ -95,10 +95,7 @@ func TestSuppressionSlots(t *testing.T) {
 // A full ring costs nothing but the next frame's try.
 func TestSlotIsArmedOnlyIfThePushSucceeded(t *testing.T) {
 	s := newSupp(t, SuppressorOptions{})
-	ring, err := spsc.New[Observation](1)
-	if err != nil {
-		t.Fatal(err)
-	}
+	ring := spsc.New[Observation](1)
 	ring.Push(Observation{})
 	try := func(now int64) bool {
 		if s.Quiet(1, packet.IP{}, arpnd.Strong, 0, 1, now) || !s.Due(true, 1, now) || !ring.Push(Observation{}) {

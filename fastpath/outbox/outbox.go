@@ -22,20 +22,12 @@ import (
 // Box is a bounded queue from one worker to one reader.
 type Box[T any] struct {
 	ring              *spsc.Ring[T]
-	size              int
 	reader            *Reader[T] // the Reader that drains this box; nil until Reader.Add is called
 	accepted, refused atomic.Uint64
 }
 
 // New returns a box for at least capacity events.
-func New[T any](capacity int) *Box[T] {
-	size := 1
-	for size < min(capacity, spsc.MaxCapacity) {
-		size *= 2
-	}
-	ring, _ := spsc.New[T](size) // creating the ring cannot fail, because its size is a valid power of two
-	return &Box[T]{ring: ring, size: size}
-}
+func New[T any](capacity int) *Box[T] { return &Box[T]{ring: spsc.New[T](capacity)} }
 
 // Put adds an event and wakes the reader. It returns false if the box is full. Only the worker that
 // owns the box may call Put, which neither allocates nor waits for the reader.
@@ -54,7 +46,7 @@ func (b *Box[T]) Put(event T) bool {
 // Backlog returns how many events the box has accepted so far, and how many of them the reader has not yet
 // taken. Only the worker that owns the box may call it.
 func (b *Box[T]) Backlog() (accepted, waiting uint64) {
-	return b.accepted.Load(), uint64(b.size - b.ring.Free())
+	return b.accepted.Load(), uint64(b.ring.Cap() - b.ring.Free())
 }
 
 // Take removes and returns all events in the Box. Use it only if the Box was not added to a Reader.

@@ -26,7 +26,7 @@ func TestDecapWhatPushWrote(t *testing.T) {
 		if o.Network != 0xabcdef || o.Arg != 0x123456 || o.TOS != 0xba || o.FlowLabel != 99 || o.Function != DefaultFunction || o.NextHeader != 143 {
 			t.Errorf("%s: %+v", bits, o)
 		}
-		if o.Src != SourceSID(locator(t, "2001:db9:0:1::/64"), 77) || !bytes.Equal(b[o.Inner:o.End], in) {
+		if o.Src != NewSID(locator(t, "2001:db9:0:1::/64"), 0, 0, 77) || !bytes.Equal(b[o.Inner:o.End], in) {
 			t.Errorf("%s: from %s, inner %x", bits, o.Src, b[o.Inner:o.End])
 		}
 	}
@@ -229,7 +229,7 @@ func innerIP(v6 bool, tos byte) []byte {
 	b[12], b[13] = 8, 0
 	ip := packet.IPv4(b[14:])
 	ip.SetVersion(20)
-	ip.SetTOS(tos)
+	ip[1] = tos
 	ip.SetTotalLen(46)
 	ip.SetTTL(64)
 	ip.SetProtocol(253)

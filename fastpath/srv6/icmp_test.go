@@ -120,7 +120,7 @@ func TestRFC4443ParameterProblem(t *testing.T) {
 			if m.Type() != 4 || m.Code() != 0 || m.Rest() != test.pointer || !bytes.Equal(m[8:], b[14:14+len(m)-8]) {
 				t.Errorf("message %x", m[:8])
 			}
-			if ip.Source().Addr() != sid.Addr() || ip.Destination().Addr() != SourceSID(locator(t, "2001:db9:0:1::/64"), 1).Addr() {
+			if ip.Source().Addr() != sid.Addr() || ip.Destination().Addr() != NewSID(locator(t, "2001:db9:0:1::/64"), 0, 0, 1).Addr() {
 				t.Errorf("%s -> %s", ip.Source(), ip.Destination())
 			}
 		})

@@ -26,7 +26,7 @@ const icmpHeader = 8
 
 // An agent uses an ICMPv6 echo request to find out whether another node supports picot's probes. The
 // request's payload begins with echoQuestion. A node that supports probes replaces that text with echoYes in
-// its reply. Old agents and other SRv6 implementations return the payload unchanged.
+// its reply. Other SRv6 implementations, such as that of Linux, return the payload unchanged.
 const echoQuestion, echoYes = "picot probes?", "picot probes!"
 
 // ProbeLen returns the minimum length of a frame for [Encap.Probe].

@@ -8,8 +8,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// A query is a probe that also carries questions, so workloads can neither send nor receive one. An agent
-// that does not know queries answers it like any probe. After the probe's token follow:
+// A query is a probe that also carries questions, so workloads can neither send nor receive one. After the
+// probe's token follow:
 //
 //	1 byte:                   the number of questions, which is 0 in a plain probe
 //	in a query, 20 bytes each: the kind (1 byte), the network ID (3 bytes) and the IP address (16 bytes)
@@ -100,7 +100,7 @@ func QueryReply(frame []byte, o *Outer, token uint32, known map[Question]uint32)
 }
 
 // ParseAnswers returns the answers in a reply that [ParseProbe] accepted. They are all 0 in the reply to a plain
-// probe, and in the reply of an agent that does not know queries.
+// probe.
 func ParseAnswers(frame []byte, o *Outer) (answers Answers) {
 	b := items(frame[o.Inner:o.End], answerLen)
 	for i := range len(b) / answerLen {

@@ -77,12 +77,6 @@ func NewSID(l Locator, function uint16, network, arg uint32) SID {
 	return s
 }
 
-// SourceSID returns the outer source address for a flow. It is a SID in the locator l whose function field is
-// 0. Its last 16 bits are the argument "entropy", a value that varies by flow.
-func SourceSID(l Locator, entropy uint16) SID {
-	return NewSID(l, 0, 0, uint32(entropy))
-}
-
 func sidLow(function uint16, network, arg uint32) uint64 {
 	return uint64(function)<<48 | uint64(network&MaxNetwork)<<24 | uint64(arg&MaxSegment)
 }
@@ -94,8 +88,3 @@ func (s SID) Addr() netip.Addr { return netip.AddrFrom16(s) }
 func (s *SID) Hi() uint64 { return binary.BigEndian.Uint64(s[:8]) }
 
 func (s SID) String() string { return s.Addr().String() }
-
-// Function, Network and Argument return the fields of the SID that follow the locator.
-func (s *SID) Function() uint16 { return binary.BigEndian.Uint16(s[8:]) }
-func (s *SID) Network() uint32  { return uint32(binary.BigEndian.Uint64(s[8:]) >> 24 & MaxNetwork) }
-func (s *SID) Argument() uint32 { return uint32(binary.BigEndian.Uint64(s[8:]) & MaxSegment) }

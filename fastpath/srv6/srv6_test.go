@@ -102,8 +102,8 @@ func TestLocatorContainsAndOverlaps(t *testing.T) {
 
 func TestSIDParts(t *testing.T) {
 	s := NewSID(locator(t, "2001:db8:0:1::/64"), 0x0d20, 0xabcdef, 0x123456)
-	if s.String() != "2001:db8:0:1:d20:abcd:ef12:3456" || s.Function() != 0x0d20 || s.Network() != 0xabcdef || s.Argument() != 0x123456 {
-		t.Errorf("%s: %x %x %x", s, s.Function(), s.Network(), s.Argument())
+	if s.String() != "2001:db8:0:1:d20:abcd:ef12:3456" {
+		t.Errorf("SID %s", s)
 	}
 }
 
@@ -148,7 +148,7 @@ func TestPushSRH(t *testing.T) {
 			t.Fatalf("outer %d bytes, next %d, to %s", ip.PayloadLen(), ip.NextHeader(), ip.Destination())
 		}
 		s := packet.SRH(b[54:])
-		if !s.Valid() || s.NextHeader() != 143 || s.Len() != 8+16*(n+1) || s.SegmentsLeft() != n || s.LastEntry() != n || s[5] != 0 || s.Tag() != 0 || len(s.TLVs()) != 0 {
+		if !s.Valid() || s.NextHeader() != 143 || s.Len() != 8+16*(n+1) || s.SegmentsLeft() != n || s.LastEntry() != n || s[5] != 0 || s[6] != 0 || s[7] != 0 {
 			t.Fatalf("SRH %x", s[:8])
 		}
 		final := NewSID(locator(t, "2001:db8:0:2::/64"), DefaultFunction, 100, 9)

@@ -5,9 +5,9 @@ package walk
 import (
 	"encoding/binary"
 
-	"picot.dev/picot/arpnd"
 	"picot.dev/picot/fastpath/icmperr"
 	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -121,7 +121,7 @@ func (w *Walk) deliver(s *table.Snapshot, p *table.Port, f *Frame, b []byte, in 
 func (w *Walk) deliverUnknown(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) {
 	switch {
 	case w.passToAgent(p, f, in):
-	case in.network.Outside == 0 || packet.MAC(f.Bytes()) == arpnd.ProbeMAC():
+	case in.network.Outside == 0 || packet.MAC(f.Bytes()) == model.ReservedMAC():
 		f.Drop(ReasonUnknownUnicast)
 	default:
 		w.sendOutside(s, p, f, in)

@@ -17,7 +17,8 @@
 // loops.go stops forwarding loops, pathmtu.go and echo.go read ICMPv6 messages and probes, icmp.go and
 // errorback.go send ICMP errors, and observe.go reports source addresses to learning. bandwidth.go applies
 // the ports' rate limits to frames that have passed all other checks. outbound.go decides which frames leave
-// through an external port.
+// through an external port, mss.go lowers the TCP segment size for guests behind a bridge, and congestion.go
+// marks or drops frames that have waited too long.
 //
 // Every frame gets exactly one [Verdict], and every dropped frame exactly one [DropReason] (reasons.go).
 //

@@ -9,6 +9,7 @@ import (
 	"picot.dev/picot/arpnd"
 	"picot.dev/picot/fastpath/observe"
 	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -110,7 +111,7 @@ func checkOutside(s *table.Snapshot, p *table.Port, b []byte, in *ingress) DropR
 func isInside(t table.Target) bool { return t != 0 && !t.External() }
 
 func isInsideMAC(s *table.Snapshot, p *table.Port, mac packet.MAC) bool {
-	return mac == arpnd.ProbeMAC() || isInside(s.FDB(p.Net, mac.Uint64()))
+	return mac == model.ReservedMAC() || isInside(s.FDB(p.Net, mac.Uint64()))
 }
 
 // belongsInside reports whether the neighbour n, which may be 0, is a workload or the gateway.

@@ -51,7 +51,7 @@ func (w *Walk) mayUseLinkLocal(s *table.Snapshot, p *table.Port, ip packet.IP) b
 		return false
 	}
 	// Refuse the address that follows from the MAC of another host, of the gateway or of picot itself.
-	if mac, derived := ip.LinkLocalMAC(); derived && (mac == arpnd.ProbeMAC() || s.FDB(p.Net, mac.Uint64()) != 0) {
+	if mac, derived := ip.LinkLocalMAC(); derived && (mac == model.ReservedMAC() || s.FDB(p.Net, mac.Uint64()) != 0) {
 		return false
 	}
 	if n, bound := s.Neighbor(p.Net, ip); bound {

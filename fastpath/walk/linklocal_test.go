@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/arpnd"
 	"picot.dev/picot/fastpath/observe"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
@@ -49,7 +48,7 @@ func TestGuestMayUseALinkLocalAddressThatNoOtherHostHas(t *testing.T) {
 		"EUI-64 of another endpoint":       {MACD.LinkLocal().Addr(), false},
 		"the gateway's":                    {Addr("fe80::1"), false},
 		"EUI-64 of the gateway":            {GatewayMAC.LinkLocal().Addr(), false},
-		"picot's own":                      {arpnd.ProbeMAC().LinkLocal().Addr(), false},
+		"picot's own":                      {model.ReservedMAC().LinkLocal().Addr(), false},
 		"the routers' anycast address":     {Addr("fe80::"), false},
 		"an unused one that is not fe80::": {IP6VM, false},
 	} {

@@ -115,7 +115,7 @@ func TestWhatFramesProve(t *testing.T) {
 		{name: "out of prefix", frame: UDPFrom(t, MACVM, strange, IPD), class: arpnd.Packet, ip: strange},
 		{name: "group source", frame: UDPFrom(t, packet.MAC{3, 0, 0, 0, 0, 1}, IPVM, IPD)},
 		{name: "zero source", frame: UDPFrom(t, packet.MAC{}, IPVM, IPD)},
-		{name: "our probe's MAC", frame: UDPFrom(t, arpnd.ProbeMAC(), IPVM, IPD)},
+		{name: "our probe's MAC", frame: UDPFrom(t, model.ReservedMAC(), IPVM, IPD)},
 		{name: "zero address", frame: UDPFrom(t, MACVM, unspecified4, IPD), class: arpnd.Weak},
 		{name: "multicast address", frame: UDPFrom(t, MACVM, Addr("224.0.0.9"), IPD), class: arpnd.Weak},
 		{name: "ARP", frame: ARPFrame(t, packet.Broadcast, MACVM, 1, IPVM, IPD), class: arpnd.Strong, ip: IPVM},

@@ -210,9 +210,9 @@ func groupKind6(b []byte, l *packet.Layout) DropReason {
 			break
 		}
 		switch b[l.L4] {
-		case 130, 131, 132, 143: // the ICMPv6 types of Multicast Listener Discovery (RFC 2710, RFC 3810)
+		case packet.ICMPv6MLDQuery, packet.ICMPv6MLDReport, packet.ICMPv6MLDDone, packet.ICMPv6MLDv2Report:
 			return ReasonGroupMLD
-		case 133, 134, 135, 136, 137:
+		case packet.ICMPv6RouterSolicit, packet.ICMPv6RouterAdvert, packet.ICMPv6NeighSolicit, packet.ICMPv6NeighAdvert, packet.ICMPv6Redirect:
 			return ReasonGroupND
 		}
 	case packet.ProtoUDP:

@@ -22,8 +22,6 @@ type Trace struct {
 	Out    []byte
 	Port   int // the egress port's index in Snapshot.Ports, set if the verdict is Local
 	Uplink int // the number of the egress uplink, set if the verdict is Remote or an ICMP error leaves by another uplink
-	// Hash is the hash of the inner flow, set if the verdict is Remote.
-	Hash uint64
 	// ToAgent is true if the verdict is Answered and the agent writes the answer. Out is nil then.
 	ToAgent bool
 	// Outside is true if the frame, or the request that replaces it, goes to the external port without an FDB entry.
@@ -35,9 +33,7 @@ type Trace struct {
 	Router *table.Router
 
 	// Message is the frame's ARP, RARP or ND message. Message.Op is OpNone if no such message was parsed.
-	// View holds what the forwarding tables know about the message's target address.
 	Message arpnd.Message
-	View    arpnd.View
 	// MAC is the address that was looked up in the FDB, and the field FDB is the result. For a broadcast or
 	// multicast ARP or ND request, MAC is the address of the host that the request asks for.
 	MAC packet.MAC
@@ -105,11 +101,11 @@ func newTraceWalk(ports int, l Limits, frame []byte) (*Walk, []Frame, error) {
 // Walk must have just processed f, and no other frame with it.
 func (w *Walk) trace(f *Frame) Trace {
 	t := Trace{
-		Verdict: f.Verdict, Reason: f.Reason, Hash: f.Hash, ToAgent: f.ToAgent, Router: w.router,
+		Verdict: f.Verdict, Reason: f.Reason, ToAgent: f.ToAgent, Router: w.router,
 		Outside: w.outside, Asks: f.Asks,
 		Outer: w.outers[0], PathMTUs: w.PathMTUs.Take(), Claims: w.Observations.Take(),
-		Message: w.ingress.message, View: w.ingress.view,
-		MAC: packet.MACFromUint64(w.keys[0]), FDB: w.targets[0], Net: table.NetIndex(w.keys[0] >> 48),
+		Message: w.ingress.message,
+		MAC:     packet.MACFromUint64(w.keys[0]), FDB: w.targets[0], Net: table.NetIndex(w.keys[0] >> 48),
 	}
 	switch {
 	case f.Verdict == Local || f.Asks && !f.Detour:

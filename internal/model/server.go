@@ -11,7 +11,8 @@ import (
 // picot's DHCP server and its Router Advertisements use the same addresses on every node, so a client can renew
 // its lease after a migration. Each node answers ARP and NDP for these addresses, and no endpoint may have them.
 
-// ReservedMAC returns the MAC that picot itself uses in a network, unless spec.gateway.mac names another.
+// ReservedMAC returns the MAC that picot itself uses in a network, unless spec.gateway.mac names another. It is
+// locally administered, is the same on every node, and is never learned.
 func ReservedMAC() packet.MAC { return packet.MAC{0x02, 'p', 'i', 'c', 'o', 't'} }
 
 // ServerMAC returns the source MAC of picot's DHCP answers and Router Advertisements: the gateway's MAC, or

@@ -4,13 +4,10 @@ package packet
 
 import (
 	"encoding/binary"
-	"errors"
+	"encoding/hex"
 	"fmt"
 	"net/netip"
 )
-
-// ErrMAC is wrapped by every error of [ParseMAC].
-var ErrMAC = errors.New("not a MAC address")
 
 // MAC is an Ethernet address in wire order.
 type MAC [6]byte
@@ -21,30 +18,15 @@ var Broadcast = MAC{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}
 // ParseMAC parses exactly six colon-separated pairs of hex digits, in upper or lower case.
 func ParseMAC(s string) (MAC, error) {
 	var m MAC
-	if len(s) != 17 {
-		return MAC{}, fmt.Errorf("%w: %q: write six pairs of hex digits, like 02:00:00:00:00:0a", ErrMAC, s)
+	ok := len(s) == 17
+	for i := 0; ok && i < len(m); i++ {
+		_, err := hex.Decode(m[i:], []byte(s[3*i:3*i+2]))
+		ok = err == nil && (i == 5 || s[3*i+2] == ':')
 	}
-	for i := range m {
-		hi, lo := hexDigit(s[3*i]), hexDigit(s[3*i+1])
-		if hi > 15 || lo > 15 || i < 5 && s[3*i+2] != ':' {
-			return MAC{}, fmt.Errorf("%w: %q: write six pairs of hex digits, like 02:00:00:00:00:0a", ErrMAC, s)
-		}
-		m[i] = hi<<4 | lo
+	if !ok {
+		return MAC{}, fmt.Errorf("not a MAC address: %q: write six pairs of hex digits, like 02:00:00:00:00:0a", s)
 	}
 	return m, nil
-}
-
-// hexDigit returns the value of the hex digit c, or 255 if c is not a hex digit.
-func hexDigit(c byte) byte {
-	switch {
-	case '0' <= c && c <= '9':
-		return c - '0'
-	case 'a' <= c && c <= 'f':
-		return c - 'a' + 10
-	case 'A' <= c && c <= 'F':
-		return c - 'A' + 10
-	}
-	return 255
 }
 
 // String returns the address in lower case, with colons.

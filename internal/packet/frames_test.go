@@ -106,6 +106,6 @@ func makePartial(t testing.TB, frame []byte, l *Layout) {
 	case ProtoUDP:
 		UDP(seg).SetChecksum(Fold(pseudo))
 	case ProtoSCTP:
-		SCTP(seg).SetChecksum(0)
+		clear(seg[8:12])
 	}
 }

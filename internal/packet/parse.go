@@ -25,7 +25,6 @@ const (
 	ProtoRouting  = 43
 	ProtoFragment = 44
 	ProtoGRE      = 47
-	ProtoESP      = 50
 	ProtoAH       = 51
 	ProtoICMPv6   = 58
 	ProtoNone     = 59

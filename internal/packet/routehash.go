@@ -39,12 +39,11 @@ func isICMPError(frame []byte, l *Layout) bool {
 	if l.Proto != ProtoICMP && l.Proto != ProtoICMPv6 || l.L4 == 0 || l.L4+icmpLen > len(frame) {
 		return false
 	}
-	const unreachable, timeExceeded, parameterProblem, firstInformational6 = 3, 11, 12, 128
-	t := frame[l.L4]
 	if l.Proto == ProtoICMPv6 {
-		return t < firstInformational6
+		return ICMPv6(frame[l.L4:]).IsError()
 	}
-	return t == unreachable || t == timeExceeded || t == parameterProblem
+	t := frame[l.L4]
+	return t == ICMPv4Unreachable || t == ICMPv4TimeExceeded || t == ICMPv4ParamProblem
 }
 
 // hashEnds adds the hashes of a packet's source and destination, so their order does not matter.

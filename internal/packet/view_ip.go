@@ -17,12 +17,9 @@ func (b IPv4) TOS() byte            { return b[1] }
 func (b IPv4) TotalLen() int        { return int(binary.BigEndian.Uint16(b[2:4])) }
 func (b IPv4) ID() uint16           { return binary.BigEndian.Uint16(b[4:6]) }
 func (b IPv4) TTL() byte            { return b[8] }
-func (b IPv4) Protocol() uint8      { return b[9] }
 func (b IPv4) Checksum() uint16     { return binary.BigEndian.Uint16(b[10:12]) }
 func (b IPv4) Source() IP           { return IPFrom4(binary.BigEndian.Uint32(b[12:16])) }
 func (b IPv4) Destination() IP      { return IPFrom4(binary.BigEndian.Uint32(b[16:20])) }
-func (b IPv4) Payload() []byte      { return b[b.HeaderLen():b.TotalLen()] }
-func (b IPv4) SetTOS(v byte)        { b[1] = v }
 func (b IPv4) SetTotalLen(n int)    { binary.BigEndian.PutUint16(b[2:4], uint16(n)) }
 func (b IPv4) SetTTL(v byte)        { b[8] = v }
 func (b IPv4) SetProtocol(v uint8)  { b[9] = v }
@@ -56,7 +53,6 @@ func (b IPv6) NextHeader() uint8     { return b[6] }
 func (b IPv6) HopLimit() byte        { return b[7] }
 func (b IPv6) Source() IP            { return IPFrom16((*[16]byte)(b[8:24])) }
 func (b IPv6) Destination() IP       { return IPFrom16((*[16]byte)(b[24:40])) }
-func (b IPv6) Payload() []byte       { return b[IPv6Len : IPv6Len+b.PayloadLen()] }
 func (b IPv6) SetPayloadLen(n int)   { binary.BigEndian.PutUint16(b[4:6], uint16(n)) }
 func (b IPv6) SetNextHeader(v uint8) { b[6] = v }
 func (b IPv6) SetHopLimit(v byte)    { b[7] = v }
@@ -80,7 +76,5 @@ func (b SRH) NextHeader() uint8     { return b[0] }
 func (b SRH) Len() int              { return 8 + 8*int(b[1]) }
 func (b SRH) SegmentsLeft() int     { return int(b[3]) }
 func (b SRH) LastEntry() int        { return int(b[4]) }
-func (b SRH) Tag() uint16           { return binary.BigEndian.Uint16(b[6:8]) }
 func (b SRH) Segment(i int) IP      { return IPFrom16((*[16]byte)(b[8+16*i:])) }
-func (b SRH) TLVs() []byte          { return b[8+16*(b.LastEntry()+1) : b.Len()] }
 func (b SRH) SetSegmentsLeft(n int) { b[3] = byte(n) }

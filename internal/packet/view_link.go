@@ -40,8 +40,6 @@ const (
 func (b ARP) Valid() bool {
 	return len(b) >= ARPLen && binary.BigEndian.Uint64(b[0:8])>>16 == 0x0001_0800_0604
 }
-func (b ARP) Op() uint16     { return binary.BigEndian.Uint16(b[6:8]) }
-func (b ARP) SenderMAC() MAC { return MAC(b[8:14]) }
 func (b ARP) SenderIP() IP   { return IPFrom4(binary.BigEndian.Uint32(b[14:18])) }
 func (b ARP) TargetIP() IP   { return IPFrom4(binary.BigEndian.Uint32(b[24:28])) }
 func (b ARP) SetOp(v uint16) { binary.BigEndian.PutUint16(b[6:8], v) }

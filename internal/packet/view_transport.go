@@ -20,13 +20,6 @@ func (b UDP) Len() int             { return int(binary.BigEndian.Uint16(b[4:6]))
 func (b UDP) Checksum() uint16     { return binary.BigEndian.Uint16(b[6:8]) }
 func (b UDP) SetChecksum(v uint16) { binary.BigEndian.PutUint16(b[6:8], v) }
 
-// SCTP is a view of an SCTP packet, starting at its common header (RFC 9260 section 3.1).
-type SCTP []byte
-
-func (b SCTP) Valid() bool          { return len(b) >= 12 }
-func (b SCTP) Checksum() uint32     { return binary.LittleEndian.Uint32(b[8:12]) }
-func (b SCTP) SetChecksum(v uint32) { binary.LittleEndian.PutUint32(b[8:12], v) }
-
 // ICMPv4 is a view of an ICMP message, starting at its type field (RFC 792).
 type ICMPv4 []byte
 
@@ -41,23 +34,10 @@ const (
 	ICMPv4ParamProblem = 12
 )
 
-func (b ICMPv4) Valid() bool          { return len(b) >= 8 }
-func (b ICMPv4) Type() byte           { return b[0] }
-func (b ICMPv4) Code() byte           { return b[1] }
-func (b ICMPv4) Checksum() uint16     { return binary.BigEndian.Uint16(b[2:4]) }
-func (b ICMPv4) SetType(t, code byte) { b[0], b[1] = t, code }
-func (b ICMPv4) SetChecksum(v uint16) { binary.BigEndian.PutUint16(b[2:4], v) }
-func (b ICMPv4) Rest() uint32         { return binary.BigEndian.Uint32(b[4:8]) }
-func (b ICMPv4) SetRest(v uint32)     { binary.BigEndian.PutUint32(b[4:8], v) }
-
-// IsError reports whether b is an ICMP error message (RFC 1122 section 3.2.2).
-func (b ICMPv4) IsError() bool {
-	switch b[0] {
-	case ICMPv4Unreachable, 4, ICMPv4Redirect, ICMPv4TimeExceeded, ICMPv4ParamProblem:
-		return true
-	}
-	return false
-}
+func (b ICMPv4) Valid() bool  { return len(b) >= 8 }
+func (b ICMPv4) Type() byte   { return b[0] }
+func (b ICMPv4) Code() byte   { return b[1] }
+func (b ICMPv4) Rest() uint32 { return binary.BigEndian.Uint32(b[4:8]) }
 
 // ICMPv6 is a view of an ICMPv6 message, starting at its type field (RFC 4443).
 type ICMPv6 []byte
@@ -84,7 +64,6 @@ const (
 func (b ICMPv6) Valid() bool          { return len(b) >= 8 }
 func (b ICMPv6) Type() byte           { return b[0] }
 func (b ICMPv6) Code() byte           { return b[1] }
-func (b ICMPv6) Checksum() uint16     { return binary.BigEndian.Uint16(b[2:4]) }
 func (b ICMPv6) SetType(t, code byte) { b[0], b[1] = t, code }
 func (b ICMPv6) SetChecksum(v uint16) { binary.BigEndian.PutUint16(b[2:4], v) }
 func (b ICMPv6) Rest() uint32         { return binary.BigEndian.Uint32(b[4:8]) }

@@ -3,13 +3,9 @@
 package spsc
 
 import (
-	"fmt"
+	"math/bits"
 	"sync/atomic"
 )
-
-// MaxCapacity is the largest capacity of a ring. It is far below the size at which the wrapping 32-bit
-// indexes would become ambiguous.
-const MaxCapacity = 1 << 24
 
 // padding is the gap in bytes between the producer's and the consumer's fields: two cache lines, because x86
 // CPUs prefetch cache lines in pairs.
@@ -36,12 +32,10 @@ type Ring[T any] struct {
 	_ [padding]byte
 }
 
-// New returns an empty ring. The capacity must be a power of two, at most [MaxCapacity].
-func New[T any](capacity int) (*Ring[T], error) {
-	if capacity < 1 || capacity > MaxCapacity || capacity&(capacity-1) != 0 {
-		return nil, fmt.Errorf("ring capacity %d: use a power of two in 1..%d", capacity, MaxCapacity)
-	}
-	return &Ring[T]{slots: make([]T, capacity), mask: uint32(capacity - 1)}, nil
+// New returns an empty ring. It rounds the capacity, which must be below 2^31, up to a power of two.
+func New[T any](capacity int) *Ring[T] {
+	size := 1 << bits.Len(uint(max(capacity, 1)-1))
+	return &Ring[T]{slots: make([]T, size), mask: uint32(size - 1)}
 }
 
 // Cap returns the number of elements that the ring holds when it is full.

@@ -11,15 +11,6 @@ import (
 	"picot.dev/picot/internal/lab/testnet"
 )
 
-func mustNew(t testing.TB, capacity int) *Ring[uint64] {
-	t.Helper()
-	r, err := New[uint64](capacity)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return r
-}
-
 // startAt moves an empty ring's free-running indexes, to reach their wrap.
 func startAt(r *Ring[uint64], index uint32) {
 	r.nextTail, r.seenHead, r.nextHead, r.seenTail = index, index, index, index
@@ -27,21 +18,16 @@ func startAt(r *Ring[uint64], index uint32) {
 	r.tail.Store(index)
 }
 
-func TestCapacityIsAPowerOfTwo(t *testing.T) {
-	for capacity, ok := range map[int]bool{
-		-1: false, 0: false, 1: true, 2: true, 3: false, 1000: false, 1024: true,
-		MaxCapacity: true, 2 * MaxCapacity: false,
-	} {
-		if r, err := New[byte](capacity); (err == nil) != ok {
-			t.Errorf("New(%d): %v", capacity, err)
-		} else if ok && r.Cap() != capacity {
-			t.Errorf("New(%d).Cap() = %d", capacity, r.Cap())
+func TestCapacityIsRoundedUpToAPowerOfTwo(t *testing.T) {
+	for capacity, want := range map[int]int{-1: 1, 0: 1, 1: 1, 2: 2, 3: 4, 1000: 1024, 1024: 1024, 1025: 2048} {
+		if got := New[byte](capacity).Cap(); got != want {
+			t.Errorf("New(%d).Cap() = %d, want %d", capacity, got, want)
 		}
 	}
 }
 
 func TestFullAndEmpty(t *testing.T) {
-	r := mustNew(t, 4)
+	r := New[uint64](4)
 	if _, ok := r.Pop(); ok || r.Len() != 0 || r.Free() != 4 {
 		t.Fatal("a new ring is not empty")
 	}
@@ -68,7 +54,7 @@ func TestFullAndEmpty(t *testing.T) {
 func TestAgainstModel(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for _, capacity := range []int{1, 2, 8, 64} {
-		r := mustNew(t, capacity)
+		r := New[uint64](capacity)
 		startAt(r, ^uint32(0)-500)
 		var model []uint64
 		next := uint64(0)
@@ -122,10 +108,7 @@ func TestHostileInterleaving(t *testing.T) {
 	type element struct{ seq, check uint64 }
 	total := testnet.Size[uint64](20_000, 200_000)
 	for _, capacity := range []int{1, 2, 16, 256} {
-		r, err := New[element](capacity)
-		if err != nil {
-			t.Fatal(err)
-		}
+		r := New[element](capacity)
 		start := ^uint32(0) - uint32(total/2)
 		r.nextTail, r.seenHead, r.nextHead, r.seenTail = start, start, start, start
 		r.head.Store(start)
@@ -186,7 +169,7 @@ func TestHostileInterleaving(t *testing.T) {
 }
 
 func TestNoAllocs(t *testing.T) {
-	r := mustNew(t, 64)
+	r := New[uint64](64)
 	batch := make([]uint64, 32)
 	if n := testing.AllocsPerRun(1000, func() {
 		r.Push(1)
@@ -199,7 +182,7 @@ func TestNoAllocs(t *testing.T) {
 }
 
 func BenchmarkPushPop(b *testing.B) {
-	r := mustNew(b, 1024)
+	r := New[uint64](1024)
 	b.ReportAllocs()
 	for b.Loop() {
 		r.Push(1)
@@ -208,7 +191,7 @@ func BenchmarkPushPop(b *testing.B) {
 }
 
 func BenchmarkBatch32(b *testing.B) {
-	r := mustNew(b, 1024)
+	r := New[uint64](1024)
 	batch := make([]uint64, 32)
 	b.ReportAllocs()
 	for b.Loop() {

@@ -88,7 +88,7 @@ func (l *Learner) probe(e Workers, p learning.Probe) {
 
 // prober returns the sender of a probe to a workload.
 func prober(gateway *model.Gateway, p learning.Probe) arpnd.Prober {
-	from := arpnd.Prober{MAC: cmp.Or(gateway.MAC, arpnd.ProbeMAC()), Tags: p.Tags}
+	from := arpnd.Prober{MAC: cmp.Or(gateway.MAC, model.ReservedMAC()), Tags: p.Tags}
 	for _, g := range gateway.Addresses {
 		if g.Is4() == p.IP.Is4() {
 			from.IP = packet.IPFromAddr(g)

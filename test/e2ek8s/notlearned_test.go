@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/arpnd"
 	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
 )
 
 // TestWhatIsNotLearned: addresses out of the network's prefixes, probes, DAD,
@@ -60,7 +60,7 @@ func TestWhatIsNotLearned(t *testing.T) {
 		}
 	}
 	// A silent host is probed; its wire gives every probe back.
-	probe := arpnd.ProbeMAC()
+	probe := model.ReservedMAC()
 	reflected := make(chan struct{}, 100)
 	l.w1.onFrame(func(b []byte) {
 		if len(b) > 14 && bytes.Equal(b[6:12], probe[:]) {
