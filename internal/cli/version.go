@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"runtime"
 	"runtime/debug"
+
+	"picot.dev/picot/internal/release"
 )
 
 // Version describes the build of a binary and the platform that it runs on.
 type Version struct {
-	Version string `json:"version"`         // the Go module's version: a tag, a pseudo-version or "(devel)"
+	Version string `json:"version"`         // the release, a pseudo-version or "(devel)"
 	Commit  string `json:"commit"`          // the git commit of the source; empty if the binary was built without git
 	Dirty   bool   `json:"dirty"`           // true if the binary was built from source with uncommitted changes
 	Go      string `json:"go"`              // the Go version that built the binary
@@ -20,9 +22,8 @@ type Version struct {
 
 // ReadVersion returns the Version of the running binary. It leaves the Kernel field empty.
 func ReadVersion() Version {
-	v := Version{Version: "(devel)", Go: runtime.Version(), Arch: runtime.GOOS + "/" + runtime.GOARCH}
+	v := Version{Version: release.Version(), Go: runtime.Version(), Arch: runtime.GOOS + "/" + runtime.GOARCH}
 	if info, ok := debug.ReadBuildInfo(); ok {
-		v.Version = info.Main.Version
 		for _, s := range info.Settings {
 			switch s.Key {
 			case "vcs.revision":

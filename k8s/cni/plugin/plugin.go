@@ -13,20 +13,15 @@
 package plugin
 
 import (
-	"runtime/debug"
-
 	"github.com/containernetworking/cni/pkg/skel"
 	"github.com/containernetworking/cni/pkg/version"
 
+	"picot.dev/picot/internal/release"
 	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
 // Main runs the CNI command that the environment names. It exits the process on an error.
 func Main() {
-	about := "CNI plugin picot"
-	if info, ok := debug.ReadBuildInfo(); ok {
-		about += " " + info.Main.Version
-	}
 	skel.PluginMainFuncs(skel.CNIFuncs{Add: add, Del: del, Check: check, GC: gc, Status: status},
-		version.PluginSupports(cniapi.Versions()...), about)
+		version.PluginSupports(cniapi.Versions()...), "CNI plugin picot "+release.Version())
 }
