@@ -3155,9 +3155,9 @@ spec:
       - customresourcedefinitions
   validations:
   - expression: "false"
-    message: to finish uninstalling picot, run "kubectl apply -k deploy/uninstall"
-      (docs/install.md). Until then the nodes keep picot's files, and this CRD stays
-      if pods still have endpoints
+    message: to finish uninstalling picot, run "kubectl apply -f uninstall.yaml" (docs/install.md).
+      Until then the nodes keep picot's files, and this CRD stays if pods still have
+      endpoints
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

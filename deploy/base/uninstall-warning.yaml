@@ -16,7 +16,7 @@ spec:
   validations:
   - expression: "false"
     message: >-
-      to finish uninstalling picot, run "kubectl apply -k deploy/uninstall" (docs/install.md).
+      to finish uninstalling picot, run "kubectl apply -f uninstall.yaml" (docs/install.md).
       Until then the nodes keep picot's files, and this CRD stays if pods still have endpoints
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -35,7 +35,7 @@ func TestPlainPodsNeverDependOnPicot(t *testing.T) {
 	plainPod("hung")
 	_ = syscall.Kill(agent, syscall.SIGCONT) // the liveness probe may have ended it
 
-	if out := c.run(t, "kubectl delete -k deploy/overlays/plain --wait=false"); !strings.Contains(out, "kubectl apply -k deploy/uninstall") {
+	if out := c.run(t, "kubectl delete -k deploy/overlays/plain --wait=false"); !strings.Contains(out, "kubectl apply -f uninstall.yaml") {
 		t.Errorf("the deletion does not name the next step:\n%s", out)
 	}
 	c.run(t, "kubectl wait --for=delete namespace/picot-system --timeout=3m")

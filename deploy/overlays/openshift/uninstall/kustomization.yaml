@@ -1,4 +1,4 @@
-# On OpenShift, apply this instead of deploy/uninstall.
+# On OpenShift, apply this instead of uninstall.yaml.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
