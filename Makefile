@@ -6,16 +6,30 @@ export GO
 NFPM = $(GO) run -modfile=scripts/tools/packages.mod github.com/goreleaser/nfpm/v2/cmd/nfpm
 HELM ?= $(GO) run -modfile=scripts/tools/packages.mod helm.sh/helm/v4/cmd/helm
 LINT ?= $(GO) run -modfile=scripts/tools/go.mod github.com/golangci/golangci-lint/v2/cmd/golangci-lint
+SBOM ?= $(GO) run github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0
+ACTIONLINT ?= $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 
-.PHONY: build build-release build-amd64 build-arm64 image packages man chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos planted simulate soak fuzz demo demo-k8s lint generate check-generated check-reproducible check-vulnerabilities sbom bench bench-check bench-gateway bench-k8s cover clean apiserver ovn
-.PHONY: kubernetes downloads test-cluster-short test-srv6 check-format
+# The settings of a release (CONTRIBUTING.md). Without a VERSION the image has the tag dev.
+VERSION =
+IMAGE = picot.dev/picot
+SOURCE_URL = https://picot.dev/picot
+ARCHS = amd64 arm64
+PLUGIN_PLATFORMS = $(ARCHS:%=linux-%) darwin-amd64 darwin-arm64 windows-amd64
+BIN = bin
+TAG = $(if $(VERSION),v$(VERSION),dev)
+# Archives, packages and man pages carry the time of the commit, so that a second build gives the same bytes.
+EPOCH = $(or $(shell git log -1 --format=%ct 2>/dev/null),0)
+
+.PHONY: build build-release build-amd64 build-arm64 image packages man chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos planted simulate soak fuzz demo demo-k8s lint generate check-generated check-reproducible check-vulnerabilities bench bench-check bench-gateway bench-k8s cover clean apiserver ovn
+.PHONY: kubernetes downloads test-cluster-short test-srv6 check-format check-workflows release test-release manifests plugins
 
 build:
 	scripts/go-build -o bin/ ./cmd/...
 
 # For releases and benchmarks: static binaries, the same bytes from every directory (make check-reproducible),
 # optimised by the data path's profile. The first such build compiles all dependencies again.
-BUILD = CGO_ENABLED=0 scripts/go-build -trimpath -buildvcs=auto -pgo=cmd/picot/hot.pgo
+BUILD = CGO_ENABLED=0 scripts/go-build -trimpath -buildvcs=auto -pgo=cmd/picot/hot.pgo -gcflags=all=-dwarf=false \
+	-ldflags='-w -X picot.dev/picot/internal/release.version=$(VERSION:%=v%)'
 build-release:
 	$(BUILD) -o bin/ ./cmd/...
 
@@ -44,50 +58,82 @@ downloads:
 	@test/lab/vm/kernel 6.12 >/dev/null
 	@$(MAKE) -s ovn
 
+# Everything for a release page, in bin/release. The targets that follow make its parts.
+release:
+	@VERSION='$(VERSION)' IMAGE='$(IMAGE)' SOURCE_URL='$(SOURCE_URL)' ARCHS='$(ARCHS)' \
+		PLUGIN_PLATFORMS='$(PLUGIN_PLATFORMS)' BIN='$(BIN)' SBOM='$(SBOM)' scripts/release
+
+# Tests the files that make release wrote: installs the packages, and picot on a real cluster.
+test-release: export PICOT_RELEASE ?= $(abspath $(BIN))/release
+test-release: needs-test-rest needs-cluster needs-test-cluster kubernetes
+	PICOT_LONG=1 PICOT_TEST_CLUSTER=1 $(GO) test ./test/packages ./test/e2ecluster -p 1 -count=1 -v -timeout 30m -run '^Test(Packages|Release)$$'
+
 # What nodes run, for their architectures: bin/amd64, bin/arm64.
-ARCHS ?= amd64 arm64
-BIN ?= bin
 build-amd64 build-arm64: build-%:
-	mkdir -p $(BIN)/$*
+	rm -rf $(BIN)/$*
 	GOARCH=$* $(BUILD) -o $(BIN)/$*/ ./cmd/picot ./cmd/picot-cni
 
 # A container image for all of them, as an archive: bin/picot-image.tar. With OFCTL=/usr/bin/ovs-ofctl it
 # also has this program, which the OVN gateway needs (docs/gateway.md).
-IMAGE ?= picot.dev/picot:dev
+LABELS = version=$(TAG) source=$(SOURCE_URL) licenses=Apache-2.0
 image: needs-image $(ARCHS:%=build-%)
-	$(if $(OFCTL),scripts/add-program $(OFCTL) $(BIN)/$(ARCHS))
-	scripts/pack-image $(BIN)/picot-image.tar $(IMAGE) $(foreach arch,$(ARCHS),$(arch)=$(BIN)/$(arch)) --entrypoint '["/picot"]' --env PATH=/
+ifdef OFCTL
+	$(if $(filter-out $(shell $(GO) env GOHOSTARCH),$(ARCHS)),$(error OFCTL runs only on this machine's architecture: add ARCHS=$(shell $(GO) env GOHOSTARCH)))
+	scripts/add-program $(OFCTL) $(BIN)/$(ARCHS)
+endif
+	scripts/pack-image $(BIN)/picot-image.tar $(IMAGE):$(TAG) $(foreach arch,$(ARCHS),$(arch)=$(BIN)/$(arch)) \
+		--entrypoint '["/picot"]' --env PATH=/ $(LABELS:%=--label org.opencontainers.image.%)
+
+# bin/install.yaml, bin/uninstall.yaml, and bin/manifests.tar.gz with deploy and examples. They all name that image.
+TAR = tar --sort=name --mtime=@$(EPOCH) --owner=0 --group=0 --numeric-owner --mode=go=rX -cz
+manifests:
+	rm -rf $(BIN)/manifests
+	mkdir -p $(BIN)/manifests
+	cp -r deploy examples $(BIN)/manifests
+	rm -r $(BIN)/manifests/deploy/chart $(BIN)/manifests/deploy/packages
+	find $(BIN)/manifests -name '*.yaml' -exec sed -i 's|picot.dev/picot:dev|$(IMAGE):$(TAG)|' {} +
+	cp $(BIN)/manifests/deploy/install.yaml $(BIN)/manifests/deploy/uninstall/uninstall.yaml $(BIN)
+	$(TAR) -f $(BIN)/manifests.tar.gz -C $(BIN)/manifests deploy examples
+
+# The Helm chart, from the same manifests: bin/picot-VERSION.tgz.
+chart: manifests
+	rm -rf $(BIN)/chart
+	cp -r deploy/chart $(BIN)
+	cp $(BIN)/install.yaml deploy/monitoring/podmonitor.yaml deploy/monitoring/rules.yaml $(BIN)/chart
+	sed -i 's|repository: picot.dev/picot|repository: $(IMAGE)|; s|tag: dev|tag: $(TAG)|' $(BIN)/chart/values.yaml
+	find $(BIN)/chart -exec touch -d @$(EPOCH) {} +
+	$(HELM) package $(BIN)/chart -d $(BIN) --version $(or $(VERSION),0.0.0) --app-version $(TAG)
 
 # Packages for Debian and Red Hat, bin/picot_*.deb and bin/picot-*.rpm, with a systemd unit and man pages.
-VERSION ?= 0.0.0
 packages: man $(ARCHS:%=build-%)
 	for arch in $(ARCHS); do for format in deb rpm; do \
-		ARCH=$$arch BIN=$(BIN) VERSION=$(VERSION) $(NFPM) package -f deploy/packages/nfpm.yaml -p $$format -t $(BIN) || exit; \
+		ARCH=$$arch BIN=$(BIN) VERSION=$(or $(VERSION),0.0.0) SOURCE_DATE_EPOCH=$(EPOCH) \
+			$(NFPM) package -f deploy/packages/nfpm.yaml -p $$format -t $(BIN) || exit; \
 	done; done
 
 # The man pages of picot, in bin/man.
 man:
 	rm -rf $(BIN)/man
 	mkdir -p $(BIN)/man
-	$(GO) test ./cmd/picot -run TestManPages -man $(abspath $(BIN))/man
+	SOURCE_DATE_EPOCH=$(EPOCH) $(GO) test -vet=off ./cmd/picot -run TestManPages -man $(abspath $(BIN))/man
 	gzip -9n $(BIN)/man/*.1
 
-# The Helm chart, from the same manifests as deploy/install.yaml: bin/picot-VERSION.tgz.
-chart:
-	rm -rf $(BIN)/chart
-	mkdir -p $(BIN)
-	cp -r deploy/chart $(BIN)
-	cp deploy/install.yaml deploy/monitoring/podmonitor.yaml deploy/monitoring/rules.yaml $(BIN)/chart
-	$(HELM) package $(BIN)/chart -d $(BIN) --version $(VERSION)
+# The kubectl plugin with the licence: bin/kubectl-picot-OS-ARCH.tar.gz.
+plugins: $(PLUGIN_PLATFORMS:%=kubectl-picot-%)
+kubectl-picot-%:
+	GOOS=$(word 1,$(subst -, ,$*)) GOARCH=$(word 2,$(subst -, ,$*)) $(BUILD) -o $(BIN)/$@/ ./cmd/kubectl-picot
+	cp LICENSE $(BIN)/$@
+	cd $(BIN)/$@ && $(TAR) -f ../$@.tar.gz LICENSE kubectl-picot*
 
 # A Kubernetes cluster of two nodes on this machine, with picot installed as docs/install.md describes it
 # (test/lab/cluster).
 KUBECTL = /tmp/picot-cluster-$${PICOT_CLUSTER:-picot}/bin/kubectl
 cluster: needs-cluster
-	$(MAKE) image ARCHS=$$($(GO) env GOARCH) BUILD='CGO_ENABLED=0 scripts/go-build'
+	$(MAKE) image manifests ARCHS=$$($(GO) env GOARCH) BUILD='CGO_ENABLED=0 scripts/go-build'
 	test/lab/cluster/cluster up $(UNDERLAY)
+	CGO_ENABLED=0 scripts/go-build -o $(dir $(KUBECTL)) ./cmd/kubectl-picot
 	test/lab/cluster/cluster load bin/picot-image.tar
-	$(KUBECTL) apply -f deploy/install.yaml
+	$(KUBECTL) apply -f bin/install.yaml
 	$(KUBECTL) -n picot-system rollout status daemonset/picot-agent --timeout=5m
 
 cluster-down:
@@ -181,8 +227,9 @@ PROGRAMS = bin/picot bin/picot-cni bin/kubectl-picot
 check-vulnerabilities: build-release
 	scripts/check-vulnerabilities $(PROGRAMS)
 
-sbom: build-release
-	for p in $(PROGRAMS); do $(GO) run github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0 bin -json -std -output $$p.cdx.json $$p || exit; done
+# actionlint also runs shellcheck, if that is installed.
+check-workflows:
+	$(ACTIONLINT) .github/workflows/*.yaml
 
 bench: needs-bench build-release
 	bin/picot-bench

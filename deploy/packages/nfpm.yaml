@@ -21,6 +21,8 @@ contents:
 - {dst: /usr/lib/picot, type: dir}
 - {dst: /usr/share/doc/picot, type: dir}
 - {src: LICENSE, dst: /usr/share/doc/picot/copyright}
+rpm:
+  buildhost: picot.dev # instead of the name of the machine that builds it
 scripts:
   postinstall: deploy/packages/postinstall
   preremove: deploy/packages/preremove

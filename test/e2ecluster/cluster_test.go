@@ -26,7 +26,7 @@ type cluster struct {
 	running bool
 	// loaded is true while the shared cluster runs and has the images.
 	loaded bool
-	// files is a directory with kubectl-picot, the images, and a copy of deploy, which the guide's commands may change.
+	// files is a directory with kubectl-picot, the images, and the manifests as a release has them.
 	files string
 }
 
@@ -99,7 +99,7 @@ func prepare(t *testing.T) *cluster {
 		if lab.running = lab.name != ""; !lab.running {
 			lab.name = fmt.Sprintf("test%d", os.Getpid())
 		}
-		lab.run(t, "cp -r deploy "+files)
+		lab.run(t, "make -s manifests BIN="+files+"; tar -xf "+files+"/manifests.tar.gz -C "+files)
 		lab.run(t, "go build -o "+files+"/ ./cmd/kubectl-picot")
 		lab.buildImage(t)
 	}

@@ -31,7 +31,8 @@ func TestInstallationGuide(t *testing.T) {
 	c.pingAllPairs(t, pods)
 
 	c.pingDuring(t, pods, func() {
-		c.run(t, "printf 'images:\\n- {name: picot.dev/picot, newTag: "+nextTag+"}\\n' >>"+c.files+"/deploy/base/kustomization.yaml")
+		c.run(t, "make -s manifests TAG="+nextTag+" BIN="+c.files)
+		defer c.run(t, "make -s manifests BIN="+c.files)
 		g.follow(t, c, "Upgrade and roll back")
 		c.upgradeToBroken(t)
 	})

@@ -19,9 +19,7 @@ func TestInstallBreakUninstall(t *testing.T) {
 	defer c.keepStartingPlainPods(t)()
 	uninstall := readGuide(t).commands["Uninstall"]
 	cleanUp := uninstall[len(uninstall)-1]
-	// HELM names another helm than that of scripts/tools. It must run in the network of the API server.
-	helm := fmt.Sprintf("nsenter --net --target $(cat %[1]s/control/pid) env KUBECONFIG=%[1]s/control/admin.kubeconfig %[2]s ", c.dir(),
-		strings.TrimSpace(c.run(t, "echo ${HELM:-$(go tool -n -modfile=scripts/tools/packages.mod helm)}")))
+	helm := c.helm(t)
 	c.run(t, "make -s chart BIN="+c.files)
 
 	const apply = "kubectl apply -k deploy/overlays/plain"
@@ -48,18 +46,32 @@ func TestInstallBreakUninstall(t *testing.T) {
 			c.run(t, "cd "+c.files+"\n"+way.uninstall)
 
 			c.run(t, "kubectl delete namespace peers --timeout=5m")
-			c.await(t, "! kubectl get crds,namespaces,clusterroles,validatingadmissionpolicies -o name | grep picot")
-			for _, node := range nodes {
-				// The kernel frees a deleted pod's network namespace, and with it the pod's veths, some time later.
-				c.await(t, "! test/lab/cluster/cluster exec "+node+" ip link | grep picot")
-				left := c.on(t, node, "ls -d /run/picot /var/lib/picot /sys/fs/bpf/* /opt/cni/bin/* /etc/cni/net.d/* 2>/dev/null; ip -d link; nft list tables")
-				if strings.Contains(left, "picot") || strings.Contains(left, "prog/xdp") {
-					t.Errorf("%s has files, devices, programs or nftables tables of picot:\n%s", node, left)
-				}
-			}
+			c.checkUninstalled(t)
 		})
 		if !passed {
 			return
+		}
+	}
+}
+
+// helm returns the start of a helm command, which runs in the network of the API server. HELM names another helm than
+// that of scripts/tools.
+func (c *cluster) helm(t *testing.T) string {
+	t.Helper()
+	return fmt.Sprintf("nsenter --net --target $(cat %[1]s/control/pid) env KUBECONFIG=%[1]s/control/admin.kubeconfig %[2]s ", c.dir(),
+		strings.TrimSpace(c.run(t, "echo ${HELM:-$(go tool -n -modfile=scripts/tools/packages.mod helm)}")))
+}
+
+// checkUninstalled fails the test if anything of picot stays in the API server or on a node.
+func (c *cluster) checkUninstalled(t *testing.T) {
+	t.Helper()
+	c.await(t, "! kubectl get crds,namespaces,clusterroles,validatingadmissionpolicies -o name | grep picot")
+	for _, node := range nodes {
+		// The kernel frees a deleted pod's network namespace, and with it the pod's veths, some time later.
+		c.await(t, "! test/lab/cluster/cluster exec "+node+" ip link | grep picot")
+		left := c.on(t, node, "ls -d /run/picot /var/lib/picot /sys/fs/bpf/* /opt/cni/bin/* /etc/cni/net.d/* 2>/dev/null; ip -d link; nft list tables")
+		if strings.Contains(left, "picot") || strings.Contains(left, "prog/xdp") {
+			t.Errorf("%s has files, devices, programs or nftables tables of picot:\n%s", node, left)
 		}
 	}
 }

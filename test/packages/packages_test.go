@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package packages tests what `make packages` and `make chart` make, and the programs for other processors.
+// Package packages tests the parts of a release that need no cluster.
 package packages
 
 import (
 	"encoding/json"
+	"os"
 	"os/exec"
 	"runtime"
 	"strings"
@@ -34,10 +35,17 @@ func run(t *testing.T, bin, script string) string {
 }
 
 // The packages install an agent that systemd can start, and removing them leaves nothing. They are installed in a copy
-// of this machine's files that only the test sees.
+// of this machine's files that only the test sees. PICOT_RELEASE names a release whose packages are tested.
 func TestPackages(t *testing.T) {
+	if !testnet.Long() {
+		t.Skip("it compiles nfpm, which takes minutes: set PICOT_LONG=1, or run make test-release")
+	}
 	bin := t.TempDir()
-	run(t, bin, `make packages ARCHS=$ARCH`)
+	if os.Getenv("PICOT_RELEASE") != "" {
+		run(t, bin, `cp "$PICOT_RELEASE"/*_$ARCH.deb "$PICOT_RELEASE"/*.$(uname -m).rpm $BIN`)
+	} else {
+		run(t, bin, `make packages ARCHS=$ARCH`)
+	}
 	for format, do := range map[string]struct{ list, install, remove string }{
 		"deb": {"dpkg -c", "dpkg -i", "dpkg --purge"},
 		"rpm": {"rpm -qlp", "rpm -i --nodeps", "rpm -e"},
@@ -68,12 +76,8 @@ func TestPackages(t *testing.T) {
 	}
 }
 
-const (
-	// kustomize defines a shell function of that name.
-	kustomize = `kustomize() { go run sigs.k8s.io/kustomize/kustomize/v5@v5.8.1 "$@"; }; `
-	// withMetrics prints the install file with the flag that deploy/monitoring adds.
-	withMetrics = `sed 's/^        - --node-name=.*/&\n        - --metrics-addr=:9415/' deploy/install.yaml`
-)
+// withMetrics prints the install file with the flag that deploy/monitoring adds.
+const withMetrics = `sed 's/^        - --node-name=.*/&\n        - --metrics-addr=:9415/' deploy/install.yaml`
 
 // The overlay of a distribution and its cleanup use that distribution's CNI directories. On OpenShift both may use the
 // SecurityContextConstraints that their pods need.
@@ -83,7 +87,7 @@ func TestOverlaysOfDistributions(t *testing.T) {
 		"openshift": {"path: /var/lib/cni/bin", "path: /etc/kubernetes/cni/net.d", "securitycontextconstraints", "type: spc_t"},
 	} {
 		for _, dir := range []string{overlay, overlay + "/uninstall"} {
-			manifest := run(t, "", kustomize+"kustomize build deploy/overlays/"+dir)
+			manifest := run(t, "", "scripts/kustomize build deploy/overlays/"+dir)
 			for _, want := range append(wanted, "pod-security.kubernetes.io/enforce: privileged") {
 				if !strings.Contains(manifest, want) {
 					t.Errorf("deploy/overlays/%s lacks %q", dir, want)
@@ -100,9 +104,9 @@ func TestChart(t *testing.T) {
 	const k3s = "/var/lib/rancher/k3s/"
 	for _, c := range []struct{ values, want string }{
 		{"", "cat deploy/install.yaml"},
-		{"--set cni.multus=true", "kustomize build deploy/overlays/multus"},
-		{"--set dedicated.enabled=true", "kustomize build deploy/overlays/dedicated"},
-		{"--set cni.binDir=" + k3s + "data/cni,cni.confDir=" + k3s + "agent/etc/cni/net.d", "kustomize build deploy/overlays/k3s"},
+		{"--set cni.multus=true", "scripts/kustomize build deploy/overlays/multus"},
+		{"--set dedicated.enabled=true", "scripts/kustomize build deploy/overlays/dedicated"},
+		{"--set cni.binDir=" + k3s + "data/cni,cni.confDir=" + k3s + "agent/etc/cni/net.d", "scripts/kustomize build deploy/overlays/k3s"},
 		{"--set settings.workers=2", `sed 's/log-level: info/&\n    workers: 2/' deploy/install.yaml`},
 		{"--set image.repository=example.com/p,image.tag=1,image.pullPolicy=Always",
 			`sed -E 's|^( *)image: .*|\1image: example.com/p:1\n\1imagePullPolicy: Always|' deploy/install.yaml`},
@@ -116,7 +120,7 @@ func TestChart(t *testing.T) {
 			for file in podmonitor rules; do echo ---; sed 's/^metadata: {/&labels: {release: p}, /' deploy/monitoring/$file.yaml; done`},
 	} {
 		got := objects(t, run(t, bin, "helm template picot $BIN/picot-*.tgz "+c.values))
-		want := objects(t, run(t, bin, kustomize+c.want))
+		want := objects(t, run(t, bin, c.want))
 		for name, object := range want {
 			if got[name] != object {
 				t.Errorf("with %q %s is\n%s\nwant\n%s", c.values, name, got[name], object)
@@ -124,6 +128,41 @@ func TestChart(t *testing.T) {
 		}
 		if len(got) != len(want) {
 			t.Errorf("with %q the chart has %d objects, want %d", c.values, len(got), len(want))
+		}
+	}
+}
+
+// No manifest of a release names another image of picot than the release's, and the chart has the release's version.
+func TestManifestsNameTheReleasedImage(t *testing.T) {
+	bin := t.TempDir()
+	run(t, bin, "make chart VERSION=1.2.3 IMAGE=registry.example.com:5000/p")
+	for _, script := range []string{
+		"cat $BIN/install.yaml", "cat $BIN/uninstall.yaml", "helm template picot $BIN/picot-1.2.3.tgz",
+		"tar -xOf $BIN/manifests.tar.gz deploy", "tar -xOf $BIN/manifests.tar.gz examples",
+	} {
+		out := run(t, bin, script)
+		if !strings.Contains(out, "image: registry.example.com:5000/p:v1.2.3\n") || strings.Contains(out, "image: picot.dev/") {
+			t.Errorf("%s: want only the release's image, got\n%s", script, run(t, bin, script+" | grep image:"))
+		}
+	}
+	if out := run(t, bin, "helm show chart $BIN/picot-1.2.3.tgz"); !strings.Contains(out, "appVersion: v1.2.3\n") {
+		t.Errorf("want the appVersion v1.2.3:\n%s", out)
+	}
+}
+
+// A wrong setting of make release gets one error, before anything is built.
+func TestReleaseRefusesWrongSettings(t *testing.T) {
+	for settings, want := range map[string]string{
+		"":                     `invalid VERSION ""`,
+		"VERSION=v0.1.0":       `invalid VERSION "v0.1.0"`,
+		"VERSION=0.1":          `invalid VERSION "0.1"`,
+		"VERSION=99.0.0":       `CHANGELOG.md has no heading "## 99.0.0"`,
+		"VERSION=0.1.0 IMAGE=": `invalid IMAGE ""`,
+		"VERSION=0.1.0-rc.1 IMAGE=registry.example.com/picot:v1": `invalid IMAGE "registry.example.com/picot:v1"`,
+	} {
+		out := run(t, t.TempDir(), "! make release "+settings+" 2>&1")
+		if !strings.HasPrefix(out, "release: "+want) || strings.Count(out, "\n") != 2 { // make adds a line
+			t.Errorf("make release %s: want only %q, got\n%s", settings, want, out)
 		}
 	}
 }

@@ -26,4 +26,4 @@
 package v1alpha1
 
 //go:generate go run sigs.k8s.io/controller-tools/cmd/controller-gen@v0.23.0 object crd paths=. output:object:dir=. output:crd:dir=../../../deploy/crd
-//go:generate go run sigs.k8s.io/kustomize/kustomize/v5@v5.8.1 build ../../../deploy/overlays/plain -o ../../../deploy/install.yaml
+//go:generate ../../../scripts/kustomize build ../../../deploy/overlays/plain -o ../../../deploy/install.yaml
