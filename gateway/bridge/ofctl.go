@@ -59,7 +59,7 @@ func (d *Driver) ofctlError(ctx context.Context, err error, msg string) error {
 		return fmt.Errorf("bridge %s: %w: no answer in time: %w", d.opt.Bridge, ErrUnreachable, context.Cause(ctx))
 	}
 	if errors.Is(err, exec.ErrNotFound) {
-		return fmt.Errorf("bridge %s: install openvswitch-switch: %w", d.opt.Bridge, err)
+		return fmt.Errorf("bridge %s: install openvswitch-switch, or use an image that has ovs-ofctl (docs/gateway.md): %w", d.opt.Bridge, err)
 	}
 	msg = strings.Join(strings.Fields(msg), " ")
 	if strings.Contains(msg, "version negotiation failed") {
