@@ -72,12 +72,14 @@ func TestPodDeviceDeletedUnderTraffic(t *testing.T) {
 	s.holdsNoMore(s.n1, before)
 }
 
-// The same of an uplink. Its address is the network manager's affair, the routes
-// to the locators are the agent's.
+// An uplink that is deleted under traffic leaves nothing behind either. Its successor has another MAC, and works
+// as soon as it has the node's address: the agent adds the routes, and accepts frames to the old MAC.
 func TestUplinkDeletedUnderTraffic(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	s.reachAll()
+	// After about half a minute node2's kernel would give up the old MAC, and frames are lost until it has the new one.
+	s.ip(s.n2.Netns(), fmt.Sprintf("neigh change %s dev %s nud permanent", s.n1.Address, lab.UplinkDevice))
 	before := s.held(s.n1)
 	stop := s.everywhere()
 	for range 2 {
