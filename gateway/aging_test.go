@@ -3,6 +3,7 @@
 package gateway
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"picot.dev/picot/gateway/flows"
+	"picot.dev/picot/gateway/topology"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/test/lab/ovn"
 )
@@ -59,6 +61,51 @@ func TestCopiesOfARowThatVanishedUnseenAreDeleted(t *testing.T) {
 	r.do(err, r.Learn("", "172.18.0.1", macA, time.Now()))
 	r.start(nodes())
 	r.has("deleted", r.Dynamic, map[string]string{"default 172.18.0.1": macA, "a 172.18.0.1": macA})
+}
+
+// A query that is not by UUID scans the whole table. With one such query per follower, a start on a large bridge
+// keeps the southbound server busy for minutes.
+func TestStartNeedsFewTableScansAndRestNone(t *testing.T) {
+	t.Parallel()
+	const followers = 20
+	r := newRig(t, func(c *Config) { c.Audit = time.Hour })
+	r.base(numbers(followers, "net")...)
+	want := map[string]string{}
+	learn := func(ip string) {
+		r.do(r.Learn("", ip, macA, time.Now()))
+		for _, network := range append(numbers(followers, "net"), "default") {
+			want[network+" "+ip] = macA
+		}
+	}
+	// start fails if the controller needs more than the given transactions, plus one for the audit.
+	start := func(what string, most uint64) {
+		t.Helper()
+		r.start(nodes())
+		testnet.Eventually(t, 0, "the first run", func() error {
+			if !r.c.mirror.last.Load().covers(topology.RouterPort("", "n1")) {
+				return errors.New("not finished")
+			}
+			return nil
+		})
+		r.has(what, r.Dynamic, want)
+		r.quiet(what)
+		if n := r.c.sb.Stats().Transactions.Load(); n > most+1 {
+			t.Errorf("%s: %d transactions, want at most %d", what, n, most+1)
+		}
+	}
+	start("empty table", 1)
+	learn("172.18.0.1")
+	learn("fd00:18::1")
+	r.has("copied", r.Dynamic, want)
+	r.stop()
+
+	// Each follower's copies are read by UUID. Then one query lists the addresses.
+	start("complete copies", followers+1)
+	r.stop()
+
+	// Each address that the source lacks costs one more scan, and at most one transaction to delete its rows.
+	r.do(r.Learn("net3", "172.18.0.8", macB, time.Now()), r.Learn("net7", "172.18.0.8", macB, time.Now()), r.Learn("net7", "fd00:18:0::9", macB, time.Now()))
+	start("rows that the source lacks", followers+1+2*2)
 }
 
 // agingLab is a lab in which only followers talk to the external hosts, and these hosts never ask for the

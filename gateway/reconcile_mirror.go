@@ -29,8 +29,9 @@ type mirrorReconciler struct {
 	// The field "next" identifies the copied MAC binding that mirrorReconciler.audit will verify next. Its
 	// three indexes select a bridge, a router and an IP address in the field "wanted".
 	next    [3]int
-	scanned map[string]bool // the followers whose rows were all read in this database session
-	timer   *time.Timer     // wakes the reconciler when the next timestamp is due
+	scanned map[string]bool   // the followers whose rows were all read in this database session, or are covered by scans
+	scans   []ovsdb.Condition // the table scans that have yet to be made
+	timer   *time.Timer       // wakes the reconciler when the next timestamp is due
 
 	last  atomic.Pointer[mirrorPass]
 	ready atomic.Bool // true once the mirror reconciler has completed its first run
@@ -76,7 +77,7 @@ func (m *mirrorReconciler) reconcile(ctx context.Context, _ bool) error {
 		return nil
 	}
 	if s.ID != m.session {
-		m.mirror.Reset()
+		m.reset()
 		m.session = s.ID
 	}
 	in := m.input(s, g, *fixed)
@@ -84,7 +85,7 @@ func (m *mirrorReconciler) reconcile(ctx context.Context, _ bool) error {
 	if err := m.load(ctx, s, in); err != nil {
 		// After a failed read, the cache of MAC_Binding rows is only partly updated. Clear the cache, so that
 		// the next run reads all rows again.
-		m.mirror.Reset()
+		m.reset()
 		return err
 	}
 	written, refused, err := m.apply(ctx, s, in)
@@ -110,6 +111,12 @@ func (m *mirrorReconciler) reconcile(ctx context.Context, _ bool) error {
 		keepMax(&c.counters.MirrorLag, &c.counters.MirrorLagMax, int64(written.Sub(began)))
 	}
 	return nil
+}
+
+// reset forgets all rows that were read from the database.
+func (m *mirrorReconciler) reset() {
+	m.mirror.Reset()
+	m.scans = nil
 }
 
 // input collects the state from which the writes are planned.

@@ -18,8 +18,8 @@ import (
 
 // picot copies MAC_Binding rows from one gateway router to the others. Its database monitor covers only the
 // original rows, so it needs queries to see the copies. It queries them by UUID, a few at a time. Any other
-// query scans the whole table and blocks the server's other clients, so it is made only once per follower and
-// database session, or after a rejected write.
+// query scans the whole table and blocks the server's other clients, so it is made only for a follower that is
+// new in the database session, or after a rejected write.
 
 // rowsPerRead is how many rows one transaction reads. It keeps the server busy for less than 1 ms.
 const rowsPerRead = 50
@@ -49,16 +49,13 @@ func (m *mirrorReconciler) load(ctx context.Context, s *db.Session, in mirror.In
 			// The cache may still list expired MAC_Binding rows for the newly learned addresses, so read
 			// those rows from the database again. A row that is not in the cache is not read; it is simply
 			// inserted later.
-			there := slices.DeleteFunc(slices.Clone(ips), func(ip netip.Addr) bool {
-				_, known := m.mirror.UUID(mirror.Key{Port: f, IP: ip})
-				return !known
-			})
+			there := slices.DeleteFunc(slices.Clone(ips), func(ip netip.Addr) bool { return m.mirror.UUID(mirror.Key{Port: f, IP: ip}) == "" })
 			if _, err := m.check(ctx, s, keysOf(f, there)); err != nil {
 				return err
 			}
 		}
 	}
-	if err := m.scan(ctx, s); err != nil {
+	if err := m.scan(ctx, s, in); err != nil {
 		return err
 	}
 	_, err := m.check(ctx, s, m.mirror.Expiring(in))
@@ -68,24 +65,63 @@ func (m *mirrorReconciler) load(ctx context.Context, s *db.Session, in mirror.In
 // scanTime is how long one run of the reconciler may spend on scans for rows that picot does not know.
 const scanTime = 100 * time.Millisecond
 
-// scan reads all rows of each follower once. It finds the rows that the source no longer has: those that the
-// follower learned before picot started, and copies whose original expired while picot was not connected. In
-// a large table the scans take many runs of the reconciler, so that new bindings need not wait for them.
-func (m *mirrorReconciler) scan(ctx context.Context, s *db.Session) error {
-	began := time.Now()
-	for _, w := range m.wanted {
-		for _, f := range w.Followers {
-			if m.scanned[f] {
-				continue
-			}
-			if time.Since(began) > scanTime {
-				m.loop.kick()
-				return nil
-			}
-			if err := m.read(ctx, s, []string{f}); err != nil {
-				return err
-			}
+// scan adds the followers' rows that are missing from the cache. The source may no longer have these rows: a
+// follower learned them before picot started, or their original expired while picot was not connected. Many
+// scans take several runs of the reconciler, so that new bindings need not wait for them.
+func (m *mirrorReconciler) scan(ctx context.Context, s *db.Session, in mirror.Input) error {
+	for _, g := range in.Groups {
+		if err := m.queueScans(ctx, s, in, g); err != nil {
+			return err
 		}
+	}
+	for began := time.Now(); len(m.scans) > 0; m.scans = m.scans[1:] {
+		if time.Since(began) > scanTime {
+			m.loop.kick()
+			return nil
+		}
+		rows, err := selected(ctx, s, selectBindings(m.scans[0]))
+		if err != nil {
+			return err
+		}
+		m.mirror.Add(rows)
+	}
+	return nil
+}
+
+// queueScans queues the scans that find all rows of a group's new followers. One scan per follower would keep
+// the server busy for minutes on a large bridge. So queueScans first lists the table's addresses, and needs
+// one scan for each address that the cache lacks at some follower. There are usually few of those.
+func (m *mirrorReconciler) queueScans(ctx context.Context, s *db.Session, in mirror.Input, g mirror.Group) error {
+	var ports []string
+	var byPort, byIP, notSource []ovsdb.Condition
+	for _, f := range g.Followers {
+		if !m.scanned[f] {
+			m.scanned[f] = true
+			ports, byPort = append(ports, f), append(byPort, db.Equal("logical_port", f))
+		}
+	}
+	if len(ports) < 2 {
+		m.scans = append(m.scans, byPort...)
+		return nil
+	}
+	for _, g := range in.Groups {
+		notSource = append(notSource, ovsdb.NewCondition("logical_port", ovsdb.ConditionNotEqual, g.Source))
+	}
+	// Without the column _uuid, the server returns each address only once (RFC 7047 section 5.2.2).
+	addresses, err := selected(ctx, s, ovsdb.Operation{Op: ovsdb.OperationSelect, Table: db.TableMACBinding, Where: notSource, Columns: []string{"ip"}})
+	if err != nil {
+		return err
+	}
+	for _, r := range addresses {
+		ip, err := netip.ParseAddr(r.IP)
+		if err == nil && slices.ContainsFunc(ports, func(p string) bool { return m.mirror.UUID(mirror.Key{Port: p, IP: ip}) == "" }) {
+			byIP = append(byIP, db.Equal("ip", r.IP))
+		}
+	}
+	if len(byIP) < len(byPort) {
+		m.scans = append(m.scans, byIP...)
+	} else {
+		m.scans = append(m.scans, byPort...)
 	}
 	return nil
 }
@@ -128,13 +164,13 @@ func (m *mirrorReconciler) check(ctx context.Context, s *db.Session, keys []mirr
 	for some := range slices.Chunk(keys, rowsPerRead) {
 		ops := make([]ovsdb.Operation, len(some))
 		for i, k := range some {
-			id, known := m.mirror.UUID(k)
-			if !known {
+			id := m.mirror.UUID(k)
+			if id == "" {
 				id = db.BindingUUID(k.Port, k.IP.String())
 			}
-			ops[i] = selectBindings(ovsdb.NewCondition("_uuid", ovsdb.ConditionEqual, ovsdb.UUID{GoUUID: id}))
+			ops[i] = selectBindings(db.ByUUID(id))
 		}
-		rows, err := selected(ctx, s, ops)
+		rows, err := selected(ctx, s, ops...)
 		if err != nil {
 			return false, err
 		}
@@ -194,7 +230,7 @@ func selectBindings(where ...ovsdb.Condition) ovsdb.Operation {
 		Columns: []string{"_uuid", "logical_port", "ip", "mac", "timestamp", "datapath"}}
 }
 
-func selected(ctx context.Context, s *db.Session, ops []ovsdb.Operation) ([]mirror.Row, error) {
+func selected(ctx context.Context, s *db.Session, ops ...ovsdb.Operation) ([]mirror.Row, error) {
 	res, err := s.Transact(ctx, ops...)
 	if err != nil {
 		return nil, fmt.Errorf("read MAC_Binding: %w", err)
@@ -220,7 +256,7 @@ func (m *mirrorReconciler) reread(ctx context.Context, s *db.Session, keys []mir
 		return m.read(ctx, s, slices.Sorted(maps.Keys(byPort)))
 	}
 	for ip, keys := range byIP {
-		rows, err := selected(ctx, s, []ovsdb.Operation{selectBindings(ovsdb.NewCondition("ip", ovsdb.ConditionEqual, ip.String()))})
+		rows, err := selected(ctx, s, selectBindings(db.Equal("ip", ip.String())))
 		if err != nil {
 			return err
 		}
@@ -237,7 +273,7 @@ func (m *mirrorReconciler) reread(ctx context.Context, s *db.Session, keys []mir
 // table scan.
 func (m *mirrorReconciler) read(ctx context.Context, s *db.Session, ports []string) error {
 	for _, p := range ports {
-		rows, err := selected(ctx, s, []ovsdb.Operation{selectBindings(ovsdb.NewCondition("logical_port", ovsdb.ConditionEqual, p))})
+		rows, err := selected(ctx, s, selectBindings(db.Equal("logical_port", p)))
 		if err != nil {
 			return err
 		}

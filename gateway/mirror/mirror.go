@@ -207,11 +207,16 @@ func (m *Mirror) Check(keys []Key, rows []Row) (changed bool) {
 	return changed
 }
 
-// UUID returns the UUID of a cached row.
-func (m *Mirror) UUID(k Key) (string, bool) {
-	r, ok := m.rows[k.Port][k.IP]
-	return r.uuid, ok
+// Add stores those of the given rows that the cache lacks.
+func (m *Mirror) Add(rows []Row) {
+	m.add(slices.DeleteFunc(rows, func(r Row) bool {
+		ip, _ := parseIP(r.IP)
+		return m.UUID(Key{r.Port, ip}) != ""
+	}), nil)
 }
+
+// UUID returns the UUID of a cached row, or "" if the cache has no such row.
+func (m *Mirror) UUID(k Key) string { return m.rows[k.Port][k.IP].uuid }
 
 // Wanted describes the copies of MAC bindings that one bridge needs. IPs are the addresses that one of its
 // gateway routers has learned. Followers are the ports of the other routers, which each need a copy.

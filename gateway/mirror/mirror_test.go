@@ -591,8 +591,8 @@ func TestCheckAndTotalsFollowTheRow(t *testing.T) {
 		m.Load([]string{"f"}, []Row{was})
 		c.change(&is)
 		changed := m.Check([]Key{key}, []Row{is})
-		uuid, known := m.UUID(key)
-		if totals := m.GroupTotals(in)["src"]; changed != c.changed || uuid != c.uuid || known != (len(m.rows["f"]) == 1) || totals != (GroupTotals{Bindings: 1, Lacking: c.lacking}) {
+		uuid := m.UUID(key)
+		if totals := m.GroupTotals(in)["src"]; changed != c.changed || uuid != c.uuid || (uuid != "") != (len(m.rows["f"]) == 1) || totals != (GroupTotals{Bindings: 1, Lacking: c.lacking}) {
 			t.Errorf("%+v: changed %t, row %q, %+v", is, changed, uuid, totals)
 		}
 	}

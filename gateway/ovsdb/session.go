@@ -33,6 +33,14 @@ type Table struct {
 	Where []ovsdb.Condition
 }
 
+// Equal returns the condition that a column has the given value.
+func Equal(column string, value any) ovsdb.Condition {
+	return ovsdb.NewCondition(column, ovsdb.ConditionEqual, value)
+}
+
+// ByUUID returns the condition that selects one row. It is the only condition that needs no table scan.
+func ByUUID(uuid string) ovsdb.Condition { return Equal(columnUUID, ovsdb.UUID{GoUUID: uuid}) }
+
 // Session is one connection to a database, with one monitor. It is safe for concurrent use.
 type Session struct {
 	// ID increases with every Session of a DB. When it changes, callers must discard the state that they
