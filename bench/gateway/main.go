@@ -3,14 +3,13 @@
 // Command gateway measures the OVN gateway's controller against real ovsdb-servers without northd. It
 // simulates one node with many networks on br-ex, many external neighbours and many other nodes.
 //
-//	go run ./bench/gateway [-followers 500] [-neighbours 500] [-nodes 500] [-json]
+//	go run ./bench/gateway [-followers 500] [-neighbours 500] [-nodes 500]
 //
 // Each reported time covers the whole path: the event, the plan and the transactions.
 package main
 
 import (
 	"context"
-	"encoding/json"
 	"flag"
 	"fmt"
 	"net/netip"
@@ -25,24 +24,16 @@ import (
 	"picot.dev/picot/gateway"
 	"picot.dev/picot/gateway/flows"
 	"picot.dev/picot/gateway/gatewaytest"
+	"picot.dev/picot/gateway/mirror"
 	"picot.dev/picot/gateway/ovsdb"
 	"picot.dev/picot/gateway/static"
 	"picot.dev/picot/gateway/topology"
 )
 
-// Figure is one measured number.
-type Figure struct {
-	Name  string  `json:"name"`
-	Value float64 `json:"value"`
-	Unit  string  `json:"unit"`
-	Goal  string  `json:"goal,omitempty"`
-}
-
 func main() {
 	followers := flag.Int("followers", 500, "user-defined networks on br-ex")
 	neighbours := flag.Int("neighbours", 500, "external neighbours the source knows")
 	nodes := flag.Int("nodes", 500, "other nodes")
-	asJSON := flag.Bool("json", false, "print JSON")
 	profile := flag.String("cpuprofile", "", "write a CPU profile of this process to a file")
 	flag.Parse()
 	if *profile != "" {
@@ -53,15 +44,8 @@ func main() {
 		}
 		_ = pprof.StartCPUProfile(f)
 	}
-	show := func(f Figure) { fmt.Printf("%-62s %12.2f %-8s %s\n", f.Name, f.Value, f.Unit, f.Goal) }
-	if *asJSON {
-		show = func(Figure) {}
-	}
-	figures, err := run(*followers, *neighbours, *nodes, show)
+	err := run(*followers, *neighbours, *nodes)
 	pprof.StopCPUProfile()
-	if *asJSON {
-		_ = json.NewEncoder(os.Stdout).Encode(figures)
-	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "gateway:", err)
 		os.Exit(1)
@@ -70,26 +54,23 @@ func main() {
 
 type bench struct {
 	*gatewaytest.Site
-	c       *gateway.Controller
-	figures []Figure
-	show    func(Figure)
+	c *gateway.Controller
 }
 
+// add prints one measured figure.
 func (b *bench) add(value float64, unit, goal, format string, args ...any) {
-	f := Figure{fmt.Sprintf(format, args...), value, unit, goal}
-	b.figures = append(b.figures, f)
-	b.show(f)
+	fmt.Printf("%-62s %12.2f %-8s %s\n", fmt.Sprintf(format, args...), value, unit, goal)
 }
 
-func run(followers, neighbours, nodes int, show func(Figure)) (_ []Figure, err error) {
+func run(followers, neighbours, nodes int) error {
 	s, err := gatewaytest.New("n1")
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer s.Close()
-	b := &bench{Site: s, show: show}
+	b := &bench{Site: s}
 	if err := b.build(followers); err != nil {
-		return nil, err
+		return err
 	}
 	cfg := gateway.DefaultConfig()
 	cfg.Node, cfg.DisableUDNARPNDPFlood, cfg.NetworkSegmentation = "n1", true, true
@@ -99,31 +80,23 @@ func run(followers, neighbours, nodes int, show func(Figure)) (_ []Figure, err e
 		remote string
 	}{{&cfg.OVS, s.OVS.Remote()}, {&cfg.NB, s.NB.Remote()}, {&cfg.SB, s.SB.Remote()}} {
 		if *r.to, err = ovsdb.ParseRemote(r.remote, ovsdb.Files{}); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	if b.c, err = gateway.New(cfg); err != nil {
-		return nil, err
+		return err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() { defer close(done); b.c.Run(ctx) }()
 	defer func() { cancel(); <-done }()
-	for _, step := range []func() error{
-		func() error { return b.topology(followers) },
-		func() error { return b.dynamic(followers, neighbours) },
-		func() error {
-			if nodes == 0 {
-				return nil
-			}
-			return b.fixed(followers, nodes)
-		},
-	} {
-		if err := step(); err != nil {
-			return b.figures, err
-		}
+	if err := b.topology(followers); err != nil {
+		return err
 	}
-	return b.figures, nil
+	if err := b.dynamic(followers, neighbours); err != nil || nodes == 0 {
+		return err
+	}
+	return b.fixed(followers, nodes)
 }
 
 // settle waits for the pending updates of the database monitors to arrive.
@@ -178,7 +151,7 @@ func (b *bench) topology(followers int) error {
 
 func (b *bench) dynamic(followers, neighbours int) error {
 	c := b.c.Counters()
-	inserted := func() uint64 { return c.MirrorWrites[0].Load() }
+	inserted := func() uint64 { return c.MirrorWrites[mirror.Insert].Load() }
 	ip := func(i int) string { return fmt.Sprintf("172.16.%d.%d", 1+i/250, i%250) }
 	mac := func(i int) string { return fmt.Sprintf("02:00:00:00:%02x:%02x", i/256, i%256) }
 	before := stats(b.c, ovsdb.Southbound)
@@ -195,12 +168,12 @@ func (b *bench) dynamic(followers, neighbours int) error {
 	b.add(stats(b.c, ovsdb.Southbound)-before, "", "", "mirror: transactions of it")
 
 	b.settle()
-	changed := c.MirrorWrites[1].Load()
+	changed := c.MirrorWrites[mirror.Change].Load()
 	before = stats(b.c, ovsdb.Southbound)
 	if err := b.Learn("", ip(1), "02:00:00:00:ff:ff", time.Now()); err != nil {
 		return err
 	}
-	d, err = until(func() (bool, error) { return c.MirrorWrites[1].Load() >= changed+uint64(followers), nil })
+	d, err = until(func() (bool, error) { return c.MirrorWrites[mirror.Change].Load() >= changed+uint64(followers), nil })
 	if err != nil {
 		return err
 	}
@@ -226,7 +199,7 @@ func (b *bench) dynamic(followers, neighbours int) error {
 
 	// Measure the steady state, in which only the timestamps of OVN's MAC bindings change. The controller
 	// should write nothing, because it copied these bindings to the other routers only a moment ago.
-	writes := c.MirrorWrites[2].Load()
+	writes := c.MirrorWrites[mirror.Refresh].Load()
 	start, cpu := time.Now(), cpuTime()
 	// Update the timestamps of only a few neighbours, because each call of Learn scans the whole table of MAC
 	// bindings.
@@ -241,7 +214,7 @@ func (b *bench) dynamic(followers, neighbours int) error {
 		}
 	}
 	b.add((cpuTime()-cpu).Seconds()/float64(n)*1e3, "ms", "", "mirror: CPU for a timestamp within the cooldown (with its writer)")
-	b.add(float64(c.MirrorWrites[2].Load()-writes), "rows", "0", "mirror: written for %d timestamps within the cooldown (%v)", n, time.Since(start).Round(time.Millisecond))
+	b.add(float64(c.MirrorWrites[mirror.Refresh].Load()-writes), "rows", "0", "mirror: written for %d timestamps within the cooldown (%v)", n, time.Since(start).Round(time.Millisecond))
 	b.memory("after the mirror", b.SB.PID())
 	return b.rest()
 }
