@@ -135,11 +135,11 @@ func (m *manifest) add(path string, object *yaml.Node) {
 			m.add(path, &head.Items[i])
 		}
 	case head.Kind == "Node" && head.APIVersion != "v1":
-		err = &FieldError{"apiVersion", fmt.Errorf("%q is not supported: write v1", head.APIVersion)}
+		err = fmt.Errorf("apiVersion: %q is not supported: write v1", head.APIVersion)
 	case head.Kind == "Node":
 		err = parseInto(m.nodes, name, object, parseCheckedNode)
 	case head.Kind == "UplinkState" && !strings.HasPrefix(head.APIVersion, ovnGroup+"/"):
-		err = &FieldError{"apiVersion", fmt.Errorf("%q is not supported: write %s/VERSION", head.APIVersion, ovnGroup)}
+		err = fmt.Errorf("apiVersion: %q is not supported: write %s/VERSION", head.APIVersion, ovnGroup)
 	case head.Kind == "UplinkState":
 		err = parseInto(m.uplinks, name, object, ParseUplink)
 	}
@@ -163,12 +163,4 @@ func parseInto[T any](objects map[string]T, name string, object *yaml.Node, pars
 		objects[name] = v
 	}
 	return err
-}
-
-func parseCheckedNode(raw []byte) (static.Node, error) {
-	n, err := ParseNode(raw)
-	if err != nil {
-		return n, err
-	}
-	return n, CheckNode(n)
 }

@@ -18,20 +18,11 @@ const (
 	L3Gateway = ovnGroup + "/l3-gateway-config"
 )
 
-// FieldError reports an invalid field of an object. Field is a path such as status.addresses[0].address.
-type FieldError struct {
-	Field string
-	Err   error
-}
+var errMissing = errors.New("not set")
 
-func (e *FieldError) Error() string { return e.Field + ": " + e.Err.Error() }
-func (e *FieldError) Unwrap() error { return e.Err }
-
-// ErrMissing reports that a required field is not set.
-var ErrMissing = errors.New("not set")
-
-func bad(err error, field string, at ...any) error {
-	return &FieldError{fmt.Sprintf(field, at...), err}
+// fieldError prefixes err with the path of an invalid field, such as status.addresses[0].address.
+func fieldError(err error, field string, at ...any) error {
+	return fmt.Errorf("%s: %w", fmt.Sprintf(field, at...), err)
 }
 
 type metadata struct {
@@ -40,7 +31,7 @@ type metadata struct {
 }
 
 // ParseNode parses the JSON of a Node. It does not validate the annotation l3-gateway-config, because
-// static.NodeCache does that later. To validate the annotation at once, call CheckNode.
+// static.NodeCache does that later.
 func ParseNode(raw []byte) (static.Node, error) {
 	var in struct {
 		Metadata metadata `json:"metadata"`
@@ -56,7 +47,7 @@ func ParseNode(raw []byte) (static.Node, error) {
 	}
 	n := static.Node{Name: in.Metadata.Name, L3Gateway: in.Metadata.Annotations[L3Gateway]}
 	if n.Name == "" {
-		return static.Node{}, bad(ErrMissing, "metadata.name")
+		return static.Node{}, fieldError(errMissing, "metadata.name")
 	}
 	for i, a := range in.Status.Addresses {
 		if a.Type != "InternalIP" {
@@ -64,22 +55,23 @@ func ParseNode(raw []byte) (static.Node, error) {
 		}
 		ip, err := netip.ParseAddr(a.Address)
 		if err != nil {
-			return static.Node{}, bad(err, "status.addresses[%d].address", i)
+			return static.Node{}, fieldError(err, "status.addresses[%d].address", i)
 		}
 		n.InternalIPs = append(n.InternalIPs, ip.Unmap())
 	}
 	return n, nil
 }
 
-// CheckNode returns an error if the node's l3-gateway-config annotation is malformed.
-func CheckNode(n static.Node) error {
-	if n.L3Gateway == "" {
-		return nil
+// parseCheckedNode is like ParseNode, but also rejects a malformed l3-gateway-config annotation.
+func parseCheckedNode(raw []byte) (static.Node, error) {
+	n, err := ParseNode(raw)
+	if err != nil || n.L3Gateway == "" {
+		return n, err
 	}
 	if _, err := static.ParseGateway(n.L3Gateway); err != nil {
-		return bad(err, "metadata.annotations")
+		return n, fieldError(err, "metadata.annotations")
 	}
-	return nil
+	return n, nil
 }
 
 // ParseUplink parses the JSON of an UplinkState. An empty status is valid, and gives an uplink without
@@ -104,19 +96,19 @@ func ParseUplink(raw []byte) (static.Uplink, error) {
 	u := static.Uplink{Name: in.Spec.UplinkName, Node: in.Spec.NodeName, Bridge: in.Status.OVSBridge.Name, MAC: in.Status.MACAddress}
 	switch {
 	case u.Name == "":
-		return static.Uplink{}, bad(ErrMissing, "spec.uplinkName")
+		return static.Uplink{}, fieldError(errMissing, "spec.uplinkName")
 	case u.Node == "":
-		return static.Uplink{}, bad(ErrMissing, "spec.nodeName")
+		return static.Uplink{}, fieldError(errMissing, "spec.nodeName")
 	}
 	if u.MAC != "" {
 		if _, err := packet.ParseMAC(u.MAC); err != nil {
-			return static.Uplink{}, bad(err, "status.macAddress")
+			return static.Uplink{}, fieldError(err, "status.macAddress")
 		}
 	}
 	for i, a := range in.Status.IPAddresses {
 		p, err := netip.ParsePrefix(a)
 		if err != nil {
-			return static.Uplink{}, bad(err, "status.ipAddresses[%d]", i)
+			return static.Uplink{}, fieldError(err, "status.ipAddresses[%d]", i)
 		}
 		u.Addresses = append(u.Addresses, p)
 	}
@@ -152,7 +144,7 @@ func decode(raw []byte, out any) error {
 	err := json.Unmarshal(raw, out)
 	var t *json.UnmarshalTypeError
 	if errors.As(err, &t) {
-		return bad(fmt.Errorf("unexpected %s", t.Value), "%s", t.Field)
+		return fieldError(fmt.Errorf("unexpected %s", t.Value), "%s", t.Field)
 	}
 	return err
 }

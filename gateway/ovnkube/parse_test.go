@@ -3,7 +3,6 @@
 package ovnkube
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -12,14 +11,13 @@ import (
 const gatewayConfig = `{\"default\":{\"mode\":\"shared\",\"mac-address\":\"06:38:d6:00:00:02\",\"ip-addresses\":[\"172.18.0.3/16\"]}}`
 
 func TestParseNode(t *testing.T) {
-	n, err := ParseNode([]byte(`{"metadata":{"name":"node2","uid":"x","annotations":{"k8s.ovn.org/l3-gateway-config":"` + gatewayConfig + `"}},
+	n, err := parseCheckedNode([]byte(`{"metadata":{"name":"node2","uid":"x","annotations":{"k8s.ovn.org/l3-gateway-config":"` + gatewayConfig + `"}},
 		"spec":{"podCIDR":"10.1.0.0/24"},"status":{"addresses":[{"type":"Hostname","address":"node2"},
 		{"type":"InternalIP","address":"172.18.0.3"},{"type":"InternalIP","address":"fd00:18::3"}],"images":[{"names":["a"]}]}}`))
-	if err != nil || n.Name != "node2" || fmt.Sprint(n.InternalIPs) != "[172.18.0.3 fd00:18::3]" || CheckNode(n) != nil || n.L3Gateway == "" {
+	if err != nil || n.Name != "node2" || fmt.Sprint(n.InternalIPs) != "[172.18.0.3 fd00:18::3]" || n.L3Gateway == "" {
 		t.Fatalf("%+v %v", n, err)
 	}
-	n.L3Gateway = "{"
-	if err := CheckNode(n); err == nil {
+	if _, err := parseCheckedNode([]byte(`{"metadata":{"name":"node2","annotations":{"k8s.ovn.org/l3-gateway-config":"{"}}}`)); err == nil {
 		t.Error("a malformed annotation was taken")
 	}
 }
@@ -51,8 +49,7 @@ func TestRefusalsNameTheField(t *testing.T) {
 		{uplink, `{"spec":{"uplinkName":"a","nodeName":"b"},"status":{"ipAddresses":["1.2.3.4"]}}`, "status.ipAddresses[0]"},
 	} {
 		err := c.parse([]byte(c.text))
-		var f *FieldError
-		if !errors.As(err, &f) || f.Field != c.field || !strings.Contains(err.Error(), c.field) {
+		if err == nil || !strings.HasPrefix(err.Error(), c.field+": ") {
 			t.Errorf("%s: %v, want field %s", c.text, err, c.field)
 		}
 	}
@@ -62,11 +59,8 @@ func FuzzParse(f *testing.F) {
 	f.Add([]byte(`{"metadata":{"name":"a"},"status":{"addresses":[{"type":"InternalIP","address":"::1"}]}}`))
 	f.Add([]byte(`{"spec":{"uplinkName":"a","nodeName":"b"},"status":{"ipAddresses":["::/0"]}}`))
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		if n, err := ParseNode(raw); err == nil {
-			if n.Name == "" {
-				t.Error("a node without a name")
-			}
-			_ = CheckNode(n)
+		if n, err := parseCheckedNode(raw); err == nil && n.Name == "" {
+			t.Error("a node without a name")
 		}
 		if u, err := ParseUplink(raw); err == nil && (u.Name == "" || u.Node == "") {
 			t.Error("an uplink of no one")
