@@ -18,6 +18,7 @@ import (
 	"picot.dev/picot/gateway/flows"
 	db "picot.dev/picot/gateway/ovsdb"
 	"picot.dev/picot/gateway/topology"
+	"picot.dev/picot/internal/retry"
 )
 
 // Cleanup removes picot's flows from this node's bridges and picot's rows from both OVN databases, and
@@ -27,12 +28,12 @@ import (
 // If another program suppresses flooding on a bridge, Cleanup leaves the NO_FLOOD bits of that bridge and the
 // rows of its routers, and logs this. The other program may rely on them.
 func Cleanup(ctx context.Context, cfg Config) error {
-	return (&cleanup{patience: connectTimeout}).run(ctx, cfg)
+	return (&cleanup{connectTimeout: connectTimeout}).run(ctx, cfg)
 }
 
 // cleanup is one run of [Cleanup] or [Controller.Release]. It opens its own database connections.
 type cleanup struct {
-	patience time.Duration // how long to wait for the connection to a database
+	connectTimeout time.Duration // how long to wait for the connection to a database
 	// The field "stopped" is the controller that has ended, or nil in a run of Cleanup.
 	stopped *Controller
 
@@ -66,7 +67,7 @@ func (u *cleanup) run(ctx context.Context, cfg Config) error {
 		watch db.Table
 	}{
 		{db.Northbound, db.TableStaticMACBinding, cfg.NB, db.Table{Name: db.TableNBGlobal}},
-		{db.Southbound, db.TableMACBinding, cfg.SB, db.Table{Name: db.TableMACBinding, Where: []ovsdb.Condition{ovsdb.NewCondition("logical_port", ovsdb.ConditionEqual, "")}}},
+		{db.Southbound, db.TableMACBinding, cfg.SB, db.Table{Name: db.TableMACBinding, Where: []ovsdb.Condition{db.Equal("logical_port", "")}}},
 	} {
 		if len(d.remote.Endpoints) == 0 || u.stopped != nil && d.name == db.Southbound {
 			continue
@@ -83,7 +84,7 @@ func (u *cleanup) run(ctx context.Context, cfg Config) error {
 }
 
 func (u *cleanup) connect(ctx context.Context, d *db.DB) (*db.Session, error) {
-	ctx, cancel := context.WithTimeout(ctx, u.patience)
+	ctx, cancel := context.WithTimeout(ctx, u.connectTimeout)
 	defer cancel()
 	return waitForSession(ctx, d)
 }
@@ -94,10 +95,8 @@ func waitForSession(ctx context.Context, d *db.DB) (*db.Session, error) {
 		if s := d.Session(); s != nil {
 			return s, nil
 		}
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, 10*time.Millisecond) {
 			return nil, fmt.Errorf("%w: %w", ctx.Err(), d.Err())
-		case <-time.After(10 * time.Millisecond):
 		}
 	}
 }
@@ -222,8 +221,8 @@ func (u *cleanup) cleanTable(ctx context.Context, d *db.DB, table string) (err e
 		c.cfg.Log.Warn("bindings of picot are left to the program that now suppresses flooding", "table", table, "rows", left,
 			"fix", "run picot gateway cleanup if that program stops suppressing flooding")
 	}
-	outcomes, err := s.Batch(ctx, len(rows), c.cfg.Batch, func(i int) (ovsdb.Operation, bool) {
-		return ovsdb.Operation{Op: ovsdb.OperationDelete, Table: table, Where: []ovsdb.Condition{ovsdb.NewCondition("_uuid", ovsdb.ConditionEqual, rows[i]["_uuid"])}}, true
+	outcomes, err := s.Batch(ctx, len(rows), batchSize, func(i int) (ovsdb.Operation, bool) {
+		return ovsdb.Operation{Op: ovsdb.OperationDelete, Table: table, Where: []ovsdb.Condition{db.Equal("_uuid", rows[i]["_uuid"])}}, true
 	})
 	for _, o := range outcomes {
 		err = errors.Join(err, o.Err)

@@ -65,7 +65,6 @@ type Config struct {
 	// programs. The controller reads less often if the database is slow.
 	Audit        time.Duration
 	AgeThreshold time.Duration // the age at which OVN expires MAC bindings (mac_binding_age_threshold); must exceed Cooldown + Sweep
-	Batch        int           // the maximum number of operations in one database transaction
 
 	Log *slog.Logger
 }
@@ -81,7 +80,7 @@ func DefaultConfig() Config {
 		OVS: ovsdb.Remote{Endpoints: []string{"unix:/var/run/openvswitch/db.sock"}},
 		NB:  ovnSockets("ovnnb_db.sock"), SB: ovnSockets("ovnsb_db.sock"),
 		OVSRunDir: "/var/run/openvswitch", PhysicalNetwork: "physnet", VLAN: -1, IPv4: true, IPv6: true,
-		Cooldown: 150 * time.Second, Sweep: 10 * time.Second, Audit: time.Minute, AgeThreshold: 300 * time.Second, Batch: 1000,
+		Cooldown: 150 * time.Second, Sweep: 10 * time.Second, Audit: time.Minute, AgeThreshold: 300 * time.Second,
 		Log: slog.New(slog.DiscardHandler),
 	}
 }
@@ -115,7 +114,6 @@ func (c *Config) Validate() error {
 	check(c.Cooldown > 0, "--cooldown", "must be positive")
 	check(c.Sweep > 0, "--sweep", "must be positive")
 	check(c.Audit > 0, "--audit", "must be positive")
-	check(c.Batch > 0, "--batch", "must be positive")
 	check(c.Cooldown+c.Sweep < c.AgeThreshold, "--cooldown, --sweep, --age-threshold", "%w", ErrCooldown)
 	return errors.Join(errs...)
 }

@@ -23,6 +23,7 @@ import (
 type Controller struct {
 	cfg      Config
 	counters Counters
+	readOnly bool // if true, Run only finds the groups; Explain sets it, and turns flood suppression off
 
 	ovs, nb, sb *db.DB // the Open_vSwitch, northbound and southbound databases; each is nil if the controller does not need it
 	inputs      atomic.Pointer[Inputs]
@@ -96,13 +97,13 @@ func New(cfg Config) (*Controller, error) {
 // rows of gateway routers, and the MAC_Binding rows of the given router ports. If no ports are given, it
 // leaves out the table MAC_Binding, because an empty list of conditions would select all of its rows.
 func watchSources(ports []string) []db.Table {
-	bindings := db.Table{Name: db.TablePortBinding, Where: []ovsdb.Condition{ovsdb.NewCondition("type", ovsdb.ConditionEqual, "l3gateway")}}
+	bindings := db.Table{Name: db.TablePortBinding, Where: []ovsdb.Condition{db.Equal("type", "l3gateway")}}
 	if len(ports) == 0 {
 		return []db.Table{bindings}
 	}
 	rows := db.Table{Name: db.TableMACBinding}
 	for _, p := range ports {
-		rows.Where = append(rows.Where, ovsdb.NewCondition("logical_port", ovsdb.ConditionEqual, p))
+		rows.Where = append(rows.Where, db.Equal("logical_port", p))
 	}
 	return []db.Table{rows, bindings}
 }
@@ -119,22 +120,12 @@ func (c *Controller) Run(ctx context.Context) {
 		wg.Go(func() { d.db.Run(ctx) })
 	}
 	wg.Go(func() { c.topology.run(ctx) })
-	wg.Go(func() { c.static.loop.run(ctx) })
+	if !c.readOnly {
+		wg.Go(func() { c.static.loop.run(ctx) })
+	}
 	if c.sb != nil {
 		wg.Go(func() { c.mirror.loop.run(ctx) })
 	}
-	wg.Wait()
-}
-
-// observe connects to the databases and computes which gateway routers are on which bridge, without changing
-// any flows or rows.
-func (c *Controller) observe(ctx context.Context) {
-	c.topology.readOnly = true
-	var wg sync.WaitGroup
-	for _, d := range c.databases() {
-		wg.Go(func() { d.db.Run(ctx) })
-	}
-	wg.Go(func() { c.topology.run(ctx) })
 	wg.Wait()
 }
 
@@ -168,6 +159,9 @@ func (c *Controller) skip(g *groups) func(source string, ip netip.Addr, mac stri
 
 // resyncInterval is how often a reconciler runs without an event, to find changes that no monitor reported.
 const resyncInterval = 30 * time.Second
+
+// batchSize is the maximum number of writes in one database transaction.
+const batchSize = 1000
 
 // databases lists the databases that this configuration uses.
 func (c *Controller) databases() []namedDB {

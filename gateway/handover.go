@@ -21,10 +21,10 @@ import (
 // learned ones. In own mode it installs the flows that flood, because the bridge has no others. Like Cleanup,
 // it leaves bindings and NO_FLOOD bits to another program that suppresses flooding.
 func (c *Controller) Release(ctx context.Context) error {
-	u := &cleanup{stopped: c, patience: connectTimeout}
+	u := &cleanup{stopped: c, connectTimeout: connectTimeout}
 	// If Run could never connect to the Open_vSwitch and northbound databases, wait only briefly for them.
 	if c.ovs != nil && neverReached(c.ovs) && neverReached(c.nb) {
-		u.patience = time.Second
+		u.connectTimeout = time.Second
 	}
 	return u.run(ctx, c.cfg)
 }
@@ -56,11 +56,8 @@ func (g *groups) foreignPorts() map[string]bool {
 		if !g.foreign[t.Bridge] {
 			continue
 		}
-		if t.Source != nil {
-			ports[t.Source.Port] = true
-		}
-		for _, f := range t.Followers {
-			ports[f.Port] = true
+		for _, m := range t.Members() {
+			ports[m.Port] = true
 		}
 	}
 	return ports

@@ -3,7 +3,6 @@
 package gateway
 
 import (
-	"context"
 	"fmt"
 	"log/slog"
 	"path/filepath"
@@ -59,23 +58,7 @@ func (r *labRig) start(in Inputs) {
 
 func (r *labRig) run(in Inputs) {
 	r.t.Helper()
-	c, err := New(r.cfg)
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	c.SetInputs(in)
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan struct{})
-	go func() { defer close(done); c.Run(ctx) }()
-	stopped := false
-	r.c, r.stop = c, func() {
-		if !stopped {
-			stopped = true
-			cancel()
-			<-done
-		}
-	}
-	r.t.Cleanup(r.stop)
+	r.c, r.stop = runController(r.t, r.cfg, in)
 }
 
 // ownFlows are picot's flows of a bridge.

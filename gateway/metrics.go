@@ -19,10 +19,17 @@ type Counters struct {
 	FlowsDeleted  atomic.Uint64
 	FlowsRestored atomic.Uint64 // the number of flows that picot restored after another program removed them
 	SourceChanges atomic.Uint64
-	// These fields hold the time, in nanoseconds, from a change until the controller had written all
-	// resulting rows. MirrorLag is for MAC_Binding rows, and StaticLag is for Static_MAC_Binding rows. The
-	// Max fields hold the longest such time so far.
-	MirrorLag, MirrorLagMax, StaticLag, StaticLagMax atomic.Int64
+
+	mirrorLag, staticLag lag
+}
+
+// lag holds the time, in nanoseconds, from a change until a reconciler had written all resulting rows.
+type lag struct{ last, longest atomic.Int64 }
+
+// record stores a measurement. Only one goroutine may call it.
+func (l *lag) record(d time.Duration) {
+	l.last.Store(int64(d))
+	l.longest.Store(max(l.longest.Load(), int64(d)))
 }
 
 // Metric describes a metric of the OVN gateway. The name lacks the prefix "picot_gateway_", and ends
@@ -79,8 +86,8 @@ func (c *Controller) Samples() []Sample {
 	add(float64(c.counters.FlowsDeleted.Load()), "flows_total", "deleted")
 	add(float64(c.counters.FlowsRestored.Load()), "flows_total", "restored")
 	add(float64(c.counters.SourceChanges.Load()), "source_changes_total")
-	add(time.Duration(c.counters.MirrorLag.Load()).Seconds(), "lag_seconds", "mirror")
-	add(time.Duration(c.counters.StaticLag.Load()).Seconds(), "lag_seconds", "static")
+	add(time.Duration(c.counters.mirrorLag.last.Load()).Seconds(), "lag_seconds", "mirror")
+	add(time.Duration(c.counters.staticLag.last.Load()).Seconds(), "lag_seconds", "static")
 	for _, d := range c.databases() {
 		s := d.db.Stats()
 		up := 0.0
@@ -101,15 +108,4 @@ func (c *Controller) Samples() []Sample {
 		add(float64(g.Saved), "resubmits_saved_per_packet", g.Bridge)
 	}
 	return out
-}
-
-// keepMax stores v in last, and also in peak if v is a new maximum.
-func keepMax(last, peak *atomic.Int64, v int64) {
-	last.Store(v)
-	for {
-		old := peak.Load()
-		if v <= old || peak.CompareAndSwap(old, v) {
-			return
-		}
-	}
 }

@@ -25,27 +25,21 @@ type mirrorReconciler struct {
 	// Only the goroutine of the mirror reconciler uses the following group of fields, so they need no lock.
 	mirror  *mirror.Mirror
 	session uint64
-	wanted  []mirror.Wanted // for each bridge, the IP addresses whose MAC bindings are copied and the routers that get them
-	// The field "next" identifies the copied MAC binding that mirrorReconciler.audit will verify next. Its
-	// three indexes select a bridge, a router and an IP address in the field "wanted".
-	next    [3]int
+	wanted  []mirror.Wanted   // for each bridge, the IP addresses whose MAC bindings are copied and the routers that get them
+	next    [3]int            // the indexes in wanted of the bridge, follower and address that audit reads next
 	scanned map[string]bool   // the followers whose rows were all read in this database session, or are covered by scans
 	scans   []ovsdb.Condition // the table scans that have yet to be made
 	timer   *time.Timer       // wakes the reconciler when the next timestamp is due
 
-	last  atomic.Pointer[mirrorPass]
-	ready atomic.Bool // true once the mirror reconciler has completed its first run
+	last atomic.Pointer[mirrorPass] // nil until the first run is complete
 }
 
-// mirrorPass holds the statistics of one run of the mirror reconciler, for Status. The key of totals is the
-// router port whose MAC bindings were copied.
+// mirrorPass holds the statistics of one run of the mirror reconciler, by the source's router port.
 type mirrorPass struct {
 	totals map[string]mirror.GroupTotals
-	at     time.Time
 }
 
-// The method covers reports whether p, one run of the mirror reconciler, copied MAC bindings from the given
-// source port to the other routers.
+// covers reports whether the run copied the bindings of the given source. p may be nil.
 func (p *mirrorPass) covers(source string) bool {
 	if p == nil {
 		return false
@@ -99,16 +93,14 @@ func (m *mirrorReconciler) reconcile(ctx context.Context, _ bool) error {
 		m.wakeAt(m.mirror.Totals().Next)
 	}
 	c.health.set("mirror", refused)
-	pass := &mirrorPass{m.mirror.GroupTotals(in), time.Now()}
-	old := m.last.Swap(pass)
-	first := !m.ready.Swap(true)
-	if first || slices.ContainsFunc(in.Groups, func(g mirror.Group) bool { return !old.covers(g.Source) }) {
+	old := m.last.Swap(&mirrorPass{m.mirror.GroupTotals(in)})
+	if old == nil || slices.ContainsFunc(in.Groups, func(g mirror.Group) bool { return !old.covers(g.Source) }) {
 		// Wake the topology reconciler, which waits for the MAC bindings to be copied before it installs the
 		// flows that stop ARP and NDP flooding.
 		c.topology.loop.kick()
 	}
 	if !began.IsZero() && !written.IsZero() {
-		keepMax(&c.counters.MirrorLag, &c.counters.MirrorLagMax, int64(written.Sub(began)))
+		c.counters.mirrorLag.record(written.Sub(began))
 	}
 	return nil
 }
@@ -243,7 +235,7 @@ func (m *mirrorReconciler) write(ctx context.Context, s *db.Session, ops []mirro
 		tried[i] = true
 		return sbOperation(ops[i]), true
 	}
-	outcomes, err := s.Batch(ctx, len(ops), m.c.cfg.Batch, build)
+	outcomes, err := s.Batch(ctx, len(ops), batchSize, build)
 	var again refusal
 	now := time.Now()
 	for i, o := range outcomes {
@@ -268,13 +260,13 @@ func (m *mirrorReconciler) write(ctx context.Context, s *db.Session, ops []mirro
 }
 
 func sbOperation(op mirror.Op) ovsdb.Operation {
-	where := []ovsdb.Condition{ovsdb.NewCondition("_uuid", ovsdb.ConditionEqual, ovsdb.UUID{GoUUID: op.UUID})}
+	where := []ovsdb.Condition{db.ByUUID(op.UUID)}
 	if op.Kind == mirror.Delete {
 		return ovsdb.Operation{Op: ovsdb.OperationDelete, Table: db.TableMACBinding, Where: where}
 	}
 	row := ovsdb.Row{"timestamp": op.Timestamp}
 	if op.Kind == mirror.Refresh {
-		where = append(where, ovsdb.NewCondition("timestamp", ovsdb.ConditionEqual, op.Previous))
+		where = append(where, db.Equal("timestamp", op.Previous))
 	} else {
 		row["mac"] = op.MAC
 		row["datapath"] = ovsdb.UUID{GoUUID: op.Datapath}

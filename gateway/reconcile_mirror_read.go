@@ -244,9 +244,8 @@ func selected(ctx context.Context, s *db.Session, ops ...ovsdb.Operation) ([]mir
 	return rows, nil
 }
 
-// The method reread reads the given MAC_Binding rows from the database into the cache. It is called when
-// picot could not insert the rows, because the routers had already learned the addresses themselves. Usually
-// the rows are all for the next hop's address, on many router ports.
+// reread reads the given rows into the cache after their inserts were rejected, because the routers had already
+// learned the addresses themselves. Usually the rows are all for the next hop's address, on many router ports.
 func (m *mirrorReconciler) reread(ctx context.Context, s *db.Session, keys []mirror.Key) error {
 	byIP, byPort := map[netip.Addr][]mirror.Key{}, map[string]bool{}
 	for _, k := range keys {

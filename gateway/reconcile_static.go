@@ -33,14 +33,7 @@ type staticReconciler struct {
 
 	learnedChanged atomic.Bool // true if the southbound database has changed since the method verify last read it
 
-	last atomic.Pointer[staticPass]
 	left atomic.Int64 // the number of picot's rows on bridges where another program suppresses flooding
-}
-
-// staticPass holds the result of the static reconciler's last run, for Status.
-type staticPass struct {
-	rows map[string]int // the number of desired static bindings, by router port
-	at   time.Time
 }
 
 func newStaticReconciler(c *Controller) *staticReconciler {
@@ -88,9 +81,8 @@ func (s *staticReconciler) reconcile(ctx context.Context, _ bool) error {
 		return err
 	}
 	if len(ops) > 0 && !began.IsZero() {
-		keepMax(&c.counters.StaticLag, &c.counters.StaticLagMax, int64(time.Since(began)))
+		c.counters.staticLag.record(time.Since(began))
 	}
-	s.last.Store(&staticPass{rows: static.Wanted(plan), at: time.Now()})
 	return refused
 }
 
@@ -183,8 +175,10 @@ func (s *staticReconciler) ports(g *groups, in *Inputs, rows []static.Row, live 
 				out = append(out, static.Port{Name: m.Port, Role: role, Networks: m.Networks, Addresses: addresses})
 			}
 		}
-		if t.Source != nil {
-			add(*t.Source, map[bool]static.Role{true: static.Empty, false: static.Source}[t.Default])
+		if t.Source != nil && t.Default {
+			add(*t.Source, static.Empty)
+		} else if t.Source != nil {
+			add(*t.Source, static.Source)
 		}
 		for _, f := range t.Followers {
 			add(f, static.Follower)
@@ -214,7 +208,7 @@ func (s *staticReconciler) notify(held map[string]map[netip.Addr]bool) {
 // ones in plan.Rows. The result "refused" holds the errors of the operations that the database rejected. The
 // caller must retry those later.
 func (s *staticReconciler) write(ctx context.Context, sess *db.Session, ops []static.Op, plan *static.Input) (refused, err error) {
-	outcomes, err := sess.Batch(ctx, len(ops), s.c.cfg.Batch, func(i int) (ovsdb.Operation, bool) { return nbOperation(ops[i]), true })
+	outcomes, err := sess.Batch(ctx, len(ops), batchSize, func(i int) (ovsdb.Operation, bool) { return nbOperation(ops[i]), true })
 	var errs []error
 	deleted := map[string]bool{}
 	for i, o := range outcomes {
@@ -235,16 +229,13 @@ func (s *staticReconciler) write(ctx context.Context, sess *db.Session, ops []st
 	if len(deleted) > 0 {
 		plan.Rows = slices.DeleteFunc(plan.Rows, func(r static.Row) bool { return deleted[r.UUID] })
 	}
-	if len(errs) > 0 {
-		refused = errors.Join(errs[:min(len(errs), 3)]...)
-	}
-	return refused, err
+	return errors.Join(errs[:min(len(errs), 3)]...), err
 }
 
 func nbOperation(op static.Op) ovsdb.Operation {
 	o := ovsdb.Operation{Table: db.TableStaticMACBinding}
 	if op.Kind != static.Insert {
-		o.Where = []ovsdb.Condition{ovsdb.NewCondition("_uuid", ovsdb.ConditionEqual, ovsdb.UUID{GoUUID: op.UUID})}
+		o.Where = []ovsdb.Condition{db.ByUUID(op.UUID)}
 	}
 	switch op.Kind {
 	case static.Delete:

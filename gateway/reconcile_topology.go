@@ -16,7 +16,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"picot.dev/picot/gateway/bridge"
 	"picot.dev/picot/gateway/flows"
@@ -27,13 +26,10 @@ import (
 // topologyReconciler groups the gateway routers by bridge, publishes the groups to the other reconcilers, and
 // maintains the flows and NO_FLOOD bits of the bridges.
 type topologyReconciler struct {
-	c     *Controller
-	loop  *loop
-	nodes *static.NodeCache
-	// readOnly makes the reconciler find the gateway routers of each bridge without installing any flows. Set
-	// it before calling run.
-	readOnly bool
-	applied  atomic.Bool // true once the flows of every bridge have been installed
+	c       *Controller
+	loop    *loop
+	nodes   *static.NodeCache
+	applied atomic.Bool // true once the flows of every bridge have been installed
 
 	// The following fields belong to the goroutine of the topology reconciler. The only one that other
 	// goroutines may use is the sync.Map "foreign".
@@ -63,7 +59,7 @@ type managedBridge struct {
 var (
 	errMirrorFirst = errors.New("the flows wait until bindings are mirrored")
 	errFlooded     = errors.New("another program floods ARP and NDP on this bridge: use --mode auto")
-	errVLAN        = errors.New("the VLAN of the gateway is not known: give --vlan, or check the annotation k8s.ovn.org/l3-gateway-config of this node")
+	errVLAN        = errors.New("the VLAN of the gateway is not known: set --vlan, or check the annotation k8s.ovn.org/l3-gateway-config of this node")
 )
 
 func newTopologyReconciler(c *Controller) *topologyReconciler {
@@ -108,7 +104,7 @@ func (t *topologyReconciler) reconcile(ctx context.Context, periodic bool) error
 		}
 	}
 	t.publish(state)
-	if t.readOnly {
+	if c.readOnly {
 		return nil
 	}
 	return t.flows(ctx, view, state, periodic)
@@ -134,7 +130,7 @@ func (t *topologyReconciler) publish(state topology.State) {
 		own := map[netip.Addr]bool{}
 		// Take this node's own addresses from its routers. The Node object can be out of date, and list an
 		// address that now belongs to a neighbour.
-		for _, m := range append(g.Followers[:len(g.Followers):len(g.Followers)], *g.Source) {
+		for _, m := range g.Members() {
 			for _, p := range m.Networks {
 				own[p.Addr()] = true
 			}
@@ -200,7 +196,7 @@ func (t *topologyReconciler) checkAgeThresholds(state topology.State) error {
 
 // flows installs the desired flows on every bridge. An error on one bridge does not stop the others.
 func (t *topologyReconciler) flows(ctx context.Context, view ovsView, state topology.State, periodic bool) error {
-	if t.c.cfg.DisableUDNARPNDPFlood && !t.c.mirror.ready.Load() {
+	if t.c.cfg.DisableUDNARPNDPFlood && t.c.mirror.last.Load() == nil {
 		// Install no flows until picot has finished its first copy of the MAC bindings between the routers.
 		// With the flows, only one router receives ARP and NDP. The other routers then know their neighbours
 		// only from the copied bindings.
@@ -239,11 +235,9 @@ func (t *topologyReconciler) flows(ctx context.Context, view ovsView, state topo
 			errs = append(errs, t.clean(ctx, br.Name))
 		}
 	}
-	for br, d := range t.bridges {
+	for br := range t.bridges {
 		if !view.has(br) {
-			d.cancel()
-			delete(t.bridges, br)
-			t.c.health.set("flows "+br, nil)
+			t.forget(br)
 		}
 	}
 	if errors.Join(errs...) == nil && !waits {
@@ -296,30 +290,34 @@ func (t *topologyReconciler) apply(ctx context.Context, br string, in flows.Inpu
 
 // clean removes picot's flows and settings from a bridge without gateway routers.
 func (t *topologyReconciler) clean(ctx context.Context, br string) error {
-	d := t.bridges[br]
-	if d == nil {
-		d = &managedBridge{driver: t.newDriver(br), cancel: func() {}}
+	driver, managed := t.newDriver(br), t.bridges[br]
+	if managed != nil {
+		driver = managed.driver
 	}
-	done, err := t.c.apply(ctx, br, d.driver, nil, nil, nil)
+	done, err := t.c.apply(ctx, br, driver, nil, nil, nil)
 	t.c.count(done)
-	if errors.Is(err, bridge.ErrUnreachable) && t.bridges[br] == nil {
+	switch {
+	case managed == nil && errors.Is(err, bridge.ErrUnreachable):
 		// A broken bridge of another program is no problem of picot. The next run tries again.
-		return nil
-	}
-	if errors.Is(err, bridge.ErrRejected) && t.bridges[br] == nil {
-		// Ignore the error if a bridge that picot has not managed rejects OpenFlow requests, because picot
-		// cannot have installed flows on such a bridge.
-		err = nil
-	}
-	if err != nil {
+	case err == nil, managed == nil && errors.Is(err, bridge.ErrRejected):
+		// picot cannot have installed flows on a bridge that rejects OpenFlow requests.
+		t.forget(br)
+		t.cleaned[br] = true
+	default:
 		err = fmt.Errorf("bridge %s: %w", br, err)
-	} else {
+		t.c.health.set("flows "+br, err)
+		return err
+	}
+	return nil
+}
+
+// forget stops monitoring a bridge, and clears its problems.
+func (t *topologyReconciler) forget(br string) {
+	if d := t.bridges[br]; d != nil {
 		d.cancel()
 		delete(t.bridges, br)
-		t.cleaned[br] = true
 	}
-	t.c.health.set("flows "+br, err)
-	return err
+	t.c.health.set("flows "+br, nil)
 }
 
 func (t *topologyReconciler) newDriver(br string) *bridge.Driver {
@@ -334,21 +332,10 @@ func (t *topologyReconciler) manage(br string) *managedBridge {
 	if d := t.bridges[br]; d != nil {
 		return d
 	}
-	cfg := t.c.cfg
 	ctx, cancel := context.WithCancel(t.ctx)
 	d := &managedBridge{cancel: cancel, reset: make(chan struct{}, 1), driver: t.newDriver(br)}
 	t.bridges[br] = d
-	t.watchers.Go(func() {
-		for ctx.Err() == nil {
-			if err := d.driver.Watch(ctx, func(e bridge.Event) { t.handleEvent(br, d, e) }); err != nil && ctx.Err() == nil {
-				cfg.Log.Warn("the flow table is not watched", "bridge", br, "error", err)
-			}
-			select {
-			case <-ctx.Done():
-			case <-time.After(backoffMax):
-			}
-		}
-	})
+	t.watchers.Go(func() { d.driver.Watch(ctx, func(e bridge.Event) { t.handleEvent(br, d, e) }) })
 	return d
 }
 
@@ -416,12 +403,7 @@ func (c *Controller) flowInput(g topology.Group, vlan int, gate bool) flows.Inpu
 	return in
 }
 
-func ofport(n int) uint32 {
-	if n <= 0 {
-		return 0
-	}
-	return uint32(n)
-}
+func ofport(n int) uint32 { return uint32(max(n, 0)) }
 
 func mac(s string) net.HardwareAddr {
 	m, err := net.ParseMAC(s)

@@ -68,7 +68,7 @@ func readNotes(s *db.Session, br string) notes {
 	return n
 }
 
-var errNoNotes = errors.New("no connection to the Open_vSwitch database, where picot notes what it changes")
+var errNoNotes = errors.New("no connection to the Open_vSwitch database, where picot saves the settings that it changes")
 
 // note saves the current settings of a bridge in external_ids before picot changes them. The server does not
 // overwrite a value that was saved earlier.
@@ -114,10 +114,8 @@ func (c *Controller) apply(ctx context.Context, br string, d *bridge.Driver, des
 			return bridge.Changes{}, err
 		}
 	}
-	all := maps.Clone(bits)
-	if all == nil {
-		all = map[uint32]bool{}
-	}
+	all := map[uint32]bool{}
+	maps.Copy(all, bits)
 	var drop []ovsdb.Operation
 	for port, i := range n.noFlood {
 		if _, wanted := bits[port]; wanted || i.was == "" {
@@ -164,6 +162,6 @@ func dropNote(table, row, key string) ovsdb.Operation {
 
 func mutate(table, row string, how ovsdb.Mutator, value any) ovsdb.Operation {
 	return ovsdb.Operation{Op: ovsdb.OperationMutate, Table: table,
-		Where:     []ovsdb.Condition{ovsdb.NewCondition("_uuid", ovsdb.ConditionEqual, ovsdb.UUID{GoUUID: row})},
+		Where:     []ovsdb.Condition{db.ByUUID(row)},
 		Mutations: []ovsdb.Mutation{{Column: "external_ids", Mutator: how, Value: value}}}
 }

@@ -106,7 +106,7 @@ func TestFlowsOfALaterBridgeWaitForTheMirror(t *testing.T) {
 	r.ofctl("")
 	r.start(nodes())
 	testnet.Eventually(t, 0, "ready mirror", func() error {
-		if !r.c.mirror.ready.Load() {
+		if r.c.mirror.last.Load() == nil {
 			return fmt.Errorf("%v", r.c.Health())
 		}
 		return nil
@@ -162,8 +162,8 @@ func TestRowThatWakesNorthdIsRemovedSilently(t *testing.T) {
 		r.do(r.LeaveStatic(wakePort, "0.0.0.0", "00:00:00:00:00:00"))
 		r.start(nodes())
 		r.has("removed", r.Static, map[string]string{})
-		testnet.Eventually(t, 0, "the pass ends", func() error {
-			if r.c.static.last.Load() == nil {
+		testnet.Eventually(t, 0, "the reconciler has seen the result", func() error {
+			if held := r.c.staticAddrs.Load(); held == nil || len(*held) > 0 {
 				return fmt.Errorf("%v", r.c.Health())
 			}
 			return nil
@@ -182,7 +182,7 @@ func TestRefusedRowsAreTriedWithTheNewDatapath(t *testing.T) {
 	r.base("a")
 	r.start(nodes())
 	testnet.Eventually(t, 0, "ready mirror", func() error {
-		if !r.c.mirror.ready.Load() {
+		if r.c.mirror.last.Load() == nil {
 			return fmt.Errorf("%v", r.c.Health())
 		}
 		return nil

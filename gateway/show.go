@@ -9,10 +9,8 @@ import (
 	"time"
 
 	"picot.dev/picot/gateway/flows"
+	"picot.dev/picot/internal/retry"
 )
-
-// ErrNoBridge reports that the requested bridge has no gateway routers.
-var ErrNoBridge = errors.New("no gateway router on this bridge")
 
 // Flows returns the flows that picot would install on a bridge, without installing them. If gate is true, the
 // flows suppress ARP and NDP flooding. The controller's own setting for this is ignored.
@@ -34,7 +32,7 @@ func (c *Controller) Flows(bridge string, gate bool) (flows.Set, error) {
 		}
 		return flows.Render(in), nil
 	}
-	return nil, fmt.Errorf("bridge %s: %w", bridge, ErrNoBridge)
+	return nil, fmt.Errorf("bridge %s: no gateway router on this bridge", bridge)
 }
 
 // Explain is like [Controller.Flows] for a caller without a running controller. It reads the Open_vSwitch and
@@ -48,25 +46,15 @@ func Explain(ctx context.Context, cfg Config, bridge string, gate bool) (flows.S
 	if cfg.Role == flows.DPUHost {
 		return nil, nil
 	}
+	c.readOnly = true
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
-	go func() { defer close(done); c.observe(ctx) }()
+	go func() { defer close(done); c.Run(ctx) }()
 	defer func() { cancel(); <-done }()
-	if err := c.waitForGroups(ctx); err != nil {
-		return nil, err
-	}
-	return c.Flows(bridge, gate)
-}
-
-// waitForGroups waits until the controller has found out for the first time which gateway routers are on
-// which bridge.
-func (c *Controller) waitForGroups(ctx context.Context) error {
 	for c.groups.Load() == nil {
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("%w: %w", ctx.Err(), errors.Join(c.ovs.Err(), c.nb.Err()))
-		case <-time.After(10 * time.Millisecond):
+		if !retry.Sleep(ctx, 10*time.Millisecond) {
+			return nil, fmt.Errorf("%w: %w", ctx.Err(), errors.Join(c.ovs.Err(), c.nb.Err()))
 		}
 	}
-	return nil
+	return c.Flows(bridge, gate)
 }

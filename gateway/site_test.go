@@ -74,25 +74,22 @@ func remote(t *testing.T, s string) db.Remote {
 // start runs a controller until the test ends or stop.
 func (r *rig) start(in ...Inputs) {
 	r.t.Helper()
-	c, err := New(r.cfg)
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	r.c, r.stop = runController(r.t, r.cfg, in...)
+}
+
+func runController(t *testing.T, cfg Config, in ...Inputs) (c *Controller, stop func()) {
+	t.Helper()
+	c, err := New(cfg)
+	testnet.Must(t, err)
 	for _, i := range in {
 		c.SetInputs(i)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() { defer close(done); c.Run(ctx) }()
-	once := false
-	r.c, r.stop = c, func() {
-		if !once {
-			once = true
-			cancel()
-			<-done
-		}
-	}
-	r.t.Cleanup(r.stop)
+	stop = func() { cancel(); <-done }
+	t.Cleanup(stop)
+	return c, stop
 }
 
 func (r *rig) do(errs ...error) {

@@ -3,6 +3,7 @@
 package gateway
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -26,8 +27,10 @@ type Status struct {
 	// These fields measure, in milliseconds, how long the controller took from the latest change until it had
 	// written all resulting MAC_Binding rows (MirrorLag) or Static_MAC_Binding rows (StaticLag). The Max
 	// fields hold the longest such time so far.
-	MirrorLagMs, MirrorLagMaxMs float64
-	StaticLagMs, StaticLagMaxMs float64
+	MirrorLagMs    float64 `json:"mirrorLagMs"`
+	MirrorLagMaxMs float64 `json:"mirrorLagMaxMs"`
+	StaticLagMs    float64 `json:"staticLagMs"`
+	StaticLagMaxMs float64 `json:"staticLagMaxMs"`
 }
 
 // DatabaseStatus describes one OVSDB connection.
@@ -66,15 +69,14 @@ type FollowerStatus struct {
 	Network string `json:"network"`
 	Port    string `json:"port,omitempty"`
 	OFPort  int    `json:"ofport"`
-	Static  int    `json:"static"` // the number of static MAC bindings that this router should have for other nodes
 }
 
 // Status returns the current state. Its cost is linear in the number of routers.
 func (c *Controller) Status() Status {
 	ms := func(ns int64) float64 { return float64(ns) / float64(time.Millisecond) }
 	st := Status{Node: c.cfg.Node, Gate: c.cfg.DisableUDNARPNDPFlood, Mode: c.cfg.Mode.String(),
-		MirrorLagMs: ms(c.counters.MirrorLag.Load()), MirrorLagMaxMs: ms(c.counters.MirrorLagMax.Load()),
-		StaticLagMs: ms(c.counters.StaticLag.Load()), StaticLagMaxMs: ms(c.counters.StaticLagMax.Load())}
+		MirrorLagMs: ms(c.counters.mirrorLag.last.Load()), MirrorLagMaxMs: ms(c.counters.mirrorLag.longest.Load()),
+		StaticLagMs: ms(c.counters.staticLag.last.Load()), StaticLagMaxMs: ms(c.counters.staticLag.longest.Load())}
 	for _, d := range c.databases() {
 		ds := DatabaseStatus{Name: d.name, Remote: d.db.Remote(), Up: d.db.Session() != nil, Sessions: d.db.Stats().Sessions.Load()}
 		if err := d.db.Err(); err != nil {
@@ -91,11 +93,11 @@ func (c *Controller) Status() Status {
 	}
 	st.OVNVersion, st.Static = g.ovnVersion, g.useStatic && st.Gate
 	st.StaticLeft = c.static.left.Load()
-	dynamic, fixed := c.mirror.last.Load(), c.static.last.Load()
+	dynamic := c.mirror.last.Load()
 	for _, t := range g.Groups {
-		gs := GroupStatus{Bridge: t.Bridge, Default: t.Default}
+		gs := GroupStatus{Bridge: t.Bridge, Default: t.Default, Owner: "picot"}
 		if t.Source != nil {
-			gs.Source = networkName(t.Source.Network)
+			gs.Source = cmp.Or(t.Source.Network, "default")
 			if dynamic != nil {
 				totals := dynamic.totals[t.Source.Port]
 				gs.Bindings, gs.Lacking, gs.ExtraProbes = totals.Bindings, totals.Lacking, totals.ExtraProbes
@@ -105,14 +107,11 @@ func (c *Controller) Status() Status {
 			gs.Ingress = append(gs.Ingress, i.Name)
 		}
 		for _, f := range t.Followers {
-			fs := FollowerStatus{Network: f.Network, Port: f.Port, OFPort: f.OFPort}
-			if fixed != nil {
-				fs.Static = fixed.rows[f.Port]
-			}
-			gs.Followers = append(gs.Followers, fs)
+			gs.Followers = append(gs.Followers, FollowerStatus{Network: f.Network, Port: f.Port, OFPort: f.OFPort})
 		}
-		gs.Owner = map[bool]string{true: "another program", false: "picot"}[g.foreign[t.Bridge]]
-		if st.Gate && !g.foreign[t.Bridge] {
+		if g.foreign[t.Bridge] {
+			gs.Owner = "another program"
+		} else if st.Gate {
 			cost, _ := c.cost.Load(t.Bridge)
 			n, _ := cost.(int)
 			gs.Saved = n * len(t.Followers)
@@ -122,19 +121,18 @@ func (c *Controller) Status() Status {
 	return st
 }
 
-func networkName(network string) string {
-	if network == "" {
-		return "default"
-	}
-	return network
-}
-
 // Print writes the status as tables.
 func (s Status) Print(out io.Writer) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintf(w, "node %s  gate %s  mode %s  OVN %s  node bindings %s\n", s.Node, onOff(s.Gate), s.Mode, s.OVNVersion,
-		map[bool]string{true: "static", false: "mirrored"}[s.Static])
-	fmt.Fprintf(w, "lag  mirror %.1f ms (most %.1f)  static %.1f ms (most %.1f)\n\n", s.MirrorLagMs, s.MirrorLagMaxMs, s.StaticLagMs, s.StaticLagMaxMs)
+	gate, bindings := "off", "copied"
+	if s.Gate {
+		gate = "on"
+	}
+	if s.Static {
+		bindings = "static"
+	}
+	fmt.Fprintf(w, "node %s  gate %s  mode %s  OVN %s  node bindings %s\n", s.Node, gate, s.Mode, s.OVNVersion, bindings)
+	fmt.Fprintf(w, "lag  mirror %.1f ms (max %.1f)  static %.1f ms (max %.1f)\n\n", s.MirrorLagMs, s.MirrorLagMaxMs, s.StaticLagMs, s.StaticLagMaxMs)
 	fmt.Fprintln(w, "DATABASE\tREMOTE\tSTATE\tSESSIONS")
 	for _, d := range s.Databases {
 		state := "up"
@@ -159,11 +157,4 @@ func (s Status) Print(out io.Writer) error {
 		fmt.Fprintf(w, "problem\t%s\n", p)
 	}
 	return w.Flush()
-}
-
-func onOff(b bool) string {
-	if b {
-		return "on"
-	}
-	return "off"
 }

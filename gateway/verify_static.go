@@ -45,10 +45,7 @@ func (s *staticReconciler) addresses(t topology.Group, in *Inputs, rows []static
 		s.verified[t.Bridge] = v
 		s.learnedChanged.Store(true)
 	}
-	members := t.Followers
-	if t.Source != nil {
-		members = append([]topology.Member{*t.Source}, members...)
-	}
+	members := t.Members()
 	var claims []static.Address
 	switch {
 	case !in.Synced:

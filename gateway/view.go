@@ -4,7 +4,6 @@ package gateway
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -152,7 +151,7 @@ func since2503(version string) bool {
 // routerPorts returns the names of all router ports in the northbound database.
 func routerPorts(s *db.Session) map[string]bool {
 	out := map[string]bool{}
-	for p := range maps.Values(db.Rows[db.RouterPort](s, db.TableRouterPort)) {
+	for _, p := range db.Rows[db.RouterPort](s, db.TableRouterPort) {
 		out[p.Name] = true
 	}
 	return out

@@ -58,7 +58,6 @@ func addGatewayFlags(f *pflag.FlagSet) *gatewayFlags {
 	f.DurationVar(&c.Sweep, "sweep", c.Sweep, "interval between checks for due refreshes and retries")
 	f.DurationVar(&c.Audit, "audit", c.Audit, "interval in which all copied bindings are checked; longer if that would burden the database")
 	f.DurationVar(&c.AgeThreshold, "age-threshold", c.AgeThreshold, "mac_binding_age_threshold of the routers; must exceed cooldown + sweep")
-	f.IntVar(&c.Batch, "batch", c.Batch, "maximum operations per database transaction")
 	return g
 }
 

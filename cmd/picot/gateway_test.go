@@ -53,7 +53,6 @@ func TestGatewayFlagErrorsNameTheFlag(t *testing.T) {
 		{"--vlan=4095", "--vlan"},
 		{"--cooldown=290s", "--cooldown, --sweep"},
 		{"--audit=0s", "--audit"},
-		{"--batch=0", "--batch"},
 		{"--ipv4=false --ipv6=false", "--ipv4"},
 	} {
 		if _, err := parseGateway(strings.Fields(c.args)...); err == nil || !strings.Contains(err.Error(), c.want) {

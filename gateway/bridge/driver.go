@@ -3,6 +3,7 @@
 package bridge
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,19 +24,17 @@ var (
 	ErrRejected = errors.New("rejected by the switch")
 )
 
+// timeout limits each exchange with the switch.
+const timeout = 10 * time.Second
+
 // Options select the bridge and how to manage it.
 type Options struct {
 	// Bridge is the name of the bridge.
 	Bridge string
 	// Socket is the path of the bridge's OpenFlow management socket, such as /run/openvswitch/br-ex.mgmt.
 	Socket string
-	// Control is the path of ovs-vswitchd's control socket. If it is empty, the driver looks in the directory
-	// of Socket.
-	Control string
 	// Ofctl is the path of ovs-ofctl. If it is empty, the program is looked up in $PATH.
 	Ofctl string
-	// Timeout limits each exchange with the switch; 0 means 10 s.
-	Timeout time.Duration
 	// Refresh is the mean interval at which Watch checks the bridge without an event; 0 means 30 s.
 	Refresh time.Duration
 	// Overlay is true if another program writes the bridge's other flows. If that program suppressed flooding
@@ -109,15 +108,8 @@ type Driver struct {
 
 // New returns a driver. It does not touch the bridge.
 func New(opt Options) *Driver {
-	if opt.Ofctl == "" {
-		opt.Ofctl = "ovs-ofctl"
-	}
-	if opt.Timeout == 0 {
-		opt.Timeout = 10 * time.Second
-	}
-	if opt.Refresh == 0 {
-		opt.Refresh = 30 * time.Second
-	}
+	opt.Ofctl = cmp.Or(opt.Ofctl, "ovs-ofctl")
+	opt.Refresh = cmp.Or(opt.Refresh, 30*time.Second)
 	if opt.Log == nil {
 		opt.Log = slog.New(slog.DiscardHandler)
 	}
@@ -144,7 +136,7 @@ func (d *Driver) Apply(ctx context.Context, desired flows.Set, noFlood map[uint3
 // reconcile brings the bridge to the flows and NO_FLOOD bits that were last passed to Apply. The caller must
 // hold d.mu.
 func (d *Driver) reconcile(ctx context.Context) (Changes, error) {
-	ctx, cancel := context.WithTimeout(ctx, d.opt.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	// The flows of other programs are read only to find collisions with picot's flows. Skip them if picot has
 	// no flows to install.
@@ -230,14 +222,14 @@ func (d *Driver) StoodDown() (down, known bool) {
 
 // Flows returns the current flows of the bridge.
 func (d *Driver) Flows(ctx context.Context) (State, error) {
-	ctx, cancel := context.WithTimeout(ctx, d.opt.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return d.read(ctx, false, false)
 }
 
 // Read returns the current flows and ports of the bridge.
 func (d *Driver) Read(ctx context.Context) (State, error) {
-	ctx, cancel := context.WithTimeout(ctx, d.opt.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return d.read(ctx, true, false)
 }
@@ -262,9 +254,6 @@ func (d *Driver) read(ctx context.Context, ports, ownOnly bool) (State, error) {
 	}
 	return s, nil
 }
-
-// Clean removes all of picot's flows, and no others.
-func (d *Driver) Clean(ctx context.Context) (Changes, error) { return d.Apply(ctx, nil, nil) }
 
 func distinct(s flows.Set) error {
 	seen := make(map[flows.Key]bool, len(s))

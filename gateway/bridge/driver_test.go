@@ -131,7 +131,7 @@ func testOnOffOn(t *testing.T, r *rig) {
 		same(t, fmt.Sprintf("gate %v: own flows", gate), s.Own, flows.Render(in))
 		same(t, fmt.Sprintf("gate %v: others' flows", gate), s.Foreign, others)
 	}
-	if _, err := r.driver.Clean(t.Context()); err != nil {
+	if _, err := r.driver.Apply(t.Context(), nil, nil); err != nil {
 		t.Fatal(err)
 	}
 	s := r.read()

@@ -30,19 +30,13 @@ func (d *Driver) bindHost(ctx context.Context) (changed bool, err error) {
 	if d.host == nil {
 		return false, nil
 	}
-	table, err := d.control(ctx, "fdb/show", d.opt.Bridge)
-	if err != nil {
-		return false, err
-	}
 	vlan, mac := strconv.Itoa(int(d.host.VLAN)), d.host.MAC.String()
 	port := "LOCAL"
 	if d.host.OFPort != flows.PortLocal {
 		port = strconv.Itoa(int(d.host.OFPort))
 	}
-	for line := range strings.Lines(table) {
-		if f := strings.Fields(line); len(f) == 4 && f[0] == port && f[1] == vlan && f[2] == mac && f[3] == "static" {
-			return false, nil
-		}
+	if have, err := d.staticPort(ctx, vlan, mac); err != nil || have == port {
+		return false, err
 	}
 	if d.opt.Found != nil {
 		if err := d.opt.Found(ctx, Found{Host: d.host}); err != nil {
@@ -55,24 +49,30 @@ func (d *Driver) bindHost(ctx context.Context) (changed bool, err error) {
 
 // Unbind removes a static MAC entry that the driver installed after SetHost.
 func (d *Driver) Unbind(ctx context.Context, vlan, mac string) error {
-	ctx, cancel := context.WithTimeout(ctx, d.opt.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	table, err := d.control(ctx, "fdb/show", d.opt.Bridge)
-	if err != nil {
+	if port, err := d.staticPort(ctx, vlan, mac); port == "" {
 		return err
 	}
+	_, err := d.control(ctx, "fdb/del", d.opt.Bridge, vlan, mac)
+	return err
+}
+
+// staticPort returns the port of a static entry in the switch's MAC table, or "" if there is no such entry.
+func (d *Driver) staticPort(ctx context.Context, vlan, mac string) (string, error) {
+	table, err := d.control(ctx, "fdb/show", d.opt.Bridge)
 	for line := range strings.Lines(table) {
 		if f := strings.Fields(line); len(f) == 4 && f[1] == vlan && f[2] == mac && f[3] == "static" {
-			_, err = d.control(ctx, "fdb/del", d.opt.Bridge, vlan, mac)
+			return f[0], nil
 		}
 	}
-	return err
+	return "", err
 }
 
 // Resubmits returns how many extra flow table look-ups (OpenFlow resubmits) the bridge makes for a frame. It
 // only traces the frame, and does not send it.
 func (d *Driver) Resubmits(ctx context.Context, frame string) (int, error) {
-	ctx, cancel := context.WithTimeout(ctx, d.opt.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	text, err := d.control(ctx, "ofproto/trace", d.opt.Bridge, frame)
 	return strings.Count(text, "resubmit("), err
@@ -80,12 +80,8 @@ func (d *Driver) Resubmits(ctx context.Context, frame string) (int, error) {
 
 // control sends one JSON-RPC command to ovs-vswitchd's control socket, as ovs-appctl(8) does.
 func (d *Driver) control(ctx context.Context, method string, params ...string) (string, error) {
-	path := d.opt.Control
-	if path == "" {
-		path = controlSocket(filepath.Dir(d.opt.Socket))
-	}
 	var dialer net.Dialer
-	c, err := dialer.DialContext(ctx, "unix", path)
+	c, err := dialer.DialContext(ctx, "unix", controlSocket(filepath.Dir(d.opt.Socket)))
 	if err != nil {
 		return "", d.connError(method, err)
 	}

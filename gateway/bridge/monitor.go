@@ -49,7 +49,7 @@ func (u update) steering() bool { return u.table == 0 && u.priority == flows.Pri
 // monitor opens a connection on which the switch reports every change of the flow table. It returns after the
 // switch's first, empty reply has confirmed the monitor.
 func (d *Driver) monitor(ctx context.Context) (*conn, error) {
-	start, cancel := context.WithTimeout(ctx, d.opt.Timeout)
+	start, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	c, err := d.dial(start, of10)
 	if err != nil {

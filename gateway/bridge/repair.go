@@ -75,7 +75,7 @@ func (r *repairer) repair(ctx context.Context) (int, error) {
 // exchange sends flow modifications and waits until the switch has applied them.
 func (r *repairer) exchange(ctx context.Context, mods [][]byte) error {
 	const what = "restore flows"
-	ctx, cancel := context.WithTimeout(ctx, r.d.opt.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if r.c == nil {
 		c, err := r.d.dial(ctx, of13)

@@ -13,7 +13,7 @@ const msgPacketOut = 13
 // forwards them with the action NORMAL.
 func (d *Driver) Send(ctx context.Context, port uint32, frames [][]byte) error {
 	const what = "send frames"
-	ctx, cancel := context.WithTimeout(ctx, d.opt.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	c, err := d.dial(ctx, of13)
 	if err != nil {

@@ -38,22 +38,16 @@ const (
 	backoffMax = time.Second
 )
 
-// Watch monitors the flow table until ctx ends, and returns the error of ctx. It restores the state of the
-// last Apply: deleted ARP and NDP flows at once, and everything else, including NO_FLOOD bits, in a full
-// check. It reconnects after a restart of the switch.
-//
-// onChange may be nil. Watch calls it from its own goroutine when monitoring starts, and after every repair
-// and failure.
-func (d *Driver) Watch(ctx context.Context, onChange func(Event)) error {
-	if onChange == nil {
-		onChange = func(Event) {}
-	}
+// Watch monitors the flow table until ctx ends. It restores the state of the last Apply: deleted ARP and NDP
+// flows at once, and everything else, including NO_FLOOD bits, in a full check. It reconnects after a restart of
+// the switch. It calls onChange when monitoring starts, and after every repair and failure.
+func (d *Driver) Watch(ctx context.Context, onChange func(Event)) {
 	backoff, failures := retry.Backoff{Min: backoffMin, Max: backoffMax}, 0
 	for again := false; ; again = true {
 		began := time.Now()
 		err := d.follow(ctx, again, onChange)
 		if ctx.Err() != nil {
-			return ctx.Err()
+			return
 		}
 		if time.Since(began) > 5*time.Second {
 			failures = 0
@@ -65,7 +59,7 @@ func (d *Driver) Watch(ctx context.Context, onChange func(Event)) error {
 			onChange(Event{Err: err})
 		}
 		if !retry.Sleep(ctx, delay) {
-			return ctx.Err()
+			return
 		}
 	}
 }

@@ -109,7 +109,7 @@ func (r *rig) watch(onChange func(bridge.Event)) {
 	var once sync.Once
 	go func() {
 		defer close(done)
-		_ = r.driver.Watch(ctx, func(e bridge.Event) {
+		r.driver.Watch(ctx, func(e bridge.Event) {
 			if e.Watching {
 				once.Do(func() { close(watching) })
 			}

@@ -64,7 +64,7 @@ func New(node string) (*Site, error) {
 		// A database session must monitor at least one table. Where the Site needs none, monitor MAC_Binding
 		// with a condition that no row meets.
 		if d.table == "" {
-			table = db.Table{Name: db.TableMACBinding, Where: []ovsdb.Condition{ovsdb.NewCondition("logical_port", ovsdb.ConditionEqual, "none")}}
+			table = db.Table{Name: db.TableMACBinding, Where: where("logical_port", "none")}
 		}
 		a := db.New(db.Options{Database: d.name, Remote: r, TransactTimeout: 2 * time.Minute, ProbeInterval: time.Minute}, table)
 		s.admin[d.name] = a
@@ -118,7 +118,7 @@ func add(column string, ids ...any) []ovsdb.Mutation {
 }
 
 func where(column string, v any) []ovsdb.Condition {
-	return []ovsdb.Condition{ovsdb.NewCondition(column, ovsdb.ConditionEqual, v)}
+	return []ovsdb.Condition{db.Equal(column, v)}
 }
 
 // The function everywhere returns a "where" clause that matches every row. An empty clause does not work,
@@ -217,14 +217,22 @@ func (s *Site) Bind(network string) error {
 	return err
 }
 
+// datapath returns the UUID of a router port's datapath.
+func (s *Site) datapath(port string) (any, error) {
+	res, err := s.Do(db.Southbound, ovsdb.Operation{Op: "select", Table: "Port_Binding", Columns: []string{"datapath"}, Where: where("logical_port", port)})
+	if err != nil || len(res[0].Rows) == 0 {
+		return nil, fmt.Errorf("no binding of %s: %w", port, err)
+	}
+	return res[0].Rows[0]["datapath"], nil
+}
+
 // Unbind removes the Port_Binding, the datapath and the MAC bindings of a network's router, as northd does.
 func (s *Site) Unbind(network string) error {
 	port := topology.RouterPort(network, s.Node)
-	res, err := s.Do(db.Southbound, ovsdb.Operation{Op: "select", Table: "Port_Binding", Columns: []string{"datapath"}, Where: where("logical_port", port)})
-	if err != nil || len(res[0].Rows) == 0 {
-		return fmt.Errorf("no binding of %s: %w", port, err)
+	dp, err := s.datapath(port)
+	if err != nil {
+		return err
 	}
-	dp := res[0].Rows[0]["datapath"]
 	_, err = s.Do(db.Southbound,
 		ovsdb.Operation{Op: "delete", Table: "MAC_Binding", Where: where("datapath", dp)},
 		ovsdb.Operation{Op: "delete", Table: "Port_Binding", Where: where("logical_port", port)},
@@ -246,29 +254,29 @@ func (s *Site) AddNetwork(bridge, network string, networks ...string) error {
 // Learn inserts or updates a MAC binding of a network's router, as ovn-controller does.
 func (s *Site) Learn(network, ip, mac string, at time.Time) error {
 	port := topology.RouterPort(network, s.Node)
-	res, err := s.Do(db.Southbound, ovsdb.Operation{Op: "select", Table: "Port_Binding", Columns: []string{"datapath"}, Where: where("logical_port", port)})
-	if err != nil || len(res[0].Rows) == 0 {
-		return fmt.Errorf("no binding of %s: %w", port, err)
+	dp, err := s.datapath(port)
+	if err != nil {
+		return err
 	}
 	both := append(where("logical_port", port), where("ip", ip)...)
 	upd, err := s.Do(db.Southbound, ovsdb.Operation{Op: "update", Table: "MAC_Binding", Where: both, Row: ovsdb.Row{"mac": mac, "timestamp": at.UnixMilli()}})
 	if err != nil || upd[0].Count > 0 {
 		return err
 	}
-	_, err = s.Do(db.Southbound, ovsdb.Operation{Op: "insert", Table: "MAC_Binding", Row: ovsdb.Row{"logical_port": port, "ip": ip, "mac": mac, "timestamp": at.UnixMilli(), "datapath": res[0].Rows[0]["datapath"]}})
+	_, err = s.Do(db.Southbound, ovsdb.Operation{Op: "insert", Table: "MAC_Binding", Row: ovsdb.Row{"logical_port": port, "ip": ip, "mac": mac, "timestamp": at.UnixMilli(), "datapath": dp}})
 	return err
 }
 
 // LearnMany inserts n MAC bindings for a network's router, which must not have them yet.
 func (s *Site) LearnMany(network string, n int, ip func(int) string, mac func(int) string, at time.Time) error {
 	port := topology.RouterPort(network, s.Node)
-	res, err := s.Do(db.Southbound, ovsdb.Operation{Op: "select", Table: "Port_Binding", Columns: []string{"datapath"}, Where: where("logical_port", port)})
-	if err != nil || len(res[0].Rows) == 0 {
-		return fmt.Errorf("no binding of %s: %w", port, err)
+	dp, err := s.datapath(port)
+	if err != nil {
+		return err
 	}
 	var ops []ovsdb.Operation
 	for i := range n {
-		ops = append(ops, ovsdb.Operation{Op: "insert", Table: "MAC_Binding", Row: ovsdb.Row{"logical_port": port, "ip": ip(i), "mac": mac(i), "timestamp": at.UnixMilli(), "datapath": res[0].Rows[0]["datapath"]}})
+		ops = append(ops, ovsdb.Operation{Op: "insert", Table: "MAC_Binding", Row: ovsdb.Row{"logical_port": port, "ip": ip(i), "mac": mac(i), "timestamp": at.UnixMilli(), "datapath": dp}})
 	}
 	_, err = s.Do(db.Southbound, ops...)
 	return err

@@ -96,7 +96,7 @@ func (m *Mirror) nextCheck(g Group, b binding) (at int64, all, ok bool) {
 // must read these rows from the database, pass them to Check, and then call Renew with the same input.
 func (m *Mirror) Expiring(in Input) []Key {
 	now := in.Now.UnixMilli()
-	bySource, _ := m.bindings(in)
+	bySource := m.bindings(in)
 	checked := map[Key]check{}
 	var keys []Key
 	for _, g := range in.Groups {
@@ -126,7 +126,7 @@ func (m *Mirror) Expiring(in Input) []Key {
 // follower. The row thus expires when that follower's row would expire without picot. Timestamps that this
 // process wrote do not count, so rows cannot keep each other alive.
 func (m *Mirror) Renew(in Input) []Op {
-	bySource, _ := m.bindings(in)
+	bySource := m.bindings(in)
 	var ops []Op
 	for _, g := range in.Groups {
 		for _, b := range bySource[g.Source] {

@@ -94,12 +94,8 @@ type Result struct {
 
 // Totals holds the statistics of the last call of Plan.
 type Totals struct {
-	Bindings  int // the number of learned MAC bindings that are copied to other gateway routers
-	Desired   int // the number of copied MAC_Binding rows that should exist
-	Waiting   int // the number of MAC_Binding rows that cannot be written until their router has a Port_Binding
-	Skipped   int // the number of learned MAC bindings that are not copied because they are filtered out or malformed
-	Retrying  int // the number of MAC_Binding rows that the database rejected and that will be retried
-	Followers int
+	Desired  int // the number of copied MAC_Binding rows that should exist
+	Retrying int // the number of MAC_Binding rows that the database rejected and that will be retried
 	// Next is the time at which Plan has more to do even if its input does not change. It is zero if the
 	// caller's periodic run is soon enough.
 	Next time.Time
@@ -228,7 +224,7 @@ type Wanted struct {
 // Wanted returns one element for each group of routers, in the order of [Input.Groups]. Each element lists
 // the IP addresses whose MAC bindings must be copied, and the router ports that need the copies.
 func (m *Mirror) Wanted(in Input) []Wanted {
-	bySource, _ := m.bindings(in)
+	bySource := m.bindings(in)
 	out := make([]Wanted, len(in.Groups))
 	for i, g := range in.Groups {
 		out[i].Followers = g.Followers

@@ -133,7 +133,7 @@ func TestMirrorAddReachesEveryFollower(t *testing.T) {
 			t.Errorf("%s: %+v", p, r)
 		}
 	}
-	if tt := m.Totals(); tt.Bindings != 2 || tt.Desired != 6 || tt.Followers != 3 {
+	if tt := m.Totals(); tt.Desired != 6 {
 		t.Errorf("%+v", tt)
 	}
 }
@@ -295,8 +295,8 @@ func TestMirrorSkips(t *testing.T) {
 	if _, ok := f.get("f1", "10.0.0.5"); !ok {
 		t.Error("the one good row is missing")
 	}
-	if m.Totals().Skipped != 11 {
-		t.Errorf("skipped %d", m.Totals().Skipped)
+	if n := m.GroupTotals(in)["src"].Bindings; n != 1 {
+		t.Errorf("%d bindings", n)
 	}
 }
 
@@ -384,8 +384,8 @@ func TestMirrorFollowerWithoutPortBindingWaits(t *testing.T) {
 	dp := map[string]string{"f1": "d1"}
 	in.Datapath = func(p string) string { return dp[p] }
 	want(t, settle(t, m, f, in), map[Kind]int{Insert: 1})
-	if m.Totals().Waiting != 1 {
-		t.Errorf("waiting %d", m.Totals().Waiting)
+	if n := m.GroupTotals(in)["src"].Lacking; n != 1 {
+		t.Errorf("%d copies are lacking", n)
 	}
 	dp["f2"] = "d2"
 	want(t, settle(t, m, f, in), map[Kind]int{Insert: 1})

@@ -39,12 +39,10 @@ type plan struct {
 // Load has not been called. It may leave refreshes and deletions to the next call; Totals.Next is then in.Now.
 func (m *Mirror) Plan(in Input) []Op {
 	p := plan{Mirror: m, in: &in, now: max(in.Now.UnixMilli(), 1)}
-	bySource, skipped := m.bindings(in)
-	m.totals = Totals{Retrying: len(m.failed), Skipped: skipped}
+	bySource := m.bindings(in)
+	m.totals = Totals{Retrying: len(m.failed)}
 	for _, g := range in.Groups {
 		bs := bySource[g.Source]
-		m.totals.Bindings += len(bs)
-		m.totals.Followers += len(g.Followers)
 		first, s := len(p.ops), m.schedule(&in, g, bs)
 		for _, f := range g.Followers {
 			if p.follower(f, bs, s) < len(m.rows[f]) {
@@ -93,9 +91,6 @@ func (p *plan) put(op Op) {
 func (p *plan) follower(port string, bs []binding, s schedule) (found int) {
 	path, fixed := p.in.Datapath(port), p.in.static(port)
 	mine, known := p.rows[port]
-	if path == "" {
-		p.totals.Waiting += len(bs)
-	}
 	if path == "" || !known {
 		return 0
 	}
@@ -166,9 +161,8 @@ func (p *plan) orphans(source, port string, bs []binding) {
 }
 
 // bindings returns the MAC bindings that must be copied. The map's key is the router port that learned them,
-// and each list is sorted by IP address. The second result counts the rows that are invalid or that in.Skip
-// excludes.
-func (m *Mirror) bindings(in Input) (_ map[string][]binding, skipped int) {
+// and each list is sorted by IP address. It leaves out the rows that are invalid or that in.Skip excludes.
+func (m *Mirror) bindings(in Input) map[string][]binding {
 	out := make(map[string][]binding, len(in.Groups))
 	for _, g := range in.Groups {
 		out[g.Source] = nil
@@ -182,7 +176,6 @@ func (m *Mirror) bindings(in Input) (_ map[string][]binding, skipped int) {
 		mac, err := packet.ParseMAC(r.MAC)
 		// A multicast MAC address is valid here: clustered firewalls and load balancers answer ARP with one.
 		if !okIP || err != nil || mac.IsZero() || in.Skip(r.Port, ip, mac.String()) {
-			skipped++
 			continue
 		}
 		out[r.Port] = append(bs, binding{ip, mac.String(), r.UUID, r.Timestamp})
@@ -195,7 +188,7 @@ func (m *Mirror) bindings(in Input) (_ map[string][]binding, skipped int) {
 		// row.
 		out[src] = slices.CompactFunc(bs, func(a, b binding) bool { return a.ip == b.ip })
 	}
-	return out, skipped
+	return out
 }
 
 // Done records the database's answer to a write that the last Plan returned. If a Change matched no row, the
@@ -242,7 +235,7 @@ type GroupTotals struct {
 // GroupTotals returns statistics for each group of routers in in.Groups. The map's key is the group's Source
 // port.
 func (m *Mirror) GroupTotals(in Input) map[string]GroupTotals {
-	bySource, _ := m.bindings(in)
+	bySource := m.bindings(in)
 	out := make(map[string]GroupTotals, len(in.Groups))
 	for _, g := range in.Groups {
 		t := GroupTotals{Bindings: len(bySource[g.Source])}

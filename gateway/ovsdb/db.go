@@ -3,6 +3,7 @@
 package ovsdb
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,31 +26,22 @@ type Options struct {
 	// must not block.
 	Changed func(table string)
 
-	ConnectTimeout time.Duration // the timeout of one attempt to connect, which tries all server addresses; default 5 s
-	SyncTimeout    time.Duration // the timeout for reading the monitored rows after connecting; default 60 s
+	SyncTimeout time.Duration // the timeout for reading the monitored rows after connecting; default 60 s
 	// TransactTimeout limits one transaction or liveness probe. The default is as long as 30 s, because a
 	// server stalls for seconds while it compacts its database.
 	TransactTimeout time.Duration
 	ProbeInterval   time.Duration // the interval between liveness probes of the database server; default 5 s
-	BackoffMin      time.Duration // the initial delay before reconnecting to the database; default 100 ms
-	BackoffMax      time.Duration // the maximum delay before reconnecting to the database; default 5 s
 }
 
 func (o Options) String() string { return fmt.Sprintf("database %s at %s", o.Database, o.Remote) }
 
-func (o *Options) defaults() {
-	for _, d := range []struct {
-		v *time.Duration
-		d time.Duration
-	}{
-		{&o.ConnectTimeout, 5 * time.Second}, {&o.SyncTimeout, time.Minute}, {&o.TransactTimeout, 30 * time.Second},
-		{&o.ProbeInterval, 5 * time.Second}, {&o.BackoffMin, 100 * time.Millisecond}, {&o.BackoffMax, 5 * time.Second},
-	} {
-		if *d.v <= 0 {
-			*d.v = d.d
-		}
-	}
-}
+const (
+	connectTimeout = 5 * time.Second // limits one attempt to connect, which tries all server addresses
+
+	// The delay before a reconnect grows from backoffMin to backoffMax.
+	backoffMin = 100 * time.Millisecond
+	backoffMax = 5 * time.Second
+)
 
 // Stats holds the counters of a DB, summed over all its Sessions.
 type Stats struct {
@@ -85,17 +77,19 @@ type DB struct {
 
 // New returns a DB that monitors the given tables. It opens no connection before Run is called.
 func New(o Options, tables ...Table) *DB {
-	o.defaults()
+	o.SyncTimeout = cmp.Or(o.SyncTimeout, time.Minute)
+	o.TransactTimeout = cmp.Or(o.TransactTimeout, 30*time.Second)
+	o.ProbeInterval = cmp.Or(o.ProbeInterval, 5*time.Second)
 	return &DB{opt: o, tables: tables, err: ErrNotConnected, rewatch: make(chan struct{}, 1)}
 }
 
 // Run connects to the database, and reconnects after every failure, until ctx ends.
 func (d *DB) Run(ctx context.Context) {
-	backoff, failures := retry.Backoff{Min: d.opt.BackoffMin, Max: d.opt.BackoffMax}, 0
+	backoff, failures := retry.Backoff{Min: backoffMin, Max: backoffMax}, 0
 	for id := uint64(1); ctx.Err() == nil; id++ {
 		start := time.Now()
 		d.runSession(ctx, id)
-		if time.Since(start) > 2*d.opt.BackoffMax {
+		if time.Since(start) > 2*backoffMax {
 			failures = 0
 		}
 		if d.watchChanged() {

@@ -19,19 +19,18 @@ const (
 
 // These constants are the names of the OVS and OVN database tables that picot reads.
 const (
-	TableOpenVSwitch       = "Open_vSwitch"
-	TableBridge            = "Bridge"
-	TablePort              = "Port"
-	TableInterface         = "Interface"
-	TableNBGlobal          = "NB_Global"
-	TableRouter            = "Logical_Router"
-	TableRouterPort        = "Logical_Router_Port"
-	TableStaticMACBinding  = "Static_MAC_Binding"
-	TableMACBinding        = "MAC_Binding"
-	TablePortBinding       = "Port_Binding"
-	columnUUID             = "_uuid"
-	tagName                = "ovsdb"
-	portBindingGatewayType = "l3gateway"
+	TableOpenVSwitch      = "Open_vSwitch"
+	TableBridge           = "Bridge"
+	TablePort             = "Port"
+	TableInterface        = "Interface"
+	TableNBGlobal         = "NB_Global"
+	TableRouter           = "Logical_Router"
+	TableRouterPort       = "Logical_Router_Port"
+	TableStaticMACBinding = "Static_MAC_Binding"
+	TableMACBinding       = "MAC_Binding"
+	TablePortBinding      = "Port_Binding"
+	columnUUID            = "_uuid"
+	tagName               = "ovsdb"
 )
 
 // OVS is the only row of the table Open_vSwitch.
@@ -54,7 +53,6 @@ type Port struct {
 	UUID        string            `ovsdb:"_uuid"`
 	Name        string            `ovsdb:"name"`
 	Interfaces  []string          `ovsdb:"interfaces"`
-	Tag         *int              `ovsdb:"tag"`
 	ExternalIDs map[string]string `ovsdb:"external_ids"`
 }
 
@@ -151,6 +149,7 @@ func columns(m model.Model) []string {
 
 // libovsdb clones every row that it stores or returns, by default through JSON. That is too slow for 250,000
 // rows, so the models implement their own clone methods.
+// Those of the largest tables also compare without reflection.
 
 func clonePtr[T any](p *T) *T {
 	if p == nil {
@@ -158,10 +157,6 @@ func clonePtr[T any](p *T) *T {
 	}
 	v := *p
 	return &v
-}
-
-func equalPtr[T comparable](a, b *T) bool {
-	return a == b || (a != nil && b != nil && *a == *b)
 }
 
 // CloneModel implements model.CloneableModel.
@@ -172,12 +167,6 @@ func (r *OVS) CloneModelInto(m model.Model) {
 	d := m.(*OVS)
 	*d = *r
 	d.ExternalIDs = maps.Clone(r.ExternalIDs)
-}
-
-// EqualsModel implements model.ComparableModel.
-func (r *OVS) EqualsModel(m model.Model) bool {
-	o, ok := m.(*OVS)
-	return ok && r.UUID == o.UUID && maps.Equal(r.ExternalIDs, o.ExternalIDs)
 }
 
 // CloneModel implements model.CloneableModel.
@@ -192,13 +181,6 @@ func (r *Bridge) CloneModelInto(m model.Model) {
 	d.ExternalIDs = maps.Clone(r.ExternalIDs)
 }
 
-// EqualsModel implements model.ComparableModel.
-func (r *Bridge) EqualsModel(m model.Model) bool {
-	o, ok := m.(*Bridge)
-	return ok && r.UUID == o.UUID && r.Name == o.Name && slices.Equal(r.Ports, o.Ports) &&
-		maps.Equal(r.OtherConfig, o.OtherConfig) && maps.Equal(r.ExternalIDs, o.ExternalIDs)
-}
-
 // CloneModel implements model.CloneableModel.
 func (r *Port) CloneModel() model.Model { c := new(Port); r.CloneModelInto(c); return c }
 
@@ -207,15 +189,7 @@ func (r *Port) CloneModelInto(m model.Model) {
 	d := m.(*Port)
 	*d = *r
 	d.Interfaces = slices.Clone(r.Interfaces)
-	d.Tag = clonePtr(r.Tag)
 	d.ExternalIDs = maps.Clone(r.ExternalIDs)
-}
-
-// EqualsModel implements model.ComparableModel.
-func (r *Port) EqualsModel(m model.Model) bool {
-	o, ok := m.(*Port)
-	return ok && r.UUID == o.UUID && r.Name == o.Name && slices.Equal(r.Interfaces, o.Interfaces) &&
-		equalPtr(r.Tag, o.Tag) && maps.Equal(r.ExternalIDs, o.ExternalIDs)
 }
 
 // CloneModel implements model.CloneableModel.
@@ -228,13 +202,6 @@ func (r *Interface) CloneModelInto(m model.Model) {
 	d.OFPort = clonePtr(r.OFPort)
 	d.MACInUse = clonePtr(r.MACInUse)
 	d.ExternalIDs = maps.Clone(r.ExternalIDs)
-}
-
-// EqualsModel implements model.ComparableModel.
-func (r *Interface) EqualsModel(m model.Model) bool {
-	o, ok := m.(*Interface)
-	return ok && r.UUID == o.UUID && r.Name == o.Name && r.Type == o.Type &&
-		equalPtr(r.OFPort, o.OFPort) && equalPtr(r.MACInUse, o.MACInUse) && maps.Equal(r.ExternalIDs, o.ExternalIDs)
 }
 
 // CloneModel implements model.CloneableModel.

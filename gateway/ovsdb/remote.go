@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"strings"
 )
 
@@ -64,12 +65,7 @@ func (r Remote) String() string { return strings.Join(r.Endpoints, ",") }
 
 // usesTLS reports whether any endpoint uses ssl.
 func (r Remote) usesTLS() bool {
-	for _, e := range r.Endpoints {
-		if strings.HasPrefix(e, "ssl:") {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.Endpoints, func(e string) bool { return strings.HasPrefix(e, "ssl:") })
 }
 
 // tlsConfig reads the certificate files on every call, so that the next connection uses rotated certificates.

@@ -91,7 +91,7 @@ func open(ctx context.Context, o *Options, id uint64, tables []Table, stats *Sta
 		case <-s.done:
 		}
 	}()
-	connectCtx, cancel := context.WithTimeout(ctx, o.ConnectTimeout)
+	connectCtx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	if err := c.Connect(connectCtx); err != nil {
 		s.fail(err)
@@ -241,9 +241,8 @@ func (s *Session) Transact(ctx context.Context, ops ...ovsdb.Operation) ([]ovsdb
 	}
 	if each, err := ovsdb.CheckOperationResults(res, ops); err != nil {
 		s.stats.Rejected.Add(1)
-		for _, e := range each {
-			err = e
-			break
+		if len(each) > 0 {
+			err = each[0]
 		}
 		return nil, fmt.Errorf("%s: %w: %w", s.name, ErrRejected, err)
 	}

@@ -45,30 +45,22 @@ type Address struct {
 	MAC string
 }
 
-// Gateway is a parsed l3-gateway-config annotation. Enabled is false if the annotation's mode is empty.
+// Gateway holds the fields of an l3-gateway-config annotation that picot uses.
 type Gateway struct {
-	Enabled   bool
-	Mode      string
-	Bridge    string
-	MAC       string
-	Addresses []netip.Prefix
-	VLAN      int
+	MAC  string // empty if the node's gateway is disabled
+	VLAN int
 }
 
 // ErrAnnotation is wrapped by the errors of ParseGateway.
 var ErrAnnotation = errors.New("malformed k8s.ovn.org/l3-gateway-config")
 
-// ParseGateway parses an l3-gateway-config annotation. In the annotation, numbers and booleans are strings,
-// an empty mode means that the gateway is disabled and has no MAC address, and ip-address is the older form
-// of ip-addresses.
+// ParseGateway parses an l3-gateway-config annotation. In the annotation, numbers are strings, and an empty mode
+// means that the gateway is disabled.
 func ParseGateway(annotation string) (Gateway, error) {
 	var all map[string]struct {
-		Mode      *string  `json:"mode"`
-		MAC       string   `json:"mac-address"`
-		Bridge    string   `json:"bridge-id"`
-		Addresses []string `json:"ip-addresses"`
-		Address   string   `json:"ip-address"`
-		VLAN      string   `json:"vlan-id"`
+		Mode *string `json:"mode"`
+		MAC  string  `json:"mac-address"`
+		VLAN string  `json:"vlan-id"`
 	}
 	if err := json.Unmarshal([]byte(annotation), &all); err != nil {
 		return Gateway{}, fmt.Errorf("%w: %w", ErrAnnotation, err)
@@ -77,25 +69,14 @@ func ParseGateway(annotation string) (Gateway, error) {
 	if !ok || raw.Mode == nil {
 		return Gateway{}, fmt.Errorf("%w: no mode of network default", ErrAnnotation)
 	}
-	g := Gateway{Mode: *raw.Mode, Bridge: raw.Bridge, Enabled: *raw.Mode != ""}
-	if !g.Enabled {
-		return g, nil
+	if *raw.Mode == "" {
+		return Gateway{}, nil
 	}
 	mac, err := packet.ParseMAC(raw.MAC)
 	if err != nil || mac.IsGroup() || mac.IsZero() {
 		return Gateway{}, fmt.Errorf("%w: bad mac-address %q", ErrAnnotation, raw.MAC)
 	}
-	g.MAC = mac.String()
-	if len(raw.Addresses) == 0 && raw.Address != "" {
-		raw.Addresses = []string{raw.Address}
-	}
-	for _, a := range raw.Addresses {
-		p, err := netip.ParsePrefix(a)
-		if err != nil {
-			return Gateway{}, fmt.Errorf("%w: bad address %q", ErrAnnotation, a)
-		}
-		g.Addresses = append(g.Addresses, p)
-	}
+	g := Gateway{MAC: mac.String()}
 	if raw.VLAN != "" {
 		if _, err := fmt.Sscanf(raw.VLAN, "%d", &g.VLAN); err != nil || g.VLAN < 0 || g.VLAN > 4094 {
 			return Gateway{}, fmt.Errorf("%w: bad vlan-id %q", ErrAnnotation, raw.VLAN)
@@ -164,8 +145,8 @@ func (c claims) add(node string, ip netip.Addr, mac string) {
 	c[ip][node] = mac
 }
 
-// settle returns the addresses that have exactly one known MAC address, and the contested ones. Both are sorted.
-func (c claims) settle() (out []Address, contested []Contested) {
+// split returns the addresses that have exactly one known MAC address, and the contested ones. Both are sorted.
+func (c claims) split() (out []Address, contested []Contested) {
 	for _, ip := range slices.SortedFunc(maps.Keys(c), netip.Addr.Compare) {
 		switch macs := slices.Compact(slices.Sorted(maps.Values(c[ip]))); {
 		case len(macs) > 1:
@@ -191,7 +172,7 @@ func (b *NodeCache) Others() ([]Address, []Contested) {
 			c.add(name, ip, mac)
 		}
 	}
-	return c.settle()
+	return c.split()
 }
 
 // Uplinked returns the addresses of the other nodes that share an uplink with the given bridge. The argument
@@ -217,7 +198,7 @@ func Uplinked(self, bridge string, states []Uplink) ([]Address, []Contested) {
 			c.add(s.Node, p.Addr(), text)
 		}
 	}
-	return c.settle()
+	return c.split()
 }
 
 // Written returns the addresses of picot's rows on the given router ports. It leaves out an address whose rows
@@ -229,6 +210,6 @@ func Written(rows []Row, ports map[string]bool) []Address {
 			c.add(r.MAC, ip, r.MAC) // a row does not name its node, so use the MAC address as the node's name
 		}
 	}
-	out, _ := c.settle()
+	out, _ := c.split()
 	return out
 }

@@ -21,9 +21,9 @@ type Row struct {
 // Role determines which static bindings Plan gives a router port.
 type Role uint8
 
-// Follower is the role of a router that does not receive external ARP and NDP. It gets a static binding for
-// each address of another node that lies in one of the router's subnets.
 const (
+	// Follower marks a router that does not receive external ARP and NDP. It gets a static binding for each
+	// address of another node that lies in one of the router's subnets.
 	Follower Role = iota + 1
 	// Source marks the router that receives external ARP and NDP on an uplink bridge. Plan corrects or
 	// removes this router's existing Static_MAC_Binding rows, but adds no new ones.
@@ -212,20 +212,6 @@ func (w *wanted) index(ip string) (int, bool) {
 // onLink reports whether ip is inside one of the prefixes.
 func onLink(networks []netip.Prefix, ip netip.Addr) bool {
 	return slices.ContainsFunc(networks, func(n netip.Prefix) bool { return n.Contains(ip) })
-}
-
-// Wanted returns the desired number of static bindings for each router port that gets such bindings, that is,
-// each port with the role Follower.
-func Wanted(in Input) map[string]int {
-	out := map[string]int{}
-	var w wanted
-	for _, p := range in.Ports {
-		if p.Role == Follower {
-			w.update(in, p)
-			out[p.Name] = len(w.list)
-		}
-	}
-	return out
 }
 
 // Held returns the addresses that have a static binding, by router port. Ports with the same addresses share

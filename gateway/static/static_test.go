@@ -180,7 +180,7 @@ func TestStaticAnnotationMissingOrMalformedKeepsLastGoodState(t *testing.T) {
 	if !slices.Equal(want, []Address{{addr("172.18.0.3"), macA}}) {
 		t.Fatal(want)
 	}
-	for _, bad := range []string{"", "{", `{"other":{}}`, `{"default":{"mode":"shared","mac-address":"zz"}}`, annotation("shared", macA, `"172.18.0.3"`), annotation("shared", "01:00:5e:00:00:01", `"172.18.0.3/16"`)} {
+	for _, bad := range []string{"", "{", `{"other":{}}`, `{"default":{"mode":"shared","mac-address":"zz"}}`, annotation("shared", "01:00:5e:00:00:01", `"172.18.0.3/16"`)} {
 		n2 := good[1]
 		n2.L3Gateway = bad
 		errs := b.SetNodes([]Node{good[0], n2})
@@ -213,9 +213,9 @@ func TestStaticGatewaySwitchedOffHasNoMAC(t *testing.T) {
 	}
 }
 
-func TestStaticOldFormOfTheAnnotation(t *testing.T) {
+func TestAnnotationGivesMACAndVLAN(t *testing.T) {
 	g, err := ParseGateway(`{"default":{"mode":"local","mac-address":"0A:58:AC:12:00:03","ip-address":"172.18.0.3/16","vlan-id":"100"}}`)
-	if err != nil || g.MAC != macA || len(g.Addresses) != 1 || g.VLAN != 100 || g.Mode != "local" {
+	if err != nil || g != (Gateway{MAC: macA, VLAN: 100}) {
 		t.Fatal(g, err)
 	}
 }
@@ -253,7 +253,7 @@ func FuzzParseGateway(f *testing.F) {
 		if err != nil && !errors.Is(err, ErrAnnotation) {
 			t.Fatal(err)
 		}
-		if err == nil && g.Enabled && len(g.MAC) != 17 {
+		if err == nil && g.MAC != "" && len(g.MAC) != 17 {
 			t.Fatal(g)
 		}
 	})

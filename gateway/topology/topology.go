@@ -103,6 +103,14 @@ type Group struct {
 	Host *Ingress
 }
 
+// Members returns all gateway routers of the bridge.
+func (g Group) Members() []Member {
+	if g.Source == nil {
+		return g.Followers
+	}
+	return append([]Member{*g.Source}, g.Followers...)
+}
+
 // Problem is a misconfiguration that an operator must fix. It does not affect other bridges.
 type Problem struct {
 	Object string
