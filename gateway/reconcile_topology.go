@@ -318,6 +318,7 @@ func (t *topologyReconciler) forget(br string) {
 		delete(t.bridges, br)
 	}
 	t.c.health.set("flows "+br, nil)
+	t.c.health.set("mode on "+br, nil)
 }
 
 func (t *topologyReconciler) newDriver(br string) *bridge.Driver {

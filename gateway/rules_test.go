@@ -132,6 +132,23 @@ func TestFlowsOfALaterBridgeWaitForTheMirror(t *testing.T) {
 	is(bridge.ErrUnreachable, nil)
 }
 
+// A problem that outlived its bridge would keep the gateway from becoming ready again.
+func TestProblemsOfABridgeEndWithIt(t *testing.T) {
+	t.Parallel()
+	cfg := newRigConfig(t)
+	cfg.DisableUDNARPNDPFlood = false
+	c, err := New(cfg)
+	testnet.Must(t, err)
+	c.groups.Store(&groups{})
+	c.topology.bridges["br-gone"] = &managedBridge{cancel: func() {}}
+	c.health.set("flows br-gone", bridge.ErrUnreachable)
+	c.health.set("mode on br-gone", errFlooded)
+	testnet.Must(t, c.topology.flows(t.Context(), ovsView{}, topology.State{}, false))
+	if problems := c.Status().Problems; len(problems) > 0 {
+		t.Error(problems)
+	}
+}
+
 // northd sleeps after a commit that failed on a deleted router's rows, until something changes.
 func TestNorthdIsWokenAfterADeletedRouter(t *testing.T) {
 	t.Parallel()
