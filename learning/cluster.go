@@ -3,9 +3,11 @@
 package learning
 
 import (
+	"maps"
+	"slices"
+
 	"picot.dev/picot/arpnd"
 	"picot.dev/picot/internal/model"
-	"picot.dev/picot/internal/packet"
 )
 
 // Apply processes one message from the cluster: a change of a stored binding, the result of a
@@ -68,9 +70,7 @@ func (c *Core) onGone(k model.Key, uid string, now Now) {
 			e.ownVersion = model.Version{}
 			c.retrySoon(e)
 		}
-		old, seen, tags := *e.b, e.seen, e.tags
-		c.clearBinding(e)
-		c.recreate(e, old, seen, tags)
+		c.recreate(e)
 	}
 	c.reconcile(e)
 	c.sendRefreshes()
@@ -97,9 +97,7 @@ func (c *Core) onRestored(now Now) {
 	sortEntries(lost)
 	for _, e := range lost {
 		if e.have {
-			old, seen, tags := *e.b, e.seen, e.tags
-			c.clearBinding(e)
-			c.recreate(e, old, seen, tags)
+			c.recreate(e)
 		}
 		// After a restore of etcd, delay the next write of the binding, so that the watch has time to report
 		// the binding's restored state first.
@@ -209,11 +207,13 @@ func (c *Core) clearBinding(e *entry) {
 	}
 }
 
-// recreate restores a learned binding of this node that someone else has deleted. For example, the elected
-// agent deletes the bindings of a node that seems dead. The binding is restored only if its host was seen
-// recently, and only if no other owner has taken the address in the meantime. An outside host is not restored: the
-// next request for it finds it again.
-func (c *Core) recreate(e *entry, old model.Binding, seen int64, tags packet.Tags) {
+// recreate records that the stored binding of e is gone, and restores it if it was a learned binding of this node.
+// For example, the elected agent deletes the bindings of a node that seems dead. The binding is restored only if
+// its host was seen recently, and only if no other owner has taken the address in the meantime. An outside host is
+// not restored: the next request for it finds it again.
+func (c *Core) recreate(e *entry) {
+	old, seen, tags := *e.b, e.seen, e.tags
+	c.clearBinding(e)
 	if old.Static || old.Node != c.node || old.Endpoint.IsExternal() || e.inFlight.Op == model.OpDelete || e.want.class != arpnd.None ||
 		seen == 0 || c.now.Mono-seen >= c.opt.Expiry.Nanoseconds() {
 		return
@@ -268,20 +268,15 @@ func (c *Core) unindex(e *entry) {
 }
 
 func addToSet[K, V comparable](m map[K]map[V]bool, k K, v V) {
-	s := m[k]
-	if s == nil {
-		s = map[V]bool{}
-		m[k] = s
+	if m[k] == nil {
+		m[k] = map[V]bool{}
 	}
-	s[v] = true
+	m[k][v] = true
 }
 
 func removeFromSet[K, V comparable](m map[K]map[V]bool, k K, v V) {
-	if s := m[k]; s != nil {
-		delete(s, v)
-		if len(s) == 0 {
-			delete(m, k)
-		}
+	if delete(m[k], v); len(m[k]) == 0 {
+		delete(m, k)
 	}
 }
 
@@ -309,13 +304,7 @@ func (c *Core) reconcileEndpoint(k model.EndpointKey, claims []model.Key) {
 	c.sendRefreshes()
 }
 
-func (c *Core) reconcileSet(set map[*entry]bool) {
-	all := make([]*entry, 0, len(set))
-	for e := range set {
-		all = append(all, e)
-	}
-	c.reconcileEach(all)
-}
+func (c *Core) reconcileSet(set map[*entry]bool) { c.reconcileEach(slices.Collect(maps.Keys(set))) }
 
 // reconcileAll re-evaluates each MAC and IP address that this node owns or may have to take over. It does so
 // only in the named network, or in all networks if the name is empty.

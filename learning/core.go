@@ -377,12 +377,3 @@ func (c *Core) ref(k model.EndpointKey) model.EndpointRef {
 	}
 	return model.EndpointRef{EndpointKey: k}
 }
-
-func contains[T comparable](s []T, v T) bool {
-	for _, x := range s {
-		if x == v {
-			return true
-		}
-	}
-	return false
-}

@@ -4,6 +4,7 @@ package learning
 
 import (
 	"cmp"
+	"maps"
 	"net/netip"
 	"slices"
 
@@ -31,7 +32,7 @@ func (c *Core) reconcile(e *entry) {
 	c.updateCounts(e)
 	c.releaseLocal(e)
 	if !e.have && e.want.class == arpnd.None && e.tentative.port == 0 && e.inFlight.Seq == 0 && e.deletedUID == "" && len(c.staticClaims[e.key]) == 0 {
-		c.timers.remove(e)
+		c.timers.set(e, 0)
 		e.forgotten = true
 		delete(c.entries, e.key)
 	}
@@ -331,14 +332,9 @@ func (c *Core) probeOldPort(k model.Key, old model.Binding, tags packet.Tags) {
 
 // sortedIPs returns the addresses in ascending order, so that the core's output is deterministic.
 func sortedIPs(set map[packet.IP]bool) []packet.IP {
-	ips := make([]packet.IP, 0, len(set))
-	for ip := range set {
-		ips = append(ips, ip)
-	}
-	slices.SortFunc(ips, func(a, b packet.IP) int {
+	return slices.SortedFunc(maps.Keys(set), func(a, b packet.IP) int {
 		return cmp.Or(cmp.Compare(a.Hi, b.Hi), cmp.Compare(a.Lo, b.Lo))
 	})
-	return ips
 }
 
 func sortEntries(all []*entry) {

@@ -3,6 +3,7 @@
 package learning
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -29,7 +30,7 @@ const (
 
 // macLimit returns the number of MACs that port p may learn.
 func (c *Core) macLimit(p *port, n *model.Network) int {
-	most := limit(n.Learning.MACs, c.opt.MaxMACs)
+	most := cmp.Or(n.Learning.MACs, c.opt.MaxMACs)
 	if p.Endpoint.IsExternal() {
 		return max(most, outsideMACs)
 	}
@@ -38,7 +39,7 @@ func (c *Core) macLimit(p *port, n *model.Network) int {
 
 // addressLimit returns the number of IP addresses that a MAC on port p may have.
 func (c *Core) addressLimit(p *port, n *model.Network) int {
-	most := limit(n.Learning.AddressesPerMAC, c.opt.MaxAddresses)
+	most := cmp.Or(n.Learning.AddressesPerMAC, c.opt.MaxAddresses)
 	if !p.Endpoint.IsExternal() {
 		return most
 	}

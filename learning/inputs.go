@@ -34,12 +34,12 @@ func (c *Core) SetEndpoint(ep model.Endpoint, now Now) {
 	c.endpoints[ep.EndpointKey] = &ep
 	before, after := staticKeys(old), staticKeys(&ep)
 	for _, k := range before {
-		if !contains(after, k) {
+		if !slices.Contains(after, k) {
 			c.unclaim(k, ep.EndpointKey)
 		}
 	}
 	for _, k := range after {
-		if !contains(c.staticClaims[k], ep.EndpointKey) {
+		if !slices.Contains(c.staticClaims[k], ep.EndpointKey) {
 			c.staticClaims[k] = append(c.staticClaims[k], ep.EndpointKey)
 		}
 		c.entry(k)
@@ -75,16 +75,9 @@ func staticKeys(ep *model.Endpoint) []model.Key {
 }
 
 func (c *Core) unclaim(k model.Key, ep model.EndpointKey) {
-	var rest []model.EndpointKey
-	for _, o := range c.staticClaims[k] {
-		if o != ep {
-			rest = append(rest, o)
-		}
-	}
-	if len(rest) == 0 {
+	c.staticClaims[k] = slices.DeleteFunc(c.staticClaims[k], func(o model.EndpointKey) bool { return o == ep })
+	if len(c.staticClaims[k]) == 0 {
 		delete(c.staticClaims, k)
-	} else {
-		c.staticClaims[k] = rest
 	}
 }
 

@@ -379,10 +379,3 @@ func (p *port) rearmEvent(kind EventKind, count int) {
 		p.reported[kind] = 0
 	}
 }
-
-func limit(own, common int) int {
-	if own > 0 {
-		return own
-	}
-	return common
-}

@@ -2,43 +2,28 @@
 
 package learning
 
-// timers is a binary min-heap of entries, ordered by the time at which learning must next re-evaluate each
-// entry's MAC or IP address. An entry without such a time is not in the heap.
+import (
+	"container/heap"
+	"slices"
+)
+
+// timers is a heap of entries, ordered by the time at which each must next be reconciled. An entry without such
+// a time is not in the heap.
 type timers []*entry
 
+// set sets the timer of e. A time of 0 stops it.
 func (t *timers) set(e *entry, at int64) {
 	switch {
 	case at == e.wake:
-		return
 	case at == 0:
-		t.remove(e)
-		return
+		heap.Remove(t, e.place)
 	case e.wake == 0:
-		e.wake, e.place = at, len(*t)
-		*t = append(*t, e)
-		t.up(e.place)
-		return
+		e.wake = at
+		heap.Push(t, e)
+	default:
+		e.wake = at
+		heap.Fix(t, e.place)
 	}
-	e.wake = at
-	t.up(e.place)
-	t.down(e.place)
-}
-
-func (t *timers) remove(e *entry) {
-	if e.wake == 0 {
-		return
-	}
-	h, i := *t, e.place
-	last := len(h) - 1
-	h[i] = h[last]
-	h[i].place = i
-	h[last] = nil
-	*t = h[:last]
-	if i < last {
-		t.up(i)
-		t.down(i)
-	}
-	e.wake, e.place = 0, 0
 }
 
 // due removes and returns the entry whose timer expired first, or nil if no timer has expired.
@@ -46,42 +31,30 @@ func (t *timers) due(now int64) *entry {
 	if len(*t) == 0 || (*t)[0].wake > now {
 		return nil
 	}
-	e := (*t)[0]
-	t.remove(e)
-	return e
+	return heap.Pop(t).(*entry)
 }
 
-func (t timers) swap(i, j int) {
+// The following methods implement heap.Interface.
+
+func (t timers) Len() int           { return len(t) }
+func (t timers) Less(i, j int) bool { return t[i].wake < t[j].wake }
+
+func (t timers) Swap(i, j int) {
 	t[i], t[j] = t[j], t[i]
 	t[i].place, t[j].place = i, j
 }
 
-func (t timers) up(i int) {
-	for i > 0 {
-		p := (i - 1) / 2
-		if t[p].wake <= t[i].wake {
-			return
-		}
-		t.swap(i, p)
-		i = p
-	}
+func (t *timers) Push(e any) {
+	e.(*entry).place = len(*t)
+	*t = append(*t, e.(*entry))
 }
 
-func (t timers) down(i int) {
-	for {
-		c := 2*i + 1
-		if c >= len(t) {
-			return
-		}
-		if c+1 < len(t) && t[c+1].wake < t[c].wake {
-			c++
-		}
-		if t[i].wake <= t[c].wake {
-			return
-		}
-		t.swap(i, c)
-		i = c
-	}
+func (t *timers) Pop() any {
+	last := len(*t) - 1
+	e := (*t)[last]
+	*t = slices.Delete(*t, last, last+1)
+	e.wake, e.place = 0, 0
+	return e
 }
 
 // budget is the rate limit for this node's writes of the lastObserved time of its bindings. The rate is this

@@ -18,7 +18,8 @@ func (c *Core) write(e *entry, op model.Op, b model.Binding) {
 	if e.inFlight.Seq != 0 && (e.inFlight.Op != model.OpRefresh || op == model.OpRefresh) {
 		return
 	}
-	w := model.Write{Seq: c.nextSeq(), Op: op, Key: e.key}
+	c.seq++
+	w := model.Write{Seq: c.seq, Op: op, Key: e.key}
 	if op != model.OpDelete {
 		b.Version = model.Version{}
 		w.New = b
@@ -33,11 +34,6 @@ func (c *Core) write(e *entry, op model.Op, b model.Binding) {
 	p.inFlight, p.before = w, *e.b
 	c.stats.Writes[op]++
 	c.out.Writes = append(c.out.Writes, w)
-}
-
-func (c *Core) nextSeq() uint64 {
-	c.seq++
-	return c.seq
 }
 
 // queueRefresh queues a write of the lastObserved time of e's binding. It does so only if the host has sent a
@@ -110,11 +106,10 @@ func (c *Core) onDone(k model.Key, seq uint64, r model.Result, now Now) {
 		case !r.Known:
 		case r.Current == nil:
 			c.retrySoon(e)
-			old, seen, tags := *e.b, e.seen, e.tags
-			had := e.have && w.Op != model.OpDelete
-			c.clearBinding(e)
-			if had {
-				c.recreate(e, old, seen, tags)
+			if e.have && w.Op != model.OpDelete {
+				c.recreate(e)
+			} else {
+				c.clearBinding(e)
 			}
 		case e.have && older(r.Current.Version, e.b.Version):
 			// The write conflicted, but the API server's version of the binding is older than the cached one.

@@ -3,7 +3,7 @@
 package learner
 
 import (
-	"maps"
+	"cmp"
 
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/model"
@@ -58,7 +58,7 @@ func (l *Learner) setDesired(n *desiredUpdate) {
 // setNetworks passes a network to the learning.Core only after its bindings have been loaded from the API
 // server. Otherwise the Core would try to create bindings that other nodes already own.
 func (l *Learner) setNetworks(changed, listed map[string]bool) {
-	for name := range maps.Clone(l.hosted) {
+	for name := range l.hosted {
 		if _, known := l.networks[name]; !known || !listed[name] {
 			delete(l.hosted, name)
 			l.core.NetworkGone(name, l.now)
@@ -101,7 +101,7 @@ func (l *Learner) setPorts(n *portUpdate) {
 	}
 	// Remove ports after adding new ones, so that an endpoint whose port was recreated keeps its learned
 	// bindings.
-	for id := range maps.Clone(l.ports) {
+	for id := range l.ports {
 		if _, ok := n.ports[id]; !ok {
 			delete(l.ports, id)
 			delete(l.limited, id)
@@ -132,9 +132,5 @@ func (l *Learner) rate(p learning.Port) int {
 	if p.Endpoint.IsExternal() {
 		return outsideRate
 	}
-	e := l.endpoints[p.Endpoint]
-	if n := l.networks[e.Network].Learning.ObservationsPerSecond; n > 0 {
-		return n
-	}
-	return l.opts.Config.Observations
+	return cmp.Or(l.networks[l.endpoints[p.Endpoint].Network].Learning.ObservationsPerSecond, l.opts.Config.Observations)
 }

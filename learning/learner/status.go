@@ -55,6 +55,7 @@ func (l *Learner) Status(ctx context.Context) *status.Learning {
 	return s
 }
 
+// Moves returns the most recent moves of learned bindings that this node has seen, newest first.
 func (l *Learner) Moves(ctx context.Context) ([]status.Move, error) {
 	out := []status.Move{}
 	err := l.call(ctx, func() {
