@@ -76,11 +76,6 @@ func (h *host) attachment(current attachment) (next attachment, first error) {
 		h.addresses, current.addresses)
 	next.uplink = annotated(v1alpha1.UplinkAnnotation, h.annotated.uplink, current.uplink, parseUplink)
 	next.nextHop = annotated(v1alpha1.NextHopAnnotation, h.annotated.nextHop, current.nextHop, parseNextHop)
-	// Earlier versions of picot set the Node's own address as the next hop, and their agents reach the node
-	// only through it. Keep such a next hop, because those agents still run during a rolling upgrade.
-	if next.nextHop == "" && slices.Contains(items(h.addresses), current.nextHop) {
-		next.nextHop = current.nextHop
-	}
 	return next, first
 }
 

@@ -29,7 +29,6 @@ func TestAttachmentFollowsTheNode(t *testing.T) {
 		"annotations were removed":            {internal: "10.0.0.1", current: current, want: attachment{addresses: "10.0.0.1"}},
 		"annotated addresses":                 {internal: "10.0.0.1", key: address, value: "10.9.0.1, FD00:9::1,10.9.0.1", want: attachment{addresses: "10.9.0.1,fd00:9::1"}},
 		"annotated uplinks":                   {key: uplink, value: "eth0, ens*,10.0.0.0/8,fd00::/64", want: attachment{uplink: "eth0,ens*,10.0.0.0/8,fd00::/64"}},
-		"next hop of an earlier version":      {internal: "fd00::1", current: attachment{nextHop: "fd00::1"}, want: attachment{addresses: "fd00::1", nextHop: "fd00::1"}},
 		"link-local next hop":                 {key: nextHop, value: "fe80::1", want: attachment{nextHop: "fe80::1"}},
 		"invalid address": {internal: "10.0.0.1", key: address, value: "10.9.0.1/24", current: current,
 			want: attachment{addresses: "10.7.0.1"}, problem: "without prefix lengths"},

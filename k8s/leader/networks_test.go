@@ -15,7 +15,7 @@ import (
 	"picot.dev/picot/k8s/client"
 )
 
-// An earlier version stored no status.id, and let a network use the ID of an invalid one.
+// Networks that were created while no agent was elected have no status.id, so their age would decide.
 func TestInvalidNetworkDoesNotTakeTheIDOfAValidOne(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		network := func(name string, id int32, age time.Duration, gateway v1alpha1.IPAddress) *v1alpha1.Network {

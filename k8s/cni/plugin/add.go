@@ -193,13 +193,8 @@ func (c *call) plan(given netlink.Link) (all []cniapi.Attachment, err error) {
 	if r.Device, err = c.nodeDevice(); err != nil {
 		return nil, err
 	}
-	if err := c.ask(context.Background(), cniapi.PathPlan, &r, &all); err != nil {
-		return nil, err
-	}
-	if c.existing() && (len(all) != 1 || all[0].Device != r.Device) {
-		return nil, errors.New("it does not know the fields device and deviceID: upgrade it")
-	}
-	return all, nil
+	err = c.ask(context.Background(), cniapi.PathPlan, &r, &all)
+	return all, err
 }
 
 // checkPlan refuses attachments that cannot work in this pod, before any device is created.
