@@ -21,18 +21,14 @@ import (
 )
 
 // newCNI creates the server that answers the CNI plugin's requests.
-func newCNI(c *Config, k *kube) (*cniserver.Server, error) {
-	allocator, err := ipam.New(k.api, c.NodeName)
-	if err != nil {
-		return nil, err
-	}
+func newCNI(c *Config, k *kube) *cniserver.Server {
 	return cniserver.New(cniserver.Options{
 		Client: k.api, Source: k.source, Node: c.NodeName, Log: c.Log,
 		MTU: func() int { return k.source.DefaultMTU(c.Transport) }, Exists: deviceExists,
 		Alias: deviceAlias, Usable: func(name string) error { return deviceUsable(name, c.Uplinks) },
-		Claims: cniapi.ClaimsIn(c.RunDir), Allocator: allocator,
+		Claims: cniapi.ClaimsIn(c.RunDir), Allocator: ipam.New(k.api, c.NodeName),
 		RecordDir: cniserver.RecordDir(c.RunDir), Events: k.events, Evict: c.EvictPods, MaxPorts: c.MaxPorts,
-	}), nil
+	})
 }
 
 // podReport returns the problems of the node's pods. Any goroutine may call it.

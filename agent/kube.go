@@ -109,29 +109,23 @@ func connect(config *rest.Config, c *Config, took metrics.Timings, wall func() t
 	locators.Covers = (&ownAddresses{config: c}).covers
 	k.leading = leader.NodeOptions{Namespace: NodesNamespace, Self: c.NodeName, Times: c.Leases.times(), Locators: locators, Transport: c.Transport}
 	k.leading.MayForward = k.mayForward
-	if k.events, err = events.New(events.Options{Config: config, Node: c.NodeName, Log: c.Log}); err != nil {
-		return nil, err
-	}
+	k.events = events.New(api, c.NodeName, c.Log)
 	if err := k.connectBindings(c, took, wall); err != nil {
 		return nil, err
 	}
 	k.ports = external.New(external.Options{Client: api, Node: c.NodeName, NetworkUID: k.source.NetworkUID, Log: c.Log})
 	if c.CNI {
-		k.cni, err = newCNI(c, k)
+		k.cni = newCNI(c, k)
 	}
-	return k, err
+	return k, nil
 }
 
 // connectBindings creates the components that read and write bindings in the API server, in the order of
 // their dependencies. The package comment of learning/learner shows how data flows between them.
 func (k *kube) connectBindings(c *Config, took metrics.Timings, wall func() time.Time) (err error) {
 	feed := learner.NewFeed()
-	if k.writer, err = writer.New[source.Object](writer.Options{API: k.api, Observe: k.writes.observe, Log: c.Log}); err != nil {
-		return err
-	}
-	if k.source, err = source.New(source.Options{Client: k.api, Node: c.NodeName, SecretNamespace: systemNamespace, Feedback: feed.Add, Log: c.Log}); err != nil {
-		return err
-	}
+	k.writer = writer.New[source.Object](writer.Options{API: k.api, Observe: k.writes.observe, Log: c.Log})
+	k.source = source.New(source.Options{Client: k.api, Node: c.NodeName, SecretNamespace: systemNamespace, Feedback: feed.Add, Log: c.Log})
 	k.static = bindings.NewStatic(bindings.StaticOptions{
 		Source: k.source, Queue: k.writer, Node: c.NodeName, Port: k.portStates.port, Closed: k.portStates.closed, Refused: k.refused,
 	})

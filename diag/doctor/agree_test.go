@@ -100,10 +100,8 @@ func (w *Desired) texts() (list []string) {
 
 // follow runs the parts of a node's agent that read objects and write static bindings.
 func follow(t *testing.T, api *client.Client, node string) *source.Source {
-	s, err := source.New(source.Options{Client: api, Node: node})
-	testnet.Must(t, err)
-	w, err := writer.New[source.Object](writer.Options{API: api, Rate: 100, Burst: 100, Workers: 1})
-	testnet.Must(t, err)
+	s := source.New(source.Options{Client: api, Node: node})
+	w := writer.New[source.Object](writer.Options{API: api, Rate: 100, Burst: 100, Workers: 1})
 	static := bindings.NewStatic(bindings.StaticOptions{Source: s, Node: node, Queue: w})
 	go s.Run(t.Context())
 	go w.Run(t.Context(), static)

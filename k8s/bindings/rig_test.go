@@ -50,10 +50,8 @@ func inRig(t *testing.T, before []apisim.Object, test func(*rig)) {
 		testnet.Must(t, err)
 		r.api, err = client.New(r.Link().Config())
 		testnet.Must(t, err)
-		w, err := writer.New[source.Object](writer.Options{API: api})
-		testnet.Must(t, err)
-		from, err := source.New(source.Options{Client: api, Node: "n1", Feedback: r.feedback})
-		testnet.Must(t, err)
+		w := writer.New[source.Object](writer.Options{API: api})
+		from := source.New(source.Options{Client: api, Node: "n1", Feedback: r.feedback})
 		r.static = NewStatic(StaticOptions{Source: from, Node: "n1", Port: r.port, Queue: w,
 			Closed:  func(model.EndpointKey) (closed bool) { r.locked(func() { closed = !r.open }); return closed },
 			Refused: func(ref model.Ref, _ []model.Problem) { r.report("refused", ref.Name) }})

@@ -4,8 +4,8 @@
 //
 // Events are best effort. A Recorder drops them before Run, when there are too many, and when the API server
 // is unreachable for long. client-go's correlator counts identical Events, aggregates similar ones after ten,
-// and allows each object a burst of 25 and then one in five minutes. Options.Rate limits all Events of a node
-// together.
+// and allows each object a burst of 25 and then one in five minutes. All Events of a node also share one rate
+// limit.
 //
 // A Recorder is safe for concurrent use and never blocks.
 package events

@@ -16,7 +16,6 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
-	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/record"
 	"k8s.io/klog/v2"
 
@@ -25,19 +24,14 @@ import (
 	"picot.dev/picot/k8s/client"
 )
 
-// Options configures a Recorder. Zero values select the defaults.
-type Options struct {
-	Config *rest.Config
-	Node   string  // Node is the name of the node on which the agent runs.
-	Rate   float64 // Rate is the maximum number of Events per second. The default is 5.
-	Burst  int     // Burst is the maximum number of Events in a burst. The default is 50.
-	Log    *slog.Logger
-}
+// A node writes at most maxRate Events per second, after a burst of maxBurst.
+const maxRate, maxBurst = 5, 50
 
 // Recorder writes Kubernetes Events. Create one with New.
 type Recorder struct {
-	o   Options
-	api typedcorev1.EventsGetter
+	api  typedcorev1.EventsGetter
+	node string
+	log  *slog.Logger
 	// to is the client-go recorder to which Events are passed. It is nil while Recorder.Run is not running.
 	to atomic.Pointer[record.EventRecorderLogger]
 }
@@ -45,33 +39,17 @@ type Recorder struct {
 // maxMessage is the maximum length of an Event's message in events.k8s.io/v1, in bytes.
 const maxMessage = 1024
 
-// New returns a Recorder, which drops all Events until Run is called.
-func New(o Options) (*Recorder, error) {
-	if o.Config == nil || o.Node == "" {
-		return nil, errors.New("events: give a configuration and the node's name")
-	}
-	if o.Rate == 0 {
-		o.Rate = 5
-	}
-	if o.Burst == 0 {
-		o.Burst = 50
-	}
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
-	api, err := client.New(o.Config)
-	if err != nil {
-		return nil, fmt.Errorf("events: %w", err)
-	}
-	return &Recorder{o: o, api: api.Core()}, nil
+// New returns the Recorder of a node, which drops all Events until Run is called.
+func New(api *client.Client, node string, log *slog.Logger) *Recorder {
+	return &Recorder{api: api.Core(), node: node, log: log}
 }
 
 // Run sends the recorded Events to the API server until ctx ends.
 func (r *Recorder) Run(ctx context.Context) {
-	ctx = klog.NewContext(ctx, client.Quiet(r.o.Log))
+	ctx = klog.NewContext(ctx, client.Quiet(r.log))
 	b := record.NewBroadcaster(record.WithContext(ctx))
-	b.StartRecordingToSink(&sink{ctx: ctx, api: r.api, limit: rate.NewLimiter(rate.Limit(r.o.Rate), r.o.Burst)})
-	to := b.NewRecorder(runtime.NewScheme(), corev1.EventSource{Component: "picot-agent", Host: r.o.Node})
+	b.StartRecordingToSink(&sink{ctx: ctx, api: r.api, limit: rate.NewLimiter(maxRate, maxBurst)})
+	to := b.NewRecorder(runtime.NewScheme(), corev1.EventSource{Component: "picot-agent", Host: r.node})
 	r.to.Store(&to)
 	<-ctx.Done()
 	r.to.Store(nil)

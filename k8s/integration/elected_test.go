@@ -43,8 +43,7 @@ func stand(t *testing.T, s *apitest.Server, node string, leaders *atomic.Int32, 
 	e, err := lease.New(lease.Options{Config: rc, Namespace: "picot-system", Name: "picot-reclaimer", Identity: node,
 		Times: lease.Times{Duration: 3 * time.Second, Renew: 1500 * time.Millisecond, Retry: 200 * time.Millisecond}})
 	testnet.Must(t, err)
-	watch, err := source.New(source.Options{Client: cl, Node: node, SecretNamespace: "picot-system"})
-	testnet.Must(t, err)
+	watch := source.New(source.Options{Client: cl, Node: node, SecretNamespace: "picot-system"})
 	ctx, stop := context.WithCancel(context.Background())
 	c := &candidate{stop: stop}
 	c.done.Go(func() { watch.Run(ctx) })

@@ -46,8 +46,7 @@ func eventsOf(t *testing.T, s *apitest.Server, ref model.Ref) []corev1.Event {
 func TestEvents(t *testing.T) {
 	t.Parallel()
 	s := server(t)
-	r, err := events.New(events.Options{Config: s.AgentConfig(t, "node-a"), Node: "node-a", Rate: 1000, Burst: 1000})
-	testnet.Must(t, err)
+	r := events.New(agentClient(t, s, "node-a"), "node-a", testLog(t))
 	run, stop := context.WithCancel(ctx())
 	done := make(chan struct{})
 	go func() { defer close(done); r.Run(run) }()

@@ -45,8 +45,7 @@ func TestAllocation(t *testing.T) {
 
 func (r *rig) allocator(t *testing.T, node string) *ipam.Allocator {
 	t.Helper()
-	a, err := ipam.New(agentClient(t, r.s, node), node)
-	testnet.Must(t, err)
+	a := ipam.New(agentClient(t, r.s, node), node)
 	return a
 }
 

@@ -3,6 +3,7 @@
 package integration
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -79,10 +80,8 @@ func newNode(t *testing.T, rc *rest.Config, name string, c config) *node {
 	if c.feedback == nil {
 		c.feedback = func(model.Feedback) {}
 	}
-	n.source, err = source.New(source.Options{Client: cl, Node: name, KeepWatching: c.keepWatching, Log: c.log, Feedback: c.feedback})
-	testnet.Must(t, err)
-	n.events, err = events.New(events.Options{Config: rc, Node: name, Log: c.log})
-	testnet.Must(t, err)
+	n.source = source.New(source.Options{Client: cl, Node: name, KeepWatching: c.keepWatching, Log: c.log, Feedback: c.feedback})
+	n.events = events.New(cl, name, cmp.Or(c.log, slog.New(slog.DiscardHandler)))
 	var api writer.API = cl
 	if c.rival != nil {
 		c.rival.Client, api = cl, c.rival
@@ -90,13 +89,12 @@ func newNode(t *testing.T, rc *rest.Config, name string, c config) *node {
 	if c.rate == 0 {
 		c.rate = 2000
 	}
-	n.writer, err = writer.New[source.Object](writer.Options{API: api, Rate: c.rate, Burst: int(c.rate), BackoffMax: 2 * time.Second, Log: c.log,
+	n.writer = writer.New[source.Object](writer.Options{API: api, Rate: c.rate, Burst: int(c.rate), BackoffMax: 2 * time.Second, Log: c.log,
 		Observe: func(resource string, v writer.Verb, reason string) {
 			n.mu.Lock()
 			defer n.mu.Unlock()
 			n.writes[fmt.Sprintf("%v %s %s", v, resource, reason)]++
 		}})
-	testnet.Must(t, err)
 	n.planner = bindings.NewStatic(bindings.StaticOptions{Source: n.source, Node: name, Queue: n.writer,
 		Refused: func(ref model.Ref, list []model.Problem) {
 			n.mu.Lock()

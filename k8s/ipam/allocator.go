@@ -13,7 +13,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 )
@@ -37,12 +36,7 @@ type Allocator struct {
 
 // New returns an Allocator for the endpoints of a node. The API server lets an agent reserve addresses only
 // for its own node.
-func New(api *client.Client, node string) (*Allocator, error) {
-	if api == nil || node == "" {
-		return nil, errors.New("ipam: give a client and the node's name")
-	}
-	return &Allocator{api: api, node: node}, nil
-}
+func New(api *client.Client, node string) *Allocator { return &Allocator{api: api, node: node} }
 
 // Allocate reserves and returns an endpoint's addresses in a network, each with the length of its prefix. The
 // result has the addresses in wanted, and one address of each other IP family that the network allocates. An

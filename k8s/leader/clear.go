@@ -3,6 +3,7 @@
 package leader
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -72,12 +73,7 @@ func (n *nodes) toClear() (list []reclaim.Verdict) {
 			list = append(list, v)
 		}
 	}
-	slices.SortFunc(list, func(a, b reclaim.Verdict) int {
-		if a.Node < b.Node {
-			return -1
-		}
-		return 1
-	})
+	slices.SortFunc(list, func(a, b reclaim.Verdict) int { return cmp.Compare(a.Node, b.Node) })
 	return list
 }
 

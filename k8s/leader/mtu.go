@@ -52,7 +52,7 @@ func summarizeMTUs(all []*model.Node, t model.Transport, wait bool) mtuSummary {
 }
 
 // mtuSummary summarizes the SRv6Nodes, and the Nodes that are about to get one. Hold n.mu.
-func (n *nodes) mtuSummary(now int64) mtuSummary {
+func (n *nodes) mtuSummary() mtuSummary {
 	if !n.listed() {
 		return mtuSummary{}
 	}
@@ -63,7 +63,7 @@ func (n *nodes) mtuSummary(now int64) mtuSummary {
 	for _, name := range n.allocator.missing(n.stored) {
 		all = append(all, &model.Node{Name: name})
 	}
-	return summarizeMTUs(all, n.o.Transport, time.Duration(now-n.elected) < waitForMTUs)
+	return summarizeMTUs(all, n.o.Transport, time.Since(n.elected) < waitForMTUs)
 }
 
 // mtus passes the latest mtuSummary from the goroutine that checks the nodes to the goroutines that write the

@@ -3,6 +3,7 @@
 package leader
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -48,31 +49,16 @@ type Options struct {
 
 // Run does the leader's work until ctx ends.
 func Run(ctx context.Context, o Options) error {
-	if o.Client == nil {
-		return errors.New("elected: give a client")
-	}
-	if o.Rate == 0 {
-		o.Rate = 20
-	}
-	if o.Reservation == 0 {
-		o.Reservation = ipam.Unclaimed
-	}
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.Rate, o.Reservation = cmp.Or(o.Rate, 20), cmp.Or(o.Reservation, ipam.Unclaimed)
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	n := &networks{offered: map[int32]string{}, warn: o.Warn}
-	w, err := writer.New[string](writer.Options{API: o.Client, Rate: o.Rate, Burst: 100, Workers: 4, Log: o.Log})
-	if err != nil {
-		return err
-	}
+	w := writer.New[string](writer.Options{API: o.Client, Rate: o.Rate, Burst: 100, Workers: 4, Log: o.Log})
 	enqueue := func(names []string) {
 		for _, name := range names {
 			w.Enqueue(name, writer.Static)
 		}
 	}
-	if n.view, err = source.NewNetworks(source.NetworksOptions{Client: o.Client, Log: o.Log, Changed: enqueue}); err != nil {
-		return err
-	}
+	n.view = source.NewNetworks(source.NetworksOptions{Client: o.Client, Log: o.Log, Changed: enqueue})
 	n.users = newUsers(o.Client, o.Log, func(name string) { w.Enqueue(name, writer.Static) }, func() { enqueue(n.view.Names()) })
 	n.ranges = &clusterRanges{nodes: map[string][]clusterRange{}, changed: func(list []netip.Prefix) { enqueue(n.view.Overlapping(list)) }}
 	n.mtus = &mtus{changed: func() { enqueue(n.view.Names()) }}

@@ -40,8 +40,6 @@ type NodeOptions struct {
 	// Transport is the elected agent's own setting. Unless it is model.Native, the default MTU of Networks
 	// allows for the UDP transport, even if no node has published a UDP address yet.
 	Transport model.Transport
-	// Mono returns a monotonic time in nanoseconds. Nil means the process's monotonic clock.
-	Mono func() int64
 }
 
 // These constants are array indexes for the watches of Nodes, Leases and SRv6Nodes; numWatches is their
@@ -66,7 +64,7 @@ type nodes struct {
 	detector *reclaim.Detector // decides which nodes are dead; only the goroutine of nodes.run uses it
 	ranges   *clusterRanges    // collects the Nodes' addresses and pod CIDRs, to find Networks that overlap them
 	mtus     *mtus             // receives the summary of the nodes' MTUs after each check
-	elected  int64             // monotonic time at which this agent's term began
+	elected  time.Time         // when this agent's term began
 
 	mu            sync.Mutex
 	watching      [numWatches]bool // for Nodes, Leases and SRv6Nodes, whether the watch worked at the latest check
@@ -94,12 +92,7 @@ type srv6Node struct {
 func newNodes(o NodeOptions, c *client.Client, rate float64, log *slog.Logger) (*nodes, error) {
 	n := &nodes{o: o, log: log, client: c, exists: map[string]bool{}, lease: map[string]string{}, stored: map[string]srv6Node{},
 		found: map[string]bool{}, dirty: map[string]bool{}, verdicts: map[string]reclaim.Verdict{}, allocator: newAllocator(o.Locators, log)}
-	if n.o.Mono == nil {
-		began := time.Now()
-		n.o.Mono = func() int64 { return time.Since(began).Nanoseconds() }
-	}
-	n.elected = n.o.Mono()
-	n.ownLeaseSeen = n.elected
+	n.elected = time.Now()
 	if o.MayForward != nil {
 		n.o.Times.MayForward = func(name string) bool {
 			// Other nodes cannot send packets to a node without an SRv6Node, so such a node does not count as
@@ -109,11 +102,9 @@ func newNodes(o NodeOptions, c *client.Client, rate float64, log *slog.Logger) (
 			return probed && o.MayForward(name)
 		}
 	}
+	n.writer = writer.New[string](writer.Options{API: c, Rate: rate, Burst: 100, Workers: 4, Log: log})
 	var err error
-	if n.detector, err = reclaim.New(n.o.Times); err != nil {
-		return nil, err
-	}
-	n.writer, err = writer.New[string](writer.Options{API: c, Rate: rate, Burst: 100, Workers: 4, Log: log})
+	n.detector, err = reclaim.New(n.o.Times)
 	return n, err
 }
 
@@ -149,6 +140,9 @@ func (n *nodes) run(ctx context.Context) {
 		}
 	}
 }
+
+// mono returns the nanoseconds since this agent was elected.
+func (n *nodes) mono() int64 { return int64(time.Since(n.elected)) }
 
 // checkInterval returns the time between two checks of the nodes.
 func (n *nodes) checkInterval() time.Duration {
@@ -194,7 +188,7 @@ func (n *nodes) setLease(o *coordinationv1.Lease, gone bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if o.Name == n.o.Self && n.lease[o.Name] != o.ResourceVersion {
-		n.ownLeaseSeen = n.o.Mono()
+		n.ownLeaseSeen = n.mono()
 	}
 	if gone {
 		delete(n.lease, o.Name)
@@ -231,7 +225,7 @@ func (n *nodes) check(watching [numWatches]bool) {
 	}
 	wasListed := n.listed()
 	n.watching = watching
-	now := n.o.Mono()
+	now := n.mono()
 	if n.listed() {
 		if !wasListed {
 			// Decide wrote no spec while a list was incomplete, so any SRv6Node may be out of date.
@@ -243,7 +237,7 @@ func (n *nodes) check(watching [numWatches]bool) {
 			n.writer.Enqueue(name, writer.Static)
 		}
 	}
-	n.mtus.set(n.mtuSummary(now))
+	n.mtus.set(n.mtuSummary())
 	healthy := n.watching == [numWatches]bool{true, true, true}
 	if healthy && n.o.Self != "" && time.Duration(now-n.ownLeaseSeen) > n.o.Times.Stale/2 {
 		// This agent renews its own node's Lease. If the watch of Leases has not shown these renewals for a

@@ -31,8 +31,7 @@ func TestElectedAgentRestoresReservationsAtOnce(t *testing.T) {
 		api, err := client.New(server.Link().Config())
 		testnet.Must(t, err)
 		r := &reservations{client: api, users: newUsers(api, log, func(string) {}, func() {}), node: "n1", after: ipam.Unclaimed, log: log}
-		r.networks, err = source.NewNetworks(source.NetworksOptions{Client: api, Log: log, Changed: func([]string) {}})
-		testnet.Must(t, err)
+		r.networks = source.NewNetworks(source.NetworksOptions{Client: api, Log: log, Changed: func([]string) {}})
 		term, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		var group sync.WaitGroup

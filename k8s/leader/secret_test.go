@@ -36,8 +36,7 @@ func withSecretRig(t *testing.T, test func(*secretRig)) {
 		var err error
 		r.api, err = client.New(r.server.Link().Config())
 		testnet.Must(t, err)
-		r.source, err = source.New(source.Options{Client: r.api, Node: "a", SecretNamespace: "picot-system"})
-		testnet.Must(t, err)
+		r.source = source.New(source.Options{Client: r.api, Node: "a", SecretNamespace: "picot-system"})
 		go r.source.Run(t.Context())
 		test(r)
 	})

@@ -133,7 +133,7 @@ func TestRestoredServerIsReadAgain(t *testing.T) {
 			}
 			var mu sync.Mutex
 			told, restored := map[model.Key]string{}, 0
-			s, err := New(Options{Client: c, Node: "n1",
+			s := New(Options{Client: c, Node: "n1",
 				Feedback: func(f model.Feedback) {
 					mu.Lock()
 					defer mu.Unlock()
@@ -147,9 +147,6 @@ func TestRestoredServerIsReadAgain(t *testing.T) {
 						delete(told, f.Key)
 					}
 				}})
-			if err != nil {
-				t.Fatal(err)
-			}
 			ctx, cancel := context.WithCancel(context.Background())
 			ended := make(chan struct{})
 			go func() { defer close(ended); s.Run(ctx) }()

@@ -23,9 +23,7 @@ func followed(t *testing.T, list time.Duration) (s *Source, end func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s, err = New(Options{Client: api, Node: "n1"}); err != nil {
-		t.Fatal(err)
-	}
+	s = New(Options{Client: api, Node: "n1"})
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() { defer close(ended); s.followHosted(ctx) }()

@@ -4,7 +4,6 @@ package source
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"maps"
 	"net/netip"
@@ -52,21 +51,15 @@ type NetworkObject struct {
 }
 
 // NewNetworks returns a Networks, which sends no request until Run is called.
-func NewNetworks(o NetworksOptions) (*Networks, error) {
-	if o.Client == nil || o.Changed == nil {
-		return nil, errors.New("networks: give a client and a hook")
-	}
-	s, err := New(Options{Client: o.Client, Node: "-", Log: o.Log})
-	if err != nil {
-		return nil, err
-	}
+func NewNetworks(o NetworksOptions) *Networks {
+	s := New(Options{Client: o.Client, Node: "-", Log: o.Log})
 	n := &Networks{s: s, changed: o.Changed, stored: map[string]NetworkObject{}}
 	s.OnChange(func(k Object) {
 		if n.inSync() {
 			o.Changed([]string{k.Name})
 		}
 	})
-	return n, nil
+	return n
 }
 
 func (n *Networks) inSync() bool {

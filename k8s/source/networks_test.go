@@ -17,10 +17,7 @@ func TestNetworksReportsWhoSharesAnID(t *testing.T) {
 		server, changed := apisim.New(), make(chan []string, 10)
 		server.Put(network("old", 7, 5), network("young", 7, 1), network("other", 8, 2))
 		api, _ := client.New(server.Link().Config())
-		n, err := NewNetworks(NetworksOptions{Client: api, Changed: func(names []string) { changed <- names }})
-		if err != nil {
-			t.Fatal(err)
-		}
+		n := NewNetworks(NetworksOptions{Client: api, Changed: func(names []string) { changed <- names }})
 		go n.Run(t.Context())
 		for i, want := range []string{"[old other young]", "[old young]"} {
 			time.Sleep(time.Second)

@@ -52,10 +52,7 @@ func TestRelistIsCountedWithWhatItChanges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := New(Options{Client: api, Node: "node1"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := New(Options{Client: api, Node: "node1"})
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
 	go func() { defer close(ended); s.followNodes(ctx) }()

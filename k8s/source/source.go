@@ -5,7 +5,6 @@ package source
 import (
 	"cmp"
 	"context"
-	"errors"
 	"log/slog"
 	"maps"
 	"slices"
@@ -97,16 +96,9 @@ type Source struct {
 }
 
 // New returns a Source. The Source sends no request until Run is called.
-func New(o Options) (*Source, error) {
-	if o.Client == nil || o.Node == "" {
-		return nil, errors.New("source: give a client and the node's name")
-	}
-	if o.KeepWatching == 0 {
-		o.KeepWatching = 5 * time.Minute
-	}
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+func New(o Options) *Source {
+	o.KeepWatching = cmp.Or(o.KeepWatching, 5*time.Minute)
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	s := &Source{
 		failureLog:  failureLog{limit: retry.Limiter[struct{}]{Interval: failureLogInterval}},
 		opts:        o,
@@ -121,7 +113,7 @@ func New(o Options) (*Source, error) {
 		watchErrors: map[request]failing{},
 	}
 	s.p.feedback = o.Feedback
-	return s, nil
+	return s
 }
 
 // Remember gives the Source the last state of the previous agent process. If an object is invalid when it is

@@ -41,10 +41,7 @@ func TestDeafAfterABound(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s, err := New(Options{Client: &client.Client{}, Node: "node1"})
-				if err != nil {
-					t.Fatal(err)
-				}
+				s := New(Options{Client: &client.Client{}, Node: "node1"})
 				told := func() bool {
 					select {
 					case <-s.Changes():
@@ -98,10 +95,7 @@ func TestDeafAfterABound(t *testing.T) {
 func TestServerInTroubleIsOneLineAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
-		s, err := New(Options{Client: &client.Client{}, Node: "node1", Log: slog.New(slog.NewTextHandler(&log, nil))})
-		if err != nil {
-			t.Fatal(err)
-		}
+		s := New(Options{Client: &client.Client{}, Node: "node1", Log: slog.New(slog.NewTextHandler(&log, nil))})
 		requests := []request{{view{resource: "networks"}, false}, {view{resource: "fdbentries"}, false}, {view{resource: "neighbors"}, true}}
 		for range 5 * 60 {
 			for i, r := range requests {
@@ -123,10 +117,7 @@ func TestServerInTroubleIsOneLineAMinute(t *testing.T) {
 }
 
 func TestNamespacesAreNotInPicotsAPIGroup(t *testing.T) {
-	s, err := New(Options{Client: &client.Client{}, Node: "node1"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := New(Options{Client: &client.Client{}, Node: "node1"})
 	s.recordResult(t.Context(), request{view{resource: client.ResourceNamespaces}, true}, errors.New("refused"))
 	if got := s.WatchErrors(0); len(got) != 1 || !strings.HasPrefix(got[0], "namespaces: ") {
 		t.Errorf("got %q", got)

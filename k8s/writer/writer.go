@@ -3,8 +3,8 @@
 package writer
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"log/slog"
 	"slices"
 	"sync"
@@ -114,32 +114,18 @@ type entry struct {
 }
 
 // New returns a Writer. Objects can be enqueued at once, but no write is sent until Run is called.
-func New[K comparable](o Options) (*Writer[K], error) {
-	if o.API == nil {
-		return nil, errors.New("writer: an API client is required")
-	}
-	setDefault(&o.Rate, DefaultRate)
-	setDefault(&o.Burst, DefaultBurst)
-	setDefault(&o.Workers, 8)
-	setDefault(&o.MaxLearned, 16384)
-	setDefault(&o.BackoffMin, 100*time.Millisecond)
-	setDefault(&o.BackoffMax, 30*time.Second)
+func New[K comparable](o Options) *Writer[K] {
+	o.Rate, o.Burst = cmp.Or(o.Rate, DefaultRate), cmp.Or(o.Burst, DefaultBurst)
+	o.Workers, o.MaxLearned = cmp.Or(o.Workers, 8), cmp.Or(o.MaxLearned, 16384)
+	o.BackoffMin, o.BackoffMax = cmp.Or(o.BackoffMin, 100*time.Millisecond), cmp.Or(o.BackoffMax, 30*time.Second)
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	if o.Observe == nil {
 		o.Observe = func(string, Verb, string) {}
-	}
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
 	}
 	w := &Writer[K]{opts: o, limit: rate.NewLimiter(rate.Limit(o.Rate), o.Burst), keys: map[K]*entry{},
 		choosing: make(chan struct{}, 1), logged: retry.Limiter[failureCause]{Interval: logEvery}}
 	w.wake.L = &w.mu
-	return w, nil
-}
-
-func setDefault[T int | float64 | time.Duration](v *T, unset T) {
-	if *v == 0 {
-		*v = unset
-	}
+	return w
 }
 
 // Enqueue queues the object k with priority c. When its turn comes, the Writer asks each [Decider] whether

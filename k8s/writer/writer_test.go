@@ -111,10 +111,7 @@ func run(t *testing.T, o Options, f func(t *testing.T, w *world, q *Writer[int])
 	apisim.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		o.API = w
-		q, err := New[int](o)
-		if err != nil {
-			t.Fatal(err)
-		}
+		q := New[int](o)
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
 		wg.Go(func() { q.Run(ctx, w) })
@@ -413,10 +410,7 @@ func TestDeleteIsNotRepeatedWhileTheWatchReconnects(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			apisim.Test(t, func(t *testing.T) {
 				c := &staleCache{answer: answer}
-				q, err := New[int](Options{API: c})
-				if err != nil {
-					t.Fatal(err)
-				}
+				q := New[int](Options{API: c})
 				go q.Run(t.Context(), c)
 				q.Enqueue(1, Static)
 				for want := int32(1); want <= 2; want++ {
@@ -461,7 +455,7 @@ func (r *racing) Decide(k int) Op {
 func TestChangeDuringADecisionIsNotLost(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		w := &racing{world: newWorld(t)}
-		q, _ := New[int](Options{API: w})
+		q := New[int](Options{API: w})
 		w.change = sync.OnceFunc(func() { w.set(q, 1, 5, Static) })
 		q.Enqueue(1, Static)
 		go q.Run(t.Context(), w)

@@ -176,8 +176,7 @@ func (c *cluster) virtualAddressFollowsAnnouncements() {
 		t.Logf("all clients reach %s after %v", p.name, time.Since(began))
 	}
 
-	allocator, err := ipam.New(c.api, "node1")
-	testnet.Must(t, err)
+	allocator := ipam.New(c.api, "node1")
 	_, ordinary := allocator.Allocate(t.Context(), "red", types.NamespacedName{Namespace: "default", Name: "x"}, addresses)
 	tenant := allocator.ReserveVirtual(t.Context(), "red", types.NamespacedName{Namespace: "tenant", Name: "x"}, addresses)
 	if !errors.Is(ordinary, ipam.ErrTaken) || !errors.Is(tenant, ipam.ErrTaken) {

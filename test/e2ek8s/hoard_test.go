@@ -41,8 +41,7 @@ func TestAnnouncementsHarmNoOtherWorkload(t *testing.T) {
 	l.wantHolder(hoarder, "node2", hoarded...)
 
 	t.Run("a pod claims a learned address", func(t *testing.T) {
-		allocator, err := ipam.New(l.api, "node1")
-		testnet.Must(t, err)
+		allocator := ipam.New(l.api, "node1")
 		for _, c := range []struct {
 			pod    string
 			wanted []netip.Addr

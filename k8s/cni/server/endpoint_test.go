@@ -39,8 +39,7 @@ func TestBurstTakesTurns(t *testing.T) {
 		api := &stalled{}
 		c, err := client.New(&rest.Config{Host: "http://api.test", Transport: api})
 		testnet.Must(t, err)
-		cached, err := source.New(source.Options{Client: c, Node: "node"})
-		testnet.Must(t, err)
+		cached := source.New(source.Options{Client: c, Node: "node"})
 		s := New(Options{Client: c, Source: cached})
 		var pods sync.WaitGroup
 		for range 200 {
@@ -92,8 +91,7 @@ func TestTenantCannotHoldATurn(t *testing.T) {
 				config := &rest.Config{Host: "http://api.test", Transport: holding{}}
 				api, err := client.New(config)
 				testnet.Must(t, err)
-				cached, err := source.New(source.Options{Client: api, Node: "node"})
-				testnet.Must(t, err)
+				cached := source.New(source.Options{Client: api, Node: "node"})
 				s := New(Options{Client: api, Source: cached, Node: "node"})
 				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 				defer cancel()

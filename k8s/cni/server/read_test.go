@@ -15,7 +15,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/internal/lab/testnet"
-	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apisim"
 	"picot.dev/picot/k8s/client"
@@ -58,8 +57,7 @@ func serverOn(t *testing.T, api *apisim.Server) (*Server, *apisim.Link) {
 	link := api.Link()
 	c, err := client.New(link.Config())
 	testnet.Must(t, err)
-	cached, err := source.New(source.Options{Client: c, Node: "node"})
-	testnet.Must(t, err)
+	cached := source.New(source.Options{Client: c, Node: "node"})
 	s := New(Options{Client: c, Source: cached, Node: "node", Allocator: noAddresses{}, RecordDir: t.TempDir(), Claims: cniapi.ClaimsIn(t.TempDir()),
 		MTU: func() int { return 1400 }, Log: slog.New(slog.DiscardHandler)})
 	go cached.Run(t.Context())

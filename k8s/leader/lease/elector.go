@@ -3,6 +3,7 @@
 package lease
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,9 +58,7 @@ func New(o Options) (*Elector, error) {
 	if o.Peers == nil {
 		o.Peers = func() int { return 1 }
 	}
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	c := rest.CopyConfig(o.Config)
 	c.QPS, c.Timeout = -1, o.Times.requestTimeout()
 	api, err := coordination.NewForConfig(c)
