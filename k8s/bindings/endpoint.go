@@ -14,6 +14,7 @@ import (
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/resolve"
 	"picot.dev/picot/k8s/source"
 	"picot.dev/picot/k8s/writer"
@@ -94,7 +95,7 @@ func (p *Static) status(k source.Object, e *resolve.Endpoint) writer.Op {
 	if equality.Semantic.DeepEqual(next, e.Status) {
 		return writer.Op{}
 	}
-	op := patch(k, &e.Version, map[string]any{"status": map[string]any{"conditions": next.Conditions, "port": orNil(port)}})
+	op := patch(k, &e.Version, map[string]any{"status": map[string]any{"conditions": next.Conditions, "port": client.OrNull(port)}})
 	op.Subresource = "status"
 	if len(all) > 0 {
 		op.Then = func() {

@@ -4,11 +4,9 @@ package bindings
 
 import (
 	"context"
-	"encoding/json"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -29,11 +27,7 @@ type Queue interface {
 func create(k model.Key, b *model.Binding, networkUID string) writer.Op {
 	op := writer.Op{Verb: writer.Create}
 	op.Resource, op.Name = resource(source.BindingObject(k))
-	meta := metav1.ObjectMeta{Name: op.Name, Labels: map[string]string{v1alpha1.NetworkLabel: k.Network}}
-	if networkUID != "" {
-		meta.OwnerReferences = []metav1.OwnerReference{{
-			APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetwork, Name: k.Network, UID: types.UID(networkUID)}}
-	}
+	meta := client.BindingMeta(op.Name, k.Network, networkUID)
 	origin := v1alpha1.SourceLearned
 	if b.Static {
 		origin = v1alpha1.SourceStatic
@@ -61,33 +55,23 @@ func create(k model.Key, b *model.Binding, networkUID string) writer.Op {
 func statusPatch(k model.Key, b *model.Binding) map[string]any {
 	status := map[string]any{
 		"endpoint":     map[string]any{"namespace": b.Endpoint.Namespace, "name": b.Endpoint.Name, "uid": b.Endpoint.UID},
-		"managingNode": b.Node, "instanceID": orNil(b.InstanceID), "lastObserved": stamp(b.LastObserved),
-		"moves": orNil(b.Moves), "movesSince": stamp(b.MovesSince), "frozenUntil": stamp(b.FrozenUntil),
+		"managingNode": b.Node, "instanceID": client.OrNull(b.InstanceID), "lastObserved": stamp(b.LastObserved),
+		"moves": client.OrNull(b.Moves), "movesSince": stamp(b.MovesSince), "frozenUntil": stamp(b.FrozenUntil),
 	}
 	if b.Static {
-		status["reservation"] = orNil(b.Reservation)
+		status["reservation"] = client.OrNull(b.Reservation)
 	}
 	if k.IsNeighbor() {
-		status["mac"], status["router"], status["virtual"] = b.MAC.String(), router(b.Router), orNil(b.Virtual)
+		status["mac"], status["router"], status["virtual"] = b.MAC.String(), router(b.Router), client.OrNull(b.Virtual)
 	} else {
-		status["segment"], status["roles"], status["autoconfigureIPv6"] = b.Segment, roles(b.Roles), orNil(b.AutoconfigureIPv6)
+		status["segment"], status["roles"], status["autoconfigureIPv6"] = b.Segment, roles(b.Roles), client.OrNull(b.AutoconfigureIPv6)
 	}
 	return status
 }
 
 // patch returns a merge patch request that applies only if the object still has the version v.
 func patch(k source.Object, v *model.Version, body map[string]any) writer.Op {
-	m, _ := body["metadata"].(map[string]any)
-	if m == nil {
-		m = map[string]any{}
-	}
-	m["uid"], m["resourceVersion"] = v.UID, v.ResourceVersion
-	body["metadata"] = m
-	raw, err := json.Marshal(body)
-	if err != nil {
-		return writer.Op{}
-	}
-	op := writer.Op{Verb: writer.Patch, Patch: raw, UID: v.UID, Version: v.ResourceVersion}
+	op := writer.Op{Verb: writer.Patch, Patch: client.MergePatch(*v, body)}
 	op.Resource, op.Name = resource(k)
 	switch k.Kind {
 	case v1alpha1.KindFDBEntry:
@@ -131,15 +115,6 @@ func shows(cached model.Version, exists bool, r writer.Result) bool {
 	return exists && source.NotOlder(cached.ResourceVersion, r.ResourceVersion)
 }
 
-// orNil returns nil for a zero value, so that a merge patch removes the field.
-func orNil[T comparable](v T) any {
-	var zero T
-	if v == zero {
-		return nil
-	}
-	return v
-}
-
 // stamp converts Unix microseconds to an API timestamp. It returns nil for 0.
 func stamp(micros int64) *metav1.MicroTime {
 	if micros == 0 {
@@ -163,8 +138,7 @@ func router(r model.Router) *bool {
 	if r == model.RouterUnknown {
 		return nil
 	}
-	yes := r == model.RouterYes
-	return &yes
+	return new(r == model.RouterYes)
 }
 
 // get reads a binding from the API server. The boolean result is true if the binding is in effect. A binding

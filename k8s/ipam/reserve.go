@@ -4,7 +4,6 @@ package ipam
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/netip"
 	"time"
@@ -130,14 +129,10 @@ func (r *request) reserve(ctx context.Context, ip netip.Addr, claimLearned bool)
 
 // reservation returns the Neighbor that reserves an address for the endpoint.
 func (r *request) reservation(ip netip.Addr) *v1alpha1.Neighbor {
+	m := client.BindingMeta(model.NeighborName(r.pool.network, ip), r.pool.network, r.pool.uid)
+	m.Labels[v1alpha1.ReservedLabel] = "true"
 	return &v1alpha1.Neighbor{
-		TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNeighbor},
-		ObjectMeta: metav1.ObjectMeta{
-			Name:   model.NeighborName(r.pool.network, ip),
-			Labels: map[string]string{v1alpha1.NetworkLabel: r.pool.network, v1alpha1.ReservedLabel: "true"},
-			OwnerReferences: []metav1.OwnerReference{{
-				APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetwork, Name: r.pool.network, UID: types.UID(r.pool.uid)}},
-		},
+		TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNeighbor}, ObjectMeta: m,
 		Spec: v1alpha1.NeighborSpec{Network: v1alpha1.NetworkName(r.pool.network), IP: v1alpha1.IPAddress(ip.String()), Source: v1alpha1.SourceStatic},
 		Status: &v1alpha1.NeighborStatus{ManagingNode: r.node, Virtual: r.virtual,
 			Endpoint: &v1alpha1.EndpointReference{Namespace: r.endpoint.Namespace, Name: r.endpoint.Name}},
@@ -158,18 +153,14 @@ func IsOutside(e *v1alpha1.EndpointReference) bool {
 // claim turns a learned Neighbor into a reservation for the endpoint. It patches the Neighbor instead of
 // deleting and recreating it, because the address could be learned again between those two steps.
 func (r *request) claim(ctx context.Context, learned *v1alpha1.Neighbor) error {
-	patch, err := json.Marshal(map[string]any{
-		"metadata": map[string]any{"uid": learned.UID, "resourceVersion": learned.ResourceVersion,
-			"labels": map[string]any{v1alpha1.ReservedLabel: "true"}},
-		"spec": map[string]any{"source": v1alpha1.SourceStatic},
+	patch := client.MergePatch(client.VersionOf(learned), map[string]any{
+		"metadata": map[string]any{"labels": map[string]any{v1alpha1.ReservedLabel: "true"}},
+		"spec":     map[string]any{"source": v1alpha1.SourceStatic},
 		"status": map[string]any{
 			"managingNode": r.node, "endpoint": map[string]any{"namespace": r.endpoint.Namespace, "name": r.endpoint.Name, "uid": nil},
 			"virtual": r.virtual, "mac": nil, "router": nil, "lastObserved": nil, "moves": nil, "movesSince": nil, "frozenUntil": nil},
 	})
-	var n *v1alpha1.Neighbor
-	if err == nil {
-		n, err = r.api.Neighbors().Patch(ctx, learned.Name, types.MergePatchType, patch, metav1.PatchOptions{})
-	}
+	n, err := r.api.Neighbors().Patch(ctx, learned.Name, types.MergePatchType, patch, metav1.PatchOptions{})
 	if err != nil {
 		return fmt.Errorf("reserve the learned address %s: %w", learned.Spec.IP, err)
 	}
@@ -191,11 +182,7 @@ func (r *request) undo(ctx context.Context) {
 // remove deletes a Neighbor that reserves an address, unless the Neighbor has changed since it was read, for
 // example because its endpoint now uses the address.
 func (a *Allocator) remove(ctx context.Context, n *v1alpha1.Neighbor) error {
-	err := a.api.Neighbors().Delete(ctx, n.Name, client.Preconditions(string(n.UID), n.ResourceVersion))
-	if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
-		return nil
-	}
-	return err
+	return client.IgnoreOutdated(a.api.Neighbors().Delete(ctx, n.Name, client.Preconditions(string(n.UID), n.ResourceVersion)))
 }
 
 // Reserved reports whether a Neighbor only reserves its address: it names an endpoint, but the endpoint's

@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/client"
 )
 
 // This file derives the fields addresses, uplink and nextHop of an SRv6Node from its Kubernetes Node.
@@ -46,14 +47,8 @@ func (a attachment) spec(locator netip.Prefix) v1alpha1.SRv6NodeSpec {
 
 // patch returns the spec as a JSON merge patch, in which null removes a field (RFC 7386).
 func (a attachment) patch(locator netip.Prefix) map[string]any {
-	spec := map[string]any{"locator": locator.String(), "addresses": a.spec(locator).Addresses, "uplink": nil, "nextHop": nil}
-	if a.uplink != "" {
-		spec["uplink"] = a.uplink
-	}
-	if a.nextHop != "" {
-		spec["nextHop"] = a.nextHop
-	}
-	return spec
+	return map[string]any{"locator": locator.String(), "addresses": a.spec(locator).Addresses,
+		"uplink": client.OrNull(a.uplink), "nextHop": client.OrNull(a.nextHop)}
 }
 
 // attachment returns the attachment that the Node's SRv6Node should have, given its current one. If an

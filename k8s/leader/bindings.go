@@ -7,7 +7,6 @@ import (
 	"fmt"
 
 	"golang.org/x/time/rate"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/model"
@@ -48,11 +47,7 @@ func deleteOutsideHosts(ctx context.Context, c *client.Client, network string) e
 			if err := limit.Wait(ctx); err != nil {
 				return err
 			}
-			err := c.Delete(ctx, client.Resource{Name: resource}, b.name, b.uid, b.version)
-			if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
-				return nil
-			}
-			return err
+			return client.IgnoreOutdated(c.Delete(ctx, client.Resource{Name: resource}, b.name, b.uid, b.version))
 		})
 		if err != nil {
 			return fmt.Errorf("delete the outside hosts of Network %s: %w", network, err)

@@ -5,7 +5,6 @@ package leader
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -18,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/types"
 
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/retry"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
@@ -184,11 +184,7 @@ func (c *cleaner) deleteSRv6Node(ctx context.Context, v reclaim.Verdict) error {
 	if err := c.waitForBudget(ctx, v); err != nil {
 		return err
 	}
-	err := c.client.SRv6Nodes().Delete(ctx, v.Node, client.Preconditions(x.version.UID, x.version.ResourceVersion))
-	if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
-		return nil
-	}
-	return err
+	return client.IgnoreOutdated(c.client.SRv6Nodes().Delete(ctx, v.Node, client.Preconditions(x.version.UID, x.version.ResourceVersion)))
 }
 
 // The method bindings deletes FDBEntries or Neighbors of a dead node; the argument resource selects the kind.
@@ -208,7 +204,7 @@ func (c *cleaner) bindings(ctx context.Context, v reclaim.Verdict, resource stri
 		err := c.free(ctx, resource, &b)
 		if err == nil {
 			deleted++
-		} else if !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
+		} else if client.IgnoreOutdated(err) != nil {
 			return fmt.Errorf("%s %s: %w", resource, b.name, err)
 		}
 		return nil
@@ -218,16 +214,11 @@ func (c *cleaner) bindings(ctx context.Context, v reclaim.Verdict, resource stri
 
 // free deletes a binding of a dead node, unless the binding has changed. A binding that belongs to a
 // reservation is returned to that instead.
-func (c *cleaner) free(ctx context.Context, resource string, b *listedBinding) error {
+func (c *cleaner) free(ctx context.Context, resource string, b *listedBinding) (err error) {
 	if b.reservation == "" {
 		return c.client.Delete(ctx, client.Resource{Name: resource}, b.name, b.uid, b.version)
 	}
-	body := ipam.ReservePatch(b.reservation)
-	body["metadata"].(map[string]any)["resourceVersion"] = b.version
-	patch, err := json.Marshal(body)
-	if err != nil {
-		return err
-	}
+	patch := client.MergePatch(model.Version{ResourceVersion: b.version}, ipam.ReservePatch(b.reservation))
 	if resource == v1alpha1.ResourceFDBEntries {
 		_, err = c.client.FDBEntries().Patch(ctx, b.name, types.MergePatchType, patch, metav1.PatchOptions{})
 	} else {
@@ -259,24 +250,15 @@ func (c *cleaner) finalizers(ctx context.Context, v reclaim.Verdict, released []
 		err := removeFinalizer(ctx, c.client, e)
 		if err == nil {
 			taken++
-		} else if !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
+		} else if client.IgnoreOutdated(err) != nil {
 			return taken, fmt.Errorf("finalizer of endpoint %s/%s: %w", e.Namespace, e.Name, err)
 		}
 	}
 	return taken, nil
 }
 
-// removeFinalizer removes picot's finalizer from an endpoint. It fails with a conflict if the endpoint has
-// changed since e was read.
 func removeFinalizer(ctx context.Context, c *client.Client, e *v1alpha1.NetworkEndpoint) error {
-	left := slices.DeleteFunc(slices.Clone(e.Finalizers), func(s string) bool { return s == v1alpha1.EndpointFinalizer })
-	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{
-		"uid": e.UID, "resourceVersion": e.ResourceVersion, "finalizers": left}})
-	if err != nil {
-		return err
-	}
-	_, err = c.Endpoints(e.Namespace).Patch(ctx, e.Name, types.MergePatchType, patch, metav1.PatchOptions{})
-	return err
+	return c.RemoveFinalizer(ctx, model.EndpointKey{Namespace: e.Namespace, Name: e.Name}, client.VersionOf(e), e.Finalizers)
 }
 
 // deleteLease deletes the Lease of a dead node that has no other objects left, so that the elected agent
@@ -293,11 +275,7 @@ func (c *cleaner) deleteLease(ctx context.Context, v reclaim.Verdict) error {
 	if err := c.waitForBudget(ctx, v); err != nil {
 		return err
 	}
-	err := c.client.Leases(c.o.Namespace).Delete(ctx, v.Node, client.Preconditions("", rv))
-	if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
-		return nil
-	}
-	return err
+	return client.IgnoreOutdated(c.client.Leases(c.o.Namespace).Delete(ctx, v.Node, client.Preconditions("", rv)))
 }
 
 // nodeDiscovery calls discoverNodes until one call succeeds, with a backoff after each failure. discoverNodes

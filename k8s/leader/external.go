@@ -96,18 +96,10 @@ func (e *externalPorts) setStatus(name string, x *source.NetworkObject, next *v1
 	set(c)
 }
 
-// externalPatch returns the JSON merge patch that sets status.external to s. It has null for each empty field,
-// because only null removes a field (RFC 7386).
+// externalPatch returns the JSON merge patch that sets status.external to s.
 func externalPatch(s *v1alpha1.ExternalStatus) map[string]any {
 	if s == nil {
 		return nil
 	}
-	patch := map[string]any{"device": s.Device, "vlan": nil, "activeNode": nil}
-	if s.VLAN != 0 {
-		patch["vlan"] = s.VLAN
-	}
-	if s.ActiveNode != "" {
-		patch["activeNode"] = s.ActiveNode
-	}
-	return patch
+	return map[string]any{"device": s.Device, "vlan": client.OrNull(s.VLAN), "activeNode": client.OrNull(s.ActiveNode)}
 }

@@ -4,7 +4,6 @@ package leader
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"hash/fnv"
 	"log/slog"
@@ -176,12 +175,8 @@ func (p *allocator) decide(name string, stored map[string]srv6Node) writer.Op {
 			Spec:       attached.spec(locator)}
 		return op
 	}
-	patch, err := json.Marshal(map[string]any{
-		"metadata": map[string]any{"uid": x.version.UID, "resourceVersion": x.version.ResourceVersion}, "spec": attached.patch(locator)})
-	if err != nil {
-		return writer.Op{}
-	}
-	op.Verb, op.Patch, op.Object, op.UID, op.Version = writer.Patch, patch, &v1alpha1.SRv6Node{}, x.version.UID, x.version.ResourceVersion
+	op.Verb, op.Object = writer.Patch, &v1alpha1.SRv6Node{}
+	op.Patch = client.MergePatch(x.version, map[string]any{"spec": attached.patch(locator)})
 	return op
 }
 

@@ -5,7 +5,6 @@ package leader
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"hash/crc32"
 	"log/slog"
@@ -151,21 +150,11 @@ func (n *networks) Decide(name string) writer.Op {
 	if equality.Semantic.DeepEqual(next, &x.Status) {
 		return writer.Op{}
 	}
-	status := map[string]any{"conditions": next.Conditions, "prefixesInUse": next.PrefixesInUse, "external": externalPatch(next.External)}
-	for key, value := range map[string]int32{"id": next.ID, "mtu": next.MTU, "defaultMTU": next.DefaultMTU} {
-		if status[key] = value; value == 0 {
-			status[key] = nil // null removes the field (RFC 7386)
-		}
-	}
-	patch, err := json.Marshal(map[string]any{
-		"metadata": map[string]any{"uid": x.Version.UID, "resourceVersion": x.Version.ResourceVersion},
-		"status":   status,
-	})
-	if err != nil {
-		return writer.Op{}
-	}
+	patch := client.MergePatch(x.Version, map[string]any{"status": map[string]any{
+		"id": client.OrNull(next.ID), "mtu": client.OrNull(next.MTU), "defaultMTU": client.OrNull(next.DefaultMTU),
+		"conditions": next.Conditions, "prefixesInUse": next.PrefixesInUse, "external": externalPatch(next.External)}})
 	return writer.Op{Verb: writer.Patch, Resource: client.Resource{Name: v1alpha1.ResourceNetworks}, Name: name, Subresource: "status",
-		Patch: patch, Object: &v1alpha1.Network{}, UID: x.Version.UID, Version: x.Version.ResourceVersion, Then: n.warnings(name, &x, next)}
+		Patch: patch, Object: &v1alpha1.Network{}, Then: n.warnings(name, &x, next)}
 }
 
 // warnings returns a function that records a warning Event for each of the conditions Overlap and MTUTooLarge

@@ -4,7 +4,6 @@ package leader
 
 import (
 	"context"
-	"encoding/json"
 	"log/slog"
 	"slices"
 	"sync"
@@ -209,7 +208,7 @@ func (n *nodes) setSRv6Node(o *v1alpha1.SRv6Node, gone bool) {
 		delete(n.stored, o.Name)
 	} else {
 		parsed, problems := resolve.ParseNode(o)
-		n.stored[o.Name] = srv6Node{model.Version{UID: string(o.UID), ResourceVersion: o.ResourceVersion}, o.Generation, o.Status.DeepCopy().Conditions, specOf(o), &parsed, problems}
+		n.stored[o.Name] = srv6Node{client.VersionOf(o), o.Generation, o.Status.DeepCopy().Conditions, specOf(o), &parsed, problems}
 	}
 	n.dirty[o.Name] = true
 	n.writer.Enqueue(o.Name, writer.Static)
@@ -341,13 +340,8 @@ func (n *nodes) Decide(name string) writer.Op {
 		return writer.Op{}
 	}
 	status["conditions"] = conditions
-	patch, err := json.Marshal(map[string]any{
-		"metadata": map[string]any{"uid": x.version.UID, "resourceVersion": x.version.ResourceVersion}, "status": status})
-	if err != nil {
-		return writer.Op{}
-	}
 	return writer.Op{Verb: writer.Patch, Resource: client.Resource{Name: v1alpha1.ResourceSRv6Nodes}, Name: name, Subresource: "status",
-		Patch: patch, Object: &v1alpha1.SRv6Node{}, UID: x.version.UID, Version: x.version.ResourceVersion}
+		Patch: client.MergePatch(x.version, map[string]any{"status": status}), Object: &v1alpha1.SRv6Node{}}
 }
 
 // alive returns the Alive condition of a node. The result decided is false while the node's state is unknown.

@@ -5,7 +5,6 @@ package leader
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"log/slog"
 	"maps"
 	"net/netip"
@@ -13,7 +12,6 @@ import (
 	"sync"
 	"time"
 
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -85,7 +83,7 @@ func (p *pools) run(ctx context.Context) {
 		}
 		p.count()
 		for _, n := range p.due(time.Now()) {
-			if err := p.write(ctx, n); err != nil && ctx.Err() == nil && !apierrors.IsConflict(err) && !apierrors.IsNotFound(err) {
+			if err := p.write(ctx, n); client.IgnoreOutdated(err) != nil && ctx.Err() == nil {
 				p.log.Warn("write the usage of a Network's addresses", "network", n.Name, "error", err)
 			}
 		}
@@ -250,13 +248,7 @@ func setPools(n *v1alpha1.Network, usage []ipam.Usage) bool {
 // write stores the address usage (status.pools) and the conditions of a Network in the API server. It fails
 // if the Network has changed since it was read.
 func (p *pools) write(ctx context.Context, n *v1alpha1.Network) error {
-	patch, err := json.Marshal(map[string]any{
-		"metadata": map[string]any{"uid": n.UID, "resourceVersion": n.ResourceVersion},
-		"status":   map[string]any{"conditions": n.Status.Conditions, "pools": n.Status.Pools},
-	})
-	if err != nil {
-		return fmt.Errorf("encode status: %w", err)
-	}
-	_, err = p.client.Networks().Patch(ctx, n.Name, types.MergePatchType, patch, metav1.PatchOptions{}, "status")
+	patch := client.MergePatch(client.VersionOf(n), map[string]any{"status": map[string]any{"conditions": n.Status.Conditions, "pools": n.Status.Pools}})
+	_, err := p.client.Networks().Patch(ctx, n.Name, types.MergePatchType, patch, metav1.PatchOptions{}, "status")
 	return err
 }

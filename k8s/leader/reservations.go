@@ -12,7 +12,6 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
@@ -156,8 +155,9 @@ func (r *reservations) release(ctx context.Context, resource string, b *listedBi
 func reservedBindings(e *v1alpha1.NetworkEndpoint, n *source.NetworkObject, node string) (list []client.Object) {
 	network, ref := string(e.Spec.Network), &v1alpha1.EndpointReference{Namespace: e.Namespace, Name: e.Name}
 	metadata := func(name string) metav1.ObjectMeta {
-		return metav1.ObjectMeta{Name: name, Labels: map[string]string{v1alpha1.NetworkLabel: network, v1alpha1.ReservedLabel: "true"},
-			OwnerReferences: []metav1.OwnerReference{{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetwork, Name: network, UID: types.UID(n.Version.UID)}}}
+		m := client.BindingMeta(name, network, n.Version.UID)
+		m.Labels[v1alpha1.ReservedLabel] = "true"
+		return m
 	}
 	if mac, err := packet.ParseMAC(string(e.Spec.MAC)); err == nil {
 		list = append(list, &v1alpha1.FDBEntry{ObjectMeta: metadata(model.FDBName(network, mac)),

@@ -91,7 +91,7 @@ func (n *Networks) store(name string, o *v1alpha1.Network) {
 	spec, _ := resolve.ParseNetwork(o) // ignore validation errors; Networks.Get gets them from the Resolver
 	n.stored[name] = NetworkObject{
 		Prefixes:   spec.Prefixes,
-		Version:    model.Version{UID: string(o.UID), ResourceVersion: o.ResourceVersion},
+		Version:    client.VersionOf(o),
 		Generation: o.Generation,
 		SpecID:     o.Spec.ID,
 		SpecMTU:    o.Spec.MTU,

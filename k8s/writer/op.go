@@ -40,9 +40,8 @@ type Op struct {
 	Object runtime.Object
 	// Patch is the JSON merge patch to send if Verb is Patch.
 	Patch []byte
-	UID   string
-	// Version is the resourceVersion that the stored object must have for the write to succeed.
-	Version string
+	// UID and Version are the UID and the resourceVersion that the stored object must have if Verb is Delete.
+	UID, Version string
 	// Last is true for a patch that removes an object's last finalizer, which completes the deletion of the
 	// object.
 	Last bool

@@ -334,7 +334,7 @@ func (s *Server) detach(ctx context.Context, r *cniapi.Request) error {
 // addresses.
 func (s *Server) remove(ctx context.Context, e model.EndpointRef) error {
 	err := s.o.Client.Endpoints(e.Namespace).Delete(ctx, e.Name, client.Preconditions(e.UID, ""))
-	if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
+	if client.IgnoreOutdated(err) != nil {
 		return fmt.Errorf("delete NetworkEndpoint %s/%s: %w", e.Namespace, e.Name, err)
 	}
 	return nil

@@ -17,6 +17,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation"
 
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/client"
 	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
@@ -105,10 +107,8 @@ func (s *Server) writeClaim(ctx context.Context, c *ipamClaim, pod *metav1.Objec
 		// The claim's schema requires the list, so it must not be null in a network without prefixes.
 		status["ips"] = append([]netip.Prefix{}, addresses...)
 	}
-	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"resourceVersion": c.ResourceVersion}, "status": status})
-	if err == nil {
-		err = s.o.Client.Core().RESTClient().Patch(types.MergePatchType).AbsPath(claimPath(c.Namespace, c.Name), "status").Body(patch).Do(ctx).Error()
-	}
+	patch := client.MergePatch(model.Version{ResourceVersion: c.ResourceVersion}, map[string]any{"status": status})
+	err := s.o.Client.Core().RESTClient().Patch(types.MergePatchType).AbsPath(claimPath(c.Namespace, c.Name), "status").Body(patch).Do(ctx).Error()
 	if err != nil {
 		return fmt.Errorf("write the status of IPAMClaim %s/%s: %w", c.Namespace, c.Name, err)
 	}

@@ -5,7 +5,6 @@ package server
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -20,6 +19,7 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/client"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/ipam"
 )
@@ -298,14 +298,11 @@ func (s *Server) store(ctx context.Context, res *reservation, a *cniapi.Attachme
 	case old == nil:
 		_, err = endpoints.Create(ctx, e, metav1.CreateOptions{})
 	case old.Spec.MAC != e.Spec.MAC || !slices.Equal(old.Spec.Addresses, e.Spec.Addresses) || !reflect.DeepEqual(old.OwnerReferences, e.OwnerReferences):
-		var patch []byte
-		patch, err = json.Marshal(map[string]any{
-			"metadata": map[string]any{"resourceVersion": old.ResourceVersion, "ownerReferences": e.OwnerReferences},
+		patch := client.MergePatch(model.Version{ResourceVersion: old.ResourceVersion}, map[string]any{
+			"metadata": map[string]any{"ownerReferences": e.OwnerReferences},
 			"spec":     map[string]any{"reservedFor": e.Spec.ReservedFor, "mac": e.Spec.MAC, "addresses": e.Spec.Addresses},
 		})
-		if err == nil {
-			_, err = endpoints.Patch(ctx, e.Name, types.MergePatchType, patch, metav1.PatchOptions{})
-		}
+		_, err = endpoints.Patch(ctx, e.Name, types.MergePatchType, patch, metav1.PatchOptions{})
 	}
 	if err != nil {
 		return fmt.Errorf("store the MAC and addresses in NetworkEndpoint %s: %w", res.key, err)

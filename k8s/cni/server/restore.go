@@ -4,16 +4,13 @@ package server
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/resolve"
@@ -104,9 +101,9 @@ func (c *checker) endGuest(ctx context.Context, r *record) {
 // recreate replaces the deleted NetworkEndpoint of a running pod. The endpoint's port and bindings stay in
 // effect meanwhile.
 func (c *checker) recreate(ctx context.Context, r *record, old *resolve.Endpoint, pod *corev1.Pod) error {
-	if !old.Missing {
-		if err := c.removeFinalizer(ctx, old); err != nil {
-			return err
+	if !old.Missing && old.Finalized() {
+		if err := c.o.Client.RemoveFinalizer(ctx, old.EndpointKey, old.Version, old.Finalizers); err != nil && !apierrors.IsNotFound(err) {
+			return fmt.Errorf("remove its finalizer: %w", err)
 		}
 	}
 	e := r.Endpoint.DeepCopy()
@@ -126,22 +123,5 @@ func (c *checker) recreate(ctx context.Context, r *record, old *resolve.Endpoint
 	c.o.Log.Info("recreated the deleted endpoint of a running pod", "endpoint", r.key().String())
 	c.o.Events.Pod(pod, false, "NetworkEndpointRecreated", fmt.Sprintf(
 		"NetworkEndpoint %s was deleted and has been recreated: interface %s stays until the pod ends", e.Name, r.Interface))
-	return nil
-}
-
-// removeFinalizer removes picot's finalizer from a NetworkEndpoint, so that its deletion can finish.
-func (c *checker) removeFinalizer(ctx context.Context, e *resolve.Endpoint) error {
-	if !e.Finalized() {
-		return nil
-	}
-	left := slices.DeleteFunc(slices.Clone(e.Finalizers), func(s string) bool { return s == v1alpha1.EndpointFinalizer })
-	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{
-		"uid": e.Version.UID, "resourceVersion": e.Version.ResourceVersion, "finalizers": left}})
-	if err == nil {
-		_, err = c.o.Client.Endpoints(e.Namespace).Patch(ctx, e.Name, types.MergePatchType, patch, metav1.PatchOptions{})
-	}
-	if err != nil && !apierrors.IsNotFound(err) {
-		return fmt.Errorf("remove its finalizer: %w", err)
-	}
 	return nil
 }

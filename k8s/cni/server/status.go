@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/client"
 	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
@@ -77,16 +78,12 @@ func (c *checker) writeStatus(ctx context.Context, pod *corev1.Pod, has []attach
 	if old := pod.Annotations[statusKey]; err != nil || old == string(text) || old == "" && len(list) == 0 {
 		return err
 	}
-	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{
-		"uid": pod.UID, "resourceVersion": pod.ResourceVersion, "annotations": map[string]string{statusKey: string(text)}}})
+	patch := client.MergePatch(client.VersionOf(pod), map[string]any{"metadata": map[string]any{"annotations": map[string]string{statusKey: string(text)}}})
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	if err == nil {
-		// Write the annotation through the Pod's status subresource, so that the agent needs no right to
-		// change the Pod's spec.
-		_, err = c.o.Client.Core().Pods(pod.Namespace).Patch(ctx, pod.Name, types.MergePatchType, patch, metav1.PatchOptions{}, "status")
-	}
-	if err != nil {
+	// Write the annotation through the Pod's status subresource, so that the agent needs no right to change the
+	// Pod's spec.
+	if _, err := c.o.Client.Core().Pods(pod.Namespace).Patch(ctx, pod.Name, types.MergePatchType, patch, metav1.PatchOptions{}, "status"); err != nil {
 		return fmt.Errorf("write the annotation %s of Pod %s/%s: %w", statusKey, pod.Namespace, pod.Name, err)
 	}
 	return nil

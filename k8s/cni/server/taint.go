@@ -4,7 +4,6 @@ package server
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"sync"
@@ -15,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/retry"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
@@ -51,10 +51,7 @@ func (s *Server) untaint(ctx context.Context, node *corev1.Node) error {
 	if len(left) == len(node.Spec.Taints) {
 		return nil
 	}
-	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"resourceVersion": node.ResourceVersion}, "spec": map[string]any{"taints": left}})
-	if err != nil {
-		return err
-	}
+	patch := client.MergePatch(model.Version{ResourceVersion: node.ResourceVersion}, map[string]any{"spec": map[string]any{"taints": left}})
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	if _, err := s.o.Client.Core().Nodes().Patch(ctx, node.Name, types.MergePatchType, patch, metav1.PatchOptions{}); err != nil {
