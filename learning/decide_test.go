@@ -91,7 +91,6 @@ func TestAnswersOfOtherWritesAreIgnored(t *testing.T) {
 	stored := model.Result{Version: model.Version{UID: "o", ResourceVersion: "900"}}
 	c.onDone(model.MACKey(modelNet, macN(9)), w.Seq, stored, now)
 	c.onDone(k, w.Seq+1, stored, now)
-	c.onDone(k, w.Seq, model.Result{Outcome: model.Dropped}, now)
 	if b, _ := c.Holds(k); b.Node != "B" || c.entries[k].inFlight.Seq != w.Seq {
 		t.Errorf("binding %+v, write %+v under way", b, c.entries[k].inFlight)
 	}

@@ -31,7 +31,7 @@ func TestForeignBindingsAreCheap(t *testing.T) {
 		}
 		versions[i] = model.Version{UID: fmt.Sprint("uid-", i), ResourceVersion: fmt.Sprint(1 + i)}
 	}
-	before := heap()
+	before := heapInUse()
 	for i, k := range keys {
 		b := model.Binding{Node: "n2", Static: i%4 < 2, Version: versions[i]}
 		if k.IsNeighbor() {
@@ -39,7 +39,7 @@ func TestForeignBindingsAreCheap(t *testing.T) {
 		}
 		c.onStored(k, new(b), now)
 	}
-	each := int(heap()-before) / entries
+	each := int(heapInUse()-before) / entries
 	t.Logf("%d bytes for a binding", each)
 	if each > most {
 		t.Errorf("%d bytes for a binding of another node, more than %d", each, most)
@@ -67,7 +67,7 @@ func TestForeignBindingsAreCheap(t *testing.T) {
 	runtime.KeepAlive(versions)
 }
 
-func heap() uint64 {
+func heapInUse() uint64 {
 	runtime.GC()
 	runtime.GC()
 	var m runtime.MemStats

@@ -80,7 +80,7 @@ func (c *Core) sendRefreshes() {
 func (c *Core) onDone(k model.Key, seq uint64, r model.Result, now Now) {
 	c.now = now
 	e := c.entries[k]
-	if e == nil || e.localState == c.noState || e.inFlight.Seq != seq || r.Outcome == model.Dropped {
+	if e == nil || e.localState == c.noState || e.inFlight.Seq != seq {
 		return
 	}
 	w, before := e.inFlight, e.before

@@ -43,9 +43,6 @@ const (
 	Conflict
 	// Failed means that it is unknown whether the write was applied. Learning decides again after a backoff.
 	Failed
-	// Dropped means that a later write of the same key replaced this write before it was sent. Reporting this
-	// outcome is optional.
-	Dropped
 )
 
 // Result is the answer to a [Write].

@@ -104,13 +104,6 @@ func (l *Learned) forget(k model.Key) {
 	}
 }
 
-// Pending returns the number of writes whose result has not been reported yet.
-func (l *Learned) Pending() int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return len(l.pending)
-}
-
 // finish reports the result of the write w to LearnedOptions.Feedback. It also removes w from the pending
 // writes, unless a later write of the same binding has replaced it.
 func (l *Learned) finish(w pendingWrite, r model.Result) {

@@ -39,8 +39,8 @@ func (r *rig) write(op model.Op, k model.Key, b model.Binding) model.Result {
 	time.Sleep(time.Second)
 	var results []model.Result
 	r.locked(func() { results, r.results = r.results, nil })
-	if len(results) != 1 || r.learned.Pending() != 0 {
-		r.t.Fatalf("%v: results %+v, %d pending", op, results, r.learned.Pending())
+	if len(results) != 1 || r.pending() != 0 {
+		r.t.Fatalf("%v: results %+v, %d pending", op, results, r.pending())
 	}
 	return results[0]
 }
@@ -180,8 +180,8 @@ func TestWritesOfOneEndpointDelayNoOther(t *testing.T) {
 		if _, _, err := get(r.t.Context(), r.api, model.MACKey("red", mac(1))); err != nil {
 			r.t.Errorf("after a second: %v", err)
 		}
-		if time.Sleep(time.Minute); r.learned.Pending() != 0 || len(r.learned.caused) != 0 {
-			r.t.Errorf("%d writes are left, counted as %v", r.learned.Pending(), r.learned.caused)
+		if time.Sleep(time.Minute); r.pending() != 0 || len(r.learned.caused) != 0 {
+			r.t.Errorf("%d writes are left, counted as %v", r.pending(), r.learned.caused)
 		}
 	})
 }
@@ -202,4 +202,11 @@ func TestWriterAddsNoBackoffToLearnedWrites(t *testing.T) {
 		})
 		r.link.Set(apisim.Faults{})
 	})
+}
+
+// pending returns the number of writes whose result has not been reported yet.
+func (r *rig) pending() int {
+	r.learned.mu.Lock()
+	defer r.learned.mu.Unlock()
+	return len(r.learned.pending)
 }

@@ -66,12 +66,12 @@ func plain(list []netip.Prefix) (out []v1alpha1.IPAddress) {
 func (r *rig) allocatedLife(t *testing.T) {
 	net := r.network(t, "10.0.0.0/24", "fd00::/64")
 	a, name := r.allocator(t, "node-a"), unique("ep")
-	got, err := a.Allocate(ctx(), net, named(name), nil)
+	got, err := a.Allocate(ctx(), net, named(name), "", nil)
 	testnet.Must(t, err)
 	if len(got) != 2 || got[0].Bits() != 24 || got[1].Bits() != 64 {
 		t.Fatalf("allocated %v", got)
 	}
-	again, err := a.Allocate(ctx(), net, named(name), nil)
+	again, err := a.Allocate(ctx(), net, named(name), "", nil)
 	testnet.Must(t, err)
 	if !slices.Equal(got, again) {
 		t.Errorf("%v, then %v", got, again)
@@ -90,7 +90,7 @@ func (r *rig) allocatedLife(t *testing.T) {
 		}
 	}
 	testnet.Must(t, a.Release(ctx(), net, named(name))) // takes nothing from an endpoint
-	again, err = a.Allocate(ctx(), net, named(name), nil)
+	again, err = a.Allocate(ctx(), net, named(name), "", nil)
 	testnet.Must(t, err)
 	if !slices.Equal(got, again) {
 		t.Errorf("with its endpoint: %v, then %v", got, again)
@@ -102,7 +102,7 @@ func (r *rig) allocatedLife(t *testing.T) {
 			t.Errorf("left behind: %+v", n)
 		}
 	}
-	_, err = a.Allocate(ctx(), net, named(name), nil)
+	_, err = a.Allocate(ctx(), net, named(name), "", nil)
 	testnet.Must(t, err)
 	testnet.Must(t, a.Release(ctx(), net, named(name)))
 	for _, p := range got {
@@ -119,7 +119,7 @@ func (r *rig) wanted(t *testing.T) {
 	testnet.Must(t, create(r.c, net))
 	a, b := r.allocator(t, "node-a"), r.allocator(t, "node-b")
 	ip := netip.MustParseAddr
-	got, err := a.Allocate(ctx(), net.Name, named("w1"), []netip.Addr{ip("10.0.0.9")})
+	got, err := a.Allocate(ctx(), net.Name, named("w1"), "", []netip.Addr{ip("10.0.0.9")})
 	testnet.Must(t, err)
 	if len(got) != 1 || got[0].String() != "10.0.0.9/24" { // the ranges have no IPv6
 		t.Errorf("allocated %v", got)
@@ -134,7 +134,7 @@ func (r *rig) wanted(t *testing.T) {
 		{"10.0.0.255", "broadcast", nil},
 		{"192.0.2.1", "outside the prefixes", nil},
 	} {
-		_, err := b.Allocate(ctx(), net.Name, named("w2"), []netip.Addr{ip("fd00::77"), ip(x.ip)})
+		_, err := b.Allocate(ctx(), net.Name, named("w2"), "", []netip.Addr{ip("fd00::77"), ip(x.ip)})
 		wantErr(t, err, x.says)
 		if x.is != nil && !errors.Is(err, x.is) {
 			t.Errorf("%v is no %v", err, x.is)
@@ -156,7 +156,7 @@ func (r *rig) full(t *testing.T) {
 	for i := range 30 {
 		group.Go(func() {
 			name := fmt.Sprintf("f%d", i)
-			got, err := allocators[i%2].Allocate(ctx(), net, named(name), nil)
+			got, err := allocators[i%2].Allocate(ctx(), net, named(name), "", nil)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil || len(got) != 1 || by[got[0]] != "" {
@@ -167,13 +167,13 @@ func (r *rig) full(t *testing.T) {
 		})
 	}
 	group.Wait()
-	_, err := allocators[0].Allocate(ctx(), net, named("late"), nil)
+	_, err := allocators[0].Allocate(ctx(), net, named("late"), "", nil)
 	wantErr(t, err, "all 30 IPv4 addresses are taken")
 	if !errors.Is(err, ipam.ErrFull) {
 		t.Errorf("%v is no ErrFull", err)
 	}
 	testnet.Must(t, allocators[0].Release(ctx(), net, named("f4")))
-	got, err := allocators[1].Allocate(ctx(), net, named("late"), nil)
+	got, err := allocators[1].Allocate(ctx(), net, named("late"), "", nil)
 	testnet.Must(t, err)
 	if by[got[0]] != "f4" {
 		t.Errorf("allocated %v, which %s has", got, by[got[0]])
@@ -185,7 +185,7 @@ func (r *rig) full(t *testing.T) {
 func (r *rig) reservedForAnother(t *testing.T) {
 	net := r.network(t, "10.0.0.0/24")
 	a := r.allocator(t, "node-a")
-	_, err := a.Allocate(ctx(), net, named("owner"), []netip.Addr{netip.MustParseAddr("10.0.0.7")})
+	_, err := a.Allocate(ctx(), net, named("owner"), "", []netip.Addr{netip.MustParseAddr("10.0.0.7")})
 	testnet.Must(t, err)
 	e := endpoint(unique("ep"), net, "node-b", mac(1), "10.0.0.7")
 	testnet.Must(t, create(r.c, e))
@@ -202,9 +202,9 @@ func (r *rig) reservedForAnother(t *testing.T) {
 // startsElsewhere: a reservation of one node is claimed by the endpoint on another.
 func (r *rig) startsElsewhere(t *testing.T) {
 	net, name := r.network(t, "10.0.0.0/24"), unique("ep")
-	first, err := r.allocator(t, "node-a").Allocate(ctx(), net, named(name), nil)
+	first, err := r.allocator(t, "node-a").Allocate(ctx(), net, named(name), "", nil)
 	testnet.Must(t, err)
-	got, err := r.allocator(t, "node-b").Allocate(ctx(), net, named(name), nil)
+	got, err := r.allocator(t, "node-b").Allocate(ctx(), net, named(name), "", nil)
 	testnet.Must(t, err)
 	if !slices.Equal(first, got) {
 		t.Errorf("%v on node-a, %v on node-b", first, got)
@@ -223,13 +223,13 @@ func (r *rig) startsElsewhere(t *testing.T) {
 // StatefulSet's pod, keeps its address; the allocation waits for the release.
 func (r *rig) createdAgain(t *testing.T) {
 	net, name := r.network(t, "10.0.0.0/24", "fd00::/64"), unique("ep")
-	first, err := r.allocator(t, "node-a").Allocate(ctx(), net, named(name), nil)
+	first, err := r.allocator(t, "node-a").Allocate(ctx(), net, named(name), "", nil)
 	testnet.Must(t, err)
 	e := endpoint(name, net, "node-a", mac(1), plain(first)...)
 	testnet.Must(t, create(r.c, e))
 	r.untilReady(t, e)
 	r.remove(t, e)
-	got, err := r.allocator(t, "node-b").Allocate(ctx(), net, named(name), nil)
+	got, err := r.allocator(t, "node-b").Allocate(ctx(), net, named(name), "", nil)
 	testnet.Must(t, err)
 	if !slices.Equal(first, got) {
 		t.Errorf("%v, then %v", first, got)
@@ -246,7 +246,7 @@ func (r *rig) createdAgain(t *testing.T) {
 // reservedIsNotLearned: traffic with a reserved address does not take it.
 func (r *rig) reservedIsNotLearned(t *testing.T) {
 	net := r.network(t, "10.0.0.0/24")
-	_, err := r.allocator(t, "node-b").Allocate(ctx(), net, named("owner"), []netip.Addr{netip.MustParseAddr("10.0.0.7")})
+	_, err := r.allocator(t, "node-b").Allocate(ctx(), net, named("owner"), "", []netip.Addr{netip.MustParseAddr("10.0.0.7")})
 	testnet.Must(t, err)
 	h := heard{results: make(chan model.Result, 1)}
 	ep := endpoint(unique("ep"), net, "node-a", "")
@@ -273,9 +273,9 @@ func (r *rig) reservedIsNotLearned(t *testing.T) {
 func (r *rig) neverClaimed(t *testing.T) {
 	net := r.network(t, "10.0.0.0/24")
 	a := r.allocator(t, "node-a")
-	lost, err := a.Allocate(ctx(), net, named("lost"), nil)
+	lost, err := a.Allocate(ctx(), net, named("lost"), "", nil)
 	testnet.Must(t, err)
-	kept, err := a.Allocate(ctx(), net, named("kept"), nil)
+	kept, err := a.Allocate(ctx(), net, named("kept"), "", nil)
 	testnet.Must(t, err)
 	// No agent runs on node-c, so the address is not claimed.
 	testnet.Must(t, create(r.c, endpoint("kept", net, "node-c", mac(1), plain(kept)...)))
@@ -303,7 +303,7 @@ func (r *rig) neverClaimed(t *testing.T) {
 // check: a cluster in order has no findings; a Neighbor whose endpoint is gone is one.
 func (r *rig) check(t *testing.T) {
 	net := r.network(t, "10.0.0.0/24")
-	got, err := r.allocator(t, "node-a").Allocate(ctx(), net, named("checked"), []netip.Addr{netip.MustParseAddr("10.0.0.9")})
+	got, err := r.allocator(t, "node-a").Allocate(ctx(), net, named("checked"), "", []netip.Addr{netip.MustParseAddr("10.0.0.9")})
 	testnet.Must(t, err)
 	e := endpoint("checked", net, "node-a", mac(1), plain(got)...)
 	testnet.Must(t, create(r.c, e))
@@ -352,7 +352,7 @@ func TestManyAllocationsAtOnce(t *testing.T) {
 		group.Go(func() {
 			for i := range all / nodes {
 				name := fmt.Sprintf("%s-pod-%d", node, i)
-				got, err := a.Allocate(ctx(), net, named(name), nil)
+				got, err := a.Allocate(ctx(), net, named(name), "", nil)
 				mu.Lock()
 				if err != nil || len(got) != 1 {
 					t.Errorf("%s got %v: %v", name, got, err)

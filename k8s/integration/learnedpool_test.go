@@ -46,7 +46,7 @@ func (r *rig) learnedGivesWay(t *testing.T) {
 			if i == 0 {
 				wanted = []netip.Addr{asked}
 			}
-			list, err := a.Allocate(ctx(), net, named(fmt.Sprint("p", i)), wanted)
+			list, err := a.Allocate(ctx(), net, named(fmt.Sprint("p", i)), "", wanted)
 			testnet.Must(t, err)
 			got = append(got, list[0].Addr())
 			if n := r.neighbor(t, net, got[i].String()); !ipam.Reserved(n) || n.Labels[v1alpha1.ReservedLabel] == "" || n.Status.ManagingNode != "node-a" {
@@ -56,7 +56,7 @@ func (r *rig) learnedGivesWay(t *testing.T) {
 		if got[0] != asked || got[1] != free || slices.Index(got, modest) < len(pool)-2 {
 			t.Errorf("allocated in the order %v", got)
 		}
-		if _, err := a.Allocate(ctx(), net, named("late"), nil); !errors.Is(err, ipam.ErrFull) {
+		if _, err := a.Allocate(ctx(), net, named("late"), "", nil); !errors.Is(err, ipam.ErrFull) {
 			t.Errorf("in a pool that endpoints have filled: %v", err)
 		}
 	}

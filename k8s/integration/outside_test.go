@@ -30,19 +30,19 @@ func (r *rig) outsideHostsKeepTheirAddresses(t *testing.T) {
 		"10.0.0.129": "the host 02:00:00:00:00:09 behind the external port",
 	} {
 		wanted := []netip.Addr{ip(address)}
-		_, err := a.Allocate(ctx(), net.Name, named("thief"), wanted)
+		_, err := a.Allocate(ctx(), net.Name, named("thief"), "", wanted)
 		wantErr(t, err, refusal)
 		_, err = a.Reserve(ctx(), net.Name, named("thief"), wanted)
 		wantErr(t, err, refusal)
 		wantErr(t, a.ReserveVirtual(ctx(), net.Name, named("thief"), wanted), refusal)
 	}
 
-	_, err := a.Allocate(ctx(), net.Name, named("asks"), []netip.Addr{ip("10.0.0.130")})
+	_, err := a.Allocate(ctx(), net.Name, named("asks"), "", []netip.Addr{ip("10.0.0.130")})
 	testnet.Must(t, err)
-	if got, err := a.Allocate(ctx(), net.Name, named("any"), nil); err != nil || len(got) != 1 || got[0].Addr() != ip("10.0.0.131") {
+	if got, err := a.Allocate(ctx(), net.Name, named("any"), "", nil); err != nil || len(got) != 1 || got[0].Addr() != ip("10.0.0.131") {
 		t.Errorf("allocated %v, %v, want the last free address of the range", got, err)
 	}
-	if got, err := a.Allocate(ctx(), net.Name, named("late"), nil); !errors.Is(err, ipam.ErrFull) {
+	if got, err := a.Allocate(ctx(), net.Name, named("late"), "", nil); !errors.Is(err, ipam.ErrFull) {
 		t.Errorf("allocated %v, %v, although the last address is an outside host's", got, err)
 	}
 

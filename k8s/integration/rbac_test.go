@@ -63,7 +63,7 @@ func TestGrantedVerbsAreUsed(t *testing.T) {
 	testnet.Must(t, create(r.c, labeled), create(r.c, outsider))
 	r.untilCondition(t, outsider, v1alpha1.ConditionReady, metav1.ConditionFalse, "NamespaceNotSelected")
 	madeAndGone(t, r.s, "made")
-	_, err := r.allocator(t, "node-a").Allocate(ctx(), r.network(t, "10.8.0.0/16"), named("allocated"), nil)
+	_, err := r.allocator(t, "node-a").Allocate(ctx(), r.network(t, "10.8.0.0/16"), named("allocated"), "", nil)
 	testnet.Must(t, err)
 	for range 2 { // an equal Event is counted, by a patch
 		r.a.events.Endpoint(model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "x"}}, false, "Moved", "from node-b")

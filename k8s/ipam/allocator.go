@@ -3,6 +3,7 @@
 package ipam
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 )
@@ -43,16 +45,13 @@ func New(api *client.Client, node string) *Allocator { return &Allocator{api: ap
 // endpoint that already has addresses keeps them, so the call can be repeated. The caller must then create
 // the endpoint with these addresses, or call Release; an unclaimed reservation is deleted after [Unclaimed].
 //
+// A hash of name, or of the endpoint's name if that is empty, chooses among the free addresses. The endpoint also
+// gets one next hop of each of the given routes.
+//
 // An error wraps ErrFull, ErrTaken, ErrReleasing or an error of the API server. A failed call leaves no new
 // reservation.
-func (a *Allocator) Allocate(ctx context.Context, network string, endpoint types.NamespacedName, wanted []netip.Addr) ([]netip.Prefix, error) {
-	return a.AllocateAs(ctx, network, endpoint, endpoint.Name, wanted)
-}
-
-// AllocateAs is like Allocate, which chooses free addresses by hashing the endpoint's name. AllocateAs hashes
-// the parameter "name" instead. It also gives the endpoint one next hop of each of the given routes.
-func (a *Allocator) AllocateAs(ctx context.Context, network string, endpoint types.NamespacedName, name string, wanted []netip.Addr, routes ...model.NetworkRoute) ([]netip.Prefix, error) {
-	return a.run(ctx, network, &request{Allocator: a, endpoint: endpoint, routes: routes, seed: network + "/" + endpoint.Namespace + "/" + name}, wanted)
+func (a *Allocator) Allocate(ctx context.Context, network string, endpoint types.NamespacedName, name string, wanted []netip.Addr, routes ...model.NetworkRoute) ([]netip.Prefix, error) {
+	return a.run(ctx, network, &request{Allocator: a, endpoint: endpoint, routes: routes, seed: network + "/" + endpoint.Namespace + "/" + cmp.Or(name, endpoint.Name)}, wanted)
 }
 
 // Reserve is like Allocate, but reserves only the wanted addresses.

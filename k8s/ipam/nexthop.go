@@ -33,7 +33,7 @@ func (p *Pool) setNextHopsAside(spec *v1alpha1.NetworkSpec) {
 		for _, s := range f.spans {
 			left = append(left, s)
 			for _, ip := range sorted {
-				if !ip.Less(s.first) && !s.last.Less(ip) {
+				if s.contains(ip) {
 					last := len(left) - 1
 					left = append(left[:last], left[last].without(span{ip, ip})...)
 				}

@@ -136,7 +136,7 @@ func (p *Pool) index(a netip.Addr) int {
 
 // Allocates reports whether the address may be allocated to an endpoint that requests no specific address.
 func (p *Pool) Allocates(a netip.Addr) bool {
-	return slices.ContainsFunc(p.family(a).spans, func(s span) bool { return !a.Less(s.first) && !s.last.Less(a) })
+	return slices.ContainsFunc(p.family(a).spans, func(s span) bool { return s.contains(a) })
 }
 
 // Usable returns an error if no endpoint may have the address, not even on request. It accepts an address

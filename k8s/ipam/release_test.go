@@ -80,7 +80,7 @@ func TestAddressOfAnotherOwnerIsNeitherTakenNorReleased(t *testing.T) {
 			}
 			check("Release", r.Release(t.Context(), "red", endpoint), nil)
 			if x.want != nil {
-				_, err = r.Allocate(t.Context(), "red", endpoint, []netip.Addr{free, taken})
+				_, err = r.Allocate(t.Context(), "red", endpoint, "", []netip.Addr{free, taken})
 				check("Allocate", err, x.want)
 				check("ReserveVirtual", r.ReserveVirtual(t.Context(), "red", endpoint, []netip.Addr{free, taken}), ErrTaken)
 			}

@@ -21,6 +21,8 @@ func spanOf(p netip.Prefix) span {
 	return span{p.Masked().Addr(), last}
 }
 
+func (s span) contains(a netip.Addr) bool { return !a.Less(s.first) && !s.last.Less(a) }
+
 // without returns what remains of the address range s after removing the range x: zero, one or two ranges.
 func (s span) without(x span) (left []span) {
 	if s.first.Is4() != x.first.Is4() || x.last.Less(s.first) || s.last.Less(x.first) {

@@ -187,7 +187,7 @@ func (p *allocator) setProblem(name string, err error) {
 		delete(p.logged, name)
 	} else if p.logged[name] != err.Error() {
 		p.logged[name] = err.Error()
-		p.log.Error("SRv6Node not made as configured", "node", name, "error", err)
+		p.log.Error("cannot configure the SRv6Node of a Node", "node", name, "error", err)
 	}
 }
 

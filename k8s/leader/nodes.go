@@ -66,10 +66,10 @@ type nodes struct {
 	elected  time.Time         // when this agent's term began
 
 	mu            sync.Mutex
-	watching      [numWatches]bool // for Nodes, Leases and SRv6Nodes, whether the watch worked at the latest check
-	exists        map[string]bool  // has an entry for each Node object; the value is true if the Node is out of service
-	allocator     *allocator       // decides the specs of SRv6Nodes
-	lease         map[string]string
+	watching      [numWatches]bool  // for Nodes, Leases and SRv6Nodes, whether the watch worked at the latest check
+	exists        map[string]bool   // has an entry for each Node object; the value is true if the Node is out of service
+	allocator     *allocator        // decides the specs of SRv6Nodes
+	lease         map[string]string // the resourceVersion of each node's Lease
 	stored        map[string]srv6Node
 	found         map[string]bool // names of the nodes that a binding or an endpoint refers to
 	dirty         map[string]bool

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"picot.dev/picot/internal/retry"
@@ -145,23 +146,15 @@ func (s *Source) begin(ctx context.Context, networks []string, current *generati
 		close(g.synced)
 		return g
 	}
-	var mu sync.Mutex
-	left := 2
-	synced := func() func() {
-		var once sync.Once
-		return func() {
-			once.Do(func() {
-				mu.Lock()
-				defer mu.Unlock()
-				if left--; left == 0 {
-					close(g.synced)
-				}
-			})
+	var listed atomic.Int32
+	synced := func() {
+		if listed.Add(1) == 2 {
+			close(g.synced)
 		}
 	}
 	sel := selector{label: v1alpha1.NetworkLabel + " in (" + strings.Join(networks, ",") + ")"}
-	g.done.Go(func() { s.p.fdb.follow(ctx, s, g.view, sel, synced()) })
-	g.done.Go(func() { s.p.neighbors.follow(ctx, s, g.view, sel, synced()) })
+	g.done.Go(func() { s.p.fdb.follow(ctx, s, g.view, sel, sync.OnceFunc(synced)) })
+	g.done.Go(func() { s.p.neighbors.follow(ctx, s, g.view, sel, sync.OnceFunc(synced)) })
 	return g
 }
 

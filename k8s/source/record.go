@@ -3,11 +3,13 @@
 package source
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/netip"
 	"strings"
+	"unique"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -43,38 +45,32 @@ type diagnostics struct {
 	problems   []model.Problem
 }
 
-func diagnosticsOf(generation int64, conditions []metav1.Condition, problems []model.Problem) *diagnostics {
-	if len(conditions)+len(problems) == 0 {
-		return nil
-	}
-	return &diagnostics{generation, conditions, problems}
-}
-
 func fdbRecord(o *v1alpha1.FDBEntry) *record {
-	k, v, binds, problems := resolve.ParseFDB(o)
-	k.Network = canonical(k.Network)
-	intern(&v)
-	r := &record{name: o.Name, key: k, value: &v, binds: binds, version: v.Version}
-	var conditions []metav1.Condition
-	if o.Status != nil {
-		conditions, r.node = o.Status.Conditions, canonical(o.Status.ManagingNode)
-	}
-	r.diagnostics = diagnosticsOf(o.Generation, conditions, problems)
-	return r
+	k, b, binds, problems := resolve.ParseFDB(o)
+	status := cmp.Or(o.Status, &v1alpha1.FDBEntryStatus{})
+	return newRecord(o.Name, k, &b, binds, status.ManagingNode, diagnostics{o.Generation, status.Conditions, problems})
 }
 
 func neighborRecord(o *v1alpha1.Neighbor) *record {
-	k, v, binds, problems := resolve.ParseNeighbor(o)
-	k.Network = canonical(k.Network)
-	intern(&v)
-	r := &record{name: o.Name, key: k, value: &v, binds: binds, version: v.Version}
-	var conditions []metav1.Condition
-	if o.Status != nil {
-		conditions, r.node = o.Status.Conditions, canonical(o.Status.ManagingNode)
+	k, b, binds, problems := resolve.ParseNeighbor(o)
+	status := cmp.Or(o.Status, &v1alpha1.NeighborStatus{})
+	return newRecord(o.Name, k, &b, binds, status.ManagingNode, diagnostics{o.Generation, status.Conditions, problems})
+}
+
+func newRecord(name string, k model.Key, b *model.Binding, binds bool, node string, d diagnostics) *record {
+	k.Network, b.Node, b.Endpoint.Namespace = canonical(k.Network), canonical(b.Node), canonical(b.Endpoint.Namespace)
+	r := &record{name: name, key: k, value: b, binds: binds, node: canonical(node), version: b.Version}
+	if len(d.conditions)+len(d.problems) > 0 {
+		r.diagnostics = new(d)
 	}
-	r.diagnostics = diagnosticsOf(o.Generation, conditions, problems)
 	return r
 }
+
+// canonical returns a shared copy of s. It saves memory for strings that many bindings contain.
+func canonical(s string) string { return unique.Make(s).Value() }
+
+// canonicalBytes is like canonical, but takes a byte slice.
+func canonicalBytes(b []byte) string { return unique.Make(string(b)).Value() }
 
 // header holds the metadata fields of a binding that the Source needs.
 type header struct {

@@ -49,7 +49,7 @@ func (s *sink[T]) of(obj any) (o T, err error) {
 		o, ok = s.convert(obj)
 	}
 	if !ok {
-		return o, fmt.Errorf("a %T among %T", obj, o)
+		return o, fmt.Errorf("expected a %T, got a %T", o, obj)
 	}
 	return o, nil
 }
@@ -235,16 +235,10 @@ func (s *Source) followNamespaces(ctx context.Context) {
 		}))
 }
 
-// apiObject is a pointer to an API type such as v1alpha1.Network.
-type apiObject interface {
-	runtime.Object
-	metav1.Object
-}
-
 // resolverSink returns a reflector store for a kind of object that the Resolver holds. The store calls the
 // function set with each new state of an object, and with nil for each object that was deleted or is missing
 // from a list.
-func resolverSink[T apiObject](kind string, synced func(), set func(p *projection, namespace, name string, o T) []Object) *sink[T] {
+func resolverSink[T client.Object](kind string, synced func(), set func(p *projection, namespace, name string, o T) []Object) *sink[T] {
 	var none T
 	return &sink[T]{
 		synced: synced,

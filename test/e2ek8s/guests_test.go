@@ -177,7 +177,7 @@ func (c *cluster) virtualAddressFollowsAnnouncements() {
 	}
 
 	allocator := ipam.New(c.api, "node1")
-	_, ordinary := allocator.Allocate(t.Context(), "red", types.NamespacedName{Namespace: "default", Name: "x"}, addresses)
+	_, ordinary := allocator.Allocate(t.Context(), "red", types.NamespacedName{Namespace: "default", Name: "x"}, "", addresses)
 	tenant := allocator.ReserveVirtual(t.Context(), "red", types.NamespacedName{Namespace: "tenant", Name: "x"}, addresses)
 	if !errors.Is(ordinary, ipam.ErrTaken) || !errors.Is(tenant, ipam.ErrTaken) {
 		t.Errorf("an ordinary endpoint gets %v, and another namespace gets %v; want ErrTaken", ordinary, tenant)

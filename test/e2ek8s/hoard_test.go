@@ -46,7 +46,7 @@ func TestAnnouncementsHarmNoOtherWorkload(t *testing.T) {
 			pod    string
 			wanted []netip.Addr
 		}{{"e", hoarded[:1]}, {"f", nil}} {
-			got, err := allocator.Allocate(testnet.Within(t, time.Minute), "red", types.NamespacedName{Namespace: lab.EndpointNamespace, Name: c.pod}, c.wanted)
+			got, err := allocator.Allocate(testnet.Within(t, time.Minute), "red", types.NamespacedName{Namespace: lab.EndpointNamespace, Name: c.pod}, "", c.wanted)
 			testnet.Must(t, err)
 			p := l.addPod(l.n1, c.pod, func(o *lab.PodOptions) { o.Addresses = []string{got[0].Addr().String()} })
 			l.wantReady(p)

@@ -20,6 +20,7 @@ import (
 	"picot.dev/picot/internal/netdev"
 	"picot.dev/picot/internal/packet"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/router"
 )
 
 // alias returns the interface alias that marks a device as created for an attachment.
@@ -136,7 +137,7 @@ func configure(netns ns.NetNS, a *cniapi.Attachment, routes []*types.Route) erro
 			return err
 		}
 		switch {
-		case a.Router && a.Interface != primaryInterface:
+		case a.Router && a.Interface != router.ClusterInterface:
 			// A router does not announce itself, because it must attract no flows before its container runs.
 			return routeReplies(l.Attrs().Index, a)
 		case a.Standby:

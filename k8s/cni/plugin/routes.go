@@ -87,29 +87,26 @@ func hasAddressIn(a *cniapi.Attachment, ip netip.Addr) bool {
 	return slices.ContainsFunc(a.Addresses, func(p netip.Prefix) bool { return p.Masked().Contains(ip) })
 }
 
-// primaryInterface is the name that runtimes give the interface in the cluster's own network.
-const primaryInterface = router.ClusterInterface
-
 // checkPrimary refuses a network whose prefixes contain an address of the pod's eth0, because the network's
 // routes would capture the pod's traffic to the cluster's other pods. The elected agent also looks for such
 // overlaps, but misses them if the cluster's CNI plugin assigns addresses outside the Nodes' pod ranges. Call
 // checkPrimary in the pod's network namespace.
 func checkPrimary(a *cniapi.Attachment) error {
-	l, err := netlinksafe.LinkByName(primaryInterface)
+	l, err := netlinksafe.LinkByName(router.ClusterInterface)
 	if errors.As(err, &netlink.LinkNotFoundError{}) {
 		return nil
 	} else if err != nil {
-		return fmt.Errorf("find %s in the pod: %w", primaryInterface, err)
+		return fmt.Errorf("find %s in the pod: %w", router.ClusterInterface, err)
 	}
 	addresses, err := netlinksafe.AddrList(l, netlink.FAMILY_ALL)
 	if err != nil {
-		return fmt.Errorf("list the addresses of %s in the pod: %w", primaryInterface, err)
+		return fmt.Errorf("list the addresses of %s in the pod: %w", router.ClusterInterface, err)
 	}
 	for _, x := range addresses {
 		ip := prefixOf(x.IPNet).Addr()
 		if i := slices.IndexFunc(a.Prefixes, func(p netip.Prefix) bool { return p.Contains(ip) }); i >= 0 && ip.IsGlobalUnicast() {
 			return invalid(fmt.Errorf("prefix %s of Network %s contains the pod's address %s on %s: choose a prefix outside the cluster's pod range",
-				a.Prefixes[i], a.Network, ip, primaryInterface))
+				a.Prefixes[i], a.Network, ip, router.ClusterInterface))
 		}
 	}
 	return nil

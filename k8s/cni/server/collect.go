@@ -103,7 +103,7 @@ func (s *Server) sweep(ctx context.Context, before map[string]bool) (missing map
 			continue
 		}
 		if err := s.removeLost(ctx, &e); err != nil {
-			s.o.Log.Warn("endpoint of a pod that ended is not deleted", "endpoint", e.EndpointKey.String(), "error", err)
+			s.o.Log.Warn("cannot delete the endpoint of an ended pod", "endpoint", e.EndpointKey.String(), "error", err)
 		}
 	}
 	return missing

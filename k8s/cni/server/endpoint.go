@@ -211,7 +211,7 @@ func (s *Server) allocate(ctx context.Context, r *cniapi.Request, o *podObjects,
 		e.Spec.Reservation = res.key.Name
 		res.inheritSettings(&e.Spec)
 	case !a.Assigned:
-		if a.Addresses, err = s.o.Allocator.AllocateAs(ctx, a.Network, types.NamespacedName(keyOf(e)), e.Name, addrs(a.Addresses), routes...); err != nil {
+		if a.Addresses, err = s.o.Allocator.Allocate(ctx, a.Network, types.NamespacedName(keyOf(e)), e.Name, addrs(a.Addresses), routes...); err != nil {
 			return retryLater("%v", err)
 		}
 	case network.External.Enabled() && len(network.Prefixes) > 0, slices.ContainsFunc(addrs(a.Addresses), network.IsNextHop):

@@ -52,7 +52,7 @@ func describeGuest(spec *v1alpha1.NetworkEndpointSpec, a *cniapi.Attachment, pod
 func hostname(name string) string {
 	name, _, _ = strings.Cut(strings.ToLower(name), ".")
 	name = strings.TrimRight(name[:min(len(name), validation.DNS1123LabelMaxLength)], "-")
-	if !label.MatchString(name) {
+	if len(validation.IsDNS1123Label(name)) > 0 {
 		return ""
 	}
 	return name

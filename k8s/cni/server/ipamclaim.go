@@ -24,7 +24,7 @@ import (
 
 const claimVersion, claimKind = "k8s.cni.cncf.io/v1alpha1", "IPAMClaim"
 
-// maxClaimed is the most addresses that an IPAMClaim may have: as many as a pod can ask for, and the one that
+// maxClaimed is the maximum number of addresses of an IPAMClaim: as many as a pod can ask for, and the one that
 // picot adds for the other IP family. Without a limit, one claim could take all addresses of a network.
 const maxClaimed = cniapi.MaxAddresses + 1
 

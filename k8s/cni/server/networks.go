@@ -22,7 +22,7 @@ func selections(r *cniapi.Request, pod *metav1.ObjectMeta) ([]cniapi.Selection, 
 	if r.Network == "" {
 		list, err := cniapi.ParseNetworks(pod.Annotations[cniapi.NetworksAnnotation])
 		if err != nil {
-			return nil, refuse("annotation %s of Pod %s/%s: %v", cniapi.NetworksAnnotation, pod.Namespace, pod.Name, err)
+			return nil, refuseAnnotation(pod, cniapi.NetworksAnnotation, "%v", err)
 		}
 		return list, nil
 	}
@@ -40,7 +40,7 @@ const groKey = v1alpha1.Group + "/gro"
 func checkSwitches(pod *metav1.ObjectMeta) error {
 	for _, key := range []string{groKey, autoconfigureKey, router.Annotation} {
 		if text, ok := pod.Annotations[key]; ok && text != "true" && text != "false" {
-			return refuse(`annotation %s of Pod %s/%s: invalid value %q: write "true" or "false"`, key, pod.Namespace, pod.Name, text)
+			return refuseAnnotation(pod, key, `invalid value %q: write "true" or "false"`, text)
 		}
 	}
 	return nil

@@ -23,9 +23,6 @@ const nextHopKey = v1alpha1.Group + "/next-hop-for"
 // family that the network lacks, so that one manifest fits all networks. The function lookUp returns a network by
 // its name.
 func nextHopRoutes(pod *metav1.ObjectMeta, network string, lookUp func(string) (model.Network, bool)) (routes []model.NetworkRoute, err error) {
-	invalid := func(format string, args ...any) error {
-		return refuse("annotation %s of Pod %s/%s: "+format, append([]any{nextHopKey, pod.Namespace, pod.Name}, args...)...)
-	}
 	text := strings.TrimSpace(pod.Annotations[nextHopKey])
 	if text == "" {
 		return nil, nil
@@ -39,30 +36,30 @@ func nextHopRoutes(pod *metav1.ObjectMeta, network string, lookUp func(string) (
 		}
 		to, err := netip.ParsePrefix(prefix)
 		if err != nil {
-			return nil, invalid(`invalid entry %.80q: write it like "0.0.0.0/0, ::/0" or "red=10.9.0.0/16"`, part)
+			return nil, refuseAnnotation(pod, nextHopKey, `invalid entry %.80q: write it like "0.0.0.0/0, ::/0" or "red=10.9.0.0/16"`, part)
 		}
 		if _, ok := lookUp(name); !ok {
-			return nil, invalid("Network %.80q does not exist: correct the name", name)
+			return nil, refuseAnnotation(pod, nextHopKey, "Network %.80q does not exist: correct the name", name)
 		}
 		if name != network {
 			continue
 		}
 		if count++; count > cniapi.MaxAddresses {
-			return nil, invalid("too many routes of Network %s: list at most %d, and only one of those with the same next hops", name, cniapi.MaxAddresses)
+			return nil, refuseAnnotation(pod, nextHopKey, "too many routes of Network %s: list at most %d, and only one of those with the same next hops", name, cniapi.MaxAddresses)
 		}
 		switch i := slices.IndexFunc(n.Routes, func(r model.NetworkRoute) bool { return r.To == to }); {
 		case !slices.Contains(n.RouterNamespaces, pod.Namespace):
-			return nil, invalid("Network %s does not let the pods of this namespace be next hops: ask an administrator to add %s to the Network's spec.routerNamespaces",
+			return nil, refuseAnnotation(pod, nextHopKey, "Network %s does not let the pods of this namespace be next hops: ask an administrator to add %s to the Network's spec.routerNamespaces",
 				name, pod.Namespace)
 		case i >= 0:
 			routes = append(routes, n.Routes[i])
 		case len(n.Routes) == 0 || slices.ContainsFunc(n.Prefixes, func(p netip.Prefix) bool { return p.Addr().Is4() == to.Addr().Is4() }):
-			return nil, invalid("Network %s has no route to %s: add it to the Network's spec.routes, remove the entry, or write NETWORK=%s if it is meant for another network",
+			return nil, refuseAnnotation(pod, nextHopKey, "Network %s has no route to %s: add it to the Network's spec.routes, remove the entry, or write NETWORK=%s if it is meant for another network",
 				name, to, to)
 		}
 	}
 	if count > 0 && len(routes) == 0 {
-		return nil, invalid("Network %s has no prefix in the address family of these routes: list one of its spec.routes", network)
+		return nil, refuseAnnotation(pod, nextHopKey, "Network %s has no prefix in the address family of these routes: list one of its spec.routes", network)
 	}
 	return routes, nil
 }

@@ -8,7 +8,8 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"net/netip"
-	"regexp"
+
+	"k8s.io/apimachinery/pkg/util/validation"
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
@@ -133,15 +134,13 @@ func addressIn(n *model.Network, text string) (netip.Prefix, error) {
 	return p, nil
 }
 
-var label = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]*[a-z0-9])?$`)
-
 // maxName is the maximum length of a Kubernetes object's name.
 const maxName = 253
 
 // endpointName returns the name of the NetworkEndpoint for a pod's interface: <pod>.<interface>. A part that
 // is too long, or not valid in an object's name, is shortened or replaced with a hash.
 func endpointName(pod, ifname string) string {
-	if !label.MatchString(ifname) {
+	if len(validation.IsDNS1123Label(ifname)) > 0 {
 		ifname = "if-" + shortHash(ifname)
 	}
 	if len(pod)+1+len(ifname) > maxName {

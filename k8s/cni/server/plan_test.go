@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -81,10 +82,8 @@ func TestEndpointNamesAreValidAndTellPodsApart(t *testing.T) {
 		if name != endpointName(c[0], c[1]) || len(name) > maxName {
 			t.Errorf("%v: %s", c, name)
 		}
-		for _, part := range strings.Split(name, ".") {
-			if !label.MatchString(part) {
-				t.Errorf("%v: %s is not an object's name", c, name)
-			}
+		if len(validation.IsDNS1123Subdomain(name)) > 0 {
+			t.Errorf("%v: %s is not an object's name", c, name)
 		}
 		if other, ok := seen[name]; ok {
 			t.Errorf("%v and %s are both %s", c, other, name)

@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apisim"
 	"picot.dev/picot/k8s/client"
@@ -29,7 +30,7 @@ func (noAddresses) ReserveVirtual(context.Context, string, types.NamespacedName,
 	return nil
 }
 
-func (noAddresses) AllocateAs(context.Context, string, types.NamespacedName, string, []netip.Addr, ...model.NetworkRoute) ([]netip.Prefix, error) {
+func (noAddresses) Allocate(context.Context, string, types.NamespacedName, string, []netip.Addr, ...model.NetworkRoute) ([]netip.Prefix, error) {
 	return nil, nil
 }
 

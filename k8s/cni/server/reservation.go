@@ -17,7 +17,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/internal/model"
-	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 	cniapi "picot.dev/picot/k8s/cni/api"
@@ -113,9 +112,9 @@ func keepingStatefulSet(pod *metav1.ObjectMeta) (*metav1.OwnerReference, error) 
 	case !ok || text == "false":
 		return nil, nil
 	case text != "true":
-		return nil, refuse(`annotation %s of Pod %s/%s: invalid value %q: write "true" or "false"`, keepKey, pod.Namespace, pod.Name, text)
+		return nil, refuseAnnotation(pod, keepKey, `invalid value %q: write "true" or "false"`, text)
 	case owner == nil || owner.Kind != "StatefulSet":
-		return nil, refuse("annotation %s of Pod %s/%s: the pod belongs to no StatefulSet: remove the annotation", keepKey, pod.Namespace, pod.Name)
+		return nil, refuseAnnotation(pod, keepKey, "the pod belongs to no StatefulSet: remove the annotation")
 	}
 	return owner, nil
 }
@@ -231,27 +230,6 @@ func (s *Server) shareAddresses(e *v1alpha1.NetworkEndpoint, a *cniapi.Attachmen
 	return nil
 }
 
-// checkMAC returns an error if another workload has an attachment's MAC. The reservation then keeps its
-// former MAC.
-func (s *Server) checkMAC(ctx context.Context, res *reservation, a *cniapi.Attachment) error {
-	mac, err := packet.ParseMAC(a.MAC)
-	if err != nil {
-		return refuse("%v", err)
-	}
-	f, err := s.o.Client.FDBEntries().Get(ctx, model.FDBName(a.Network, mac), metav1.GetOptions{})
-	switch {
-	case apierrors.IsNotFound(err):
-		return nil
-	case err != nil:
-		return fmt.Errorf("read who has the MAC %s: %w", a.MAC, err)
-	case f.Spec.Source != v1alpha1.SourceStatic || f.Status == nil || f.Status.Endpoint == nil:
-		return nil
-	case f.Status.Endpoint.Namespace == res.key.Namespace && f.Status.Reservation == res.key.Name:
-		return nil
-	}
-	return retryLater("MAC %s in Network %s belongs to NetworkEndpoint %s/%s: ask for another one", a.MAC, a.Network, f.Status.Endpoint.Namespace, f.Status.Endpoint.Name)
-}
-
 // reserveAddresses sets the addresses of an attachment whose reservation no other pod uses. The addresses of
 // an IPAMClaim never change. Otherwise the allocator keeps the stored ones, unless the pod asks for others or
 // their prefix was removed from the network.
@@ -274,7 +252,7 @@ func (s *Server) reserveAddresses(ctx context.Context, res *reservation, a *cnia
 	case a.Assigned:
 		_, err = s.o.Allocator.Reserve(ctx, a.Network, res.key, wanted)
 	default:
-		a.Addresses, err = s.o.Allocator.AllocateAs(ctx, a.Network, res.key, res.seed, wanted, res.routes...)
+		a.Addresses, err = s.o.Allocator.Allocate(ctx, a.Network, res.key, res.seed, wanted, res.routes...)
 	}
 	switch {
 	case errors.Is(err, ipam.ErrTaken) && len(wanted) == 0:

@@ -20,8 +20,8 @@ import (
 func isRouter(pod *metav1.ObjectMeta, n *model.Network) (bool, error) {
 	asks := pod.Annotations[router.Annotation] == "true"
 	if asks && !slices.Contains(n.RouterNamespaces, pod.Namespace) {
-		return false, refuse("annotation %s of Pod %s/%s: Network %s does not let the pods of this namespace be routers: ask an administrator to add %s to the Network's spec.routerNamespaces",
-			router.Annotation, pod.Namespace, pod.Name, n.Name, pod.Namespace)
+		return false, refuseAnnotation(pod, router.Annotation, "Network %s does not let the pods of this namespace be routers: ask an administrator to add %s to the Network's spec.routerNamespaces",
+			n.Name, pod.Namespace)
 	}
 	return asks, nil
 }

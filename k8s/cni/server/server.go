@@ -16,6 +16,7 @@ import (
 
 	cnitypes "github.com/containernetworking/cni/pkg/types"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/internal/model"
@@ -26,18 +27,11 @@ import (
 	"picot.dev/picot/k8s/source"
 )
 
-// Allocator assigns addresses to endpoints.
+// Allocator assigns addresses to endpoints. ipam.Allocator implements it, and describes the methods.
 type Allocator interface {
-	// AllocateAs reserves the wanted addresses for an endpoint. If the network has an IP family for which no
-	// address is wanted, AllocateAs chooses one, based on a hash of the string "name". It returns the
-	// addresses with the network's prefix length. They include one next hop of each of the given routes.
-	AllocateAs(ctx context.Context, network string, endpoint types.NamespacedName, name string, wanted []netip.Addr, routes ...model.NetworkRoute) ([]netip.Prefix, error)
-	// Reserve is like AllocateAs, but reserves only the wanted addresses.
+	Allocate(ctx context.Context, network string, endpoint types.NamespacedName, name string, wanted []netip.Addr, routes ...model.NetworkRoute) ([]netip.Prefix, error)
 	Reserve(ctx context.Context, network string, endpoint types.NamespacedName, wanted []netip.Addr) ([]netip.Prefix, error)
-	// ReserveVirtual reserves addresses that the endpoints of the endpoint's namespace share.
 	ReserveVirtual(ctx context.Context, network string, endpoint types.NamespacedName, addresses []netip.Addr) error
-	// Release frees the addresses of an endpoint that was never created. The addresses of a created endpoint
-	// are freed when the endpoint is deleted.
 	Release(ctx context.Context, network string, endpoint types.NamespacedName) error
 }
 
@@ -164,6 +158,11 @@ func retryLater(format string, args ...any) error {
 // refuse returns the CNI error for an invalid configuration of the network or the pod.
 func refuse(format string, args ...any) error {
 	return cnitypes.NewError(cnitypes.ErrInvalidNetworkConfig, fmt.Sprintf(format, args...), "")
+}
+
+// refuseAnnotation is like refuse, and names the Pod and its annotation that is wrong.
+func refuseAnnotation(pod *metav1.ObjectMeta, key, format string, args ...any) error {
+	return refuse("annotation %s of Pod %s/%s: %s", key, pod.Namespace, pod.Name, fmt.Sprintf(format, args...))
 }
 
 // asCNI converts err to a CNI error. If the API server refused a request as invalid or forbidden, the result

@@ -25,9 +25,6 @@ const virtualKey = v1alpha1.Group + "/virtual-addresses"
 // virtualAddresses returns the virtual addresses that a pod asks for in one network. The function lookUp returns
 // a network by its name.
 func virtualAddresses(pod *metav1.ObjectMeta, network string, lookUp func(string) (model.Network, bool)) (list []netip.Addr, err error) {
-	invalid := func(format string, args ...any) error {
-		return refuse("annotation %s of Pod %s/%s: "+format, append([]any{virtualKey, pod.Namespace, pod.Name}, args...)...)
-	}
 	text := strings.TrimSpace(pod.Annotations[virtualKey])
 	if text == "" {
 		return nil, nil
@@ -36,24 +33,24 @@ func virtualAddresses(pod *metav1.ObjectMeta, network string, lookUp func(string
 		name, address, _ := strings.Cut(strings.TrimSpace(part), "=")
 		ip, err := netip.ParseAddr(address)
 		if err != nil || ip.Zone() != "" {
-			return nil, invalid(`invalid entry %.80q: write it like "red=10.0.0.100, red=fd00::100"`, part)
+			return nil, refuseAnnotation(pod, virtualKey, `invalid entry %.80q: write it like "red=10.0.0.100, red=fd00::100"`, part)
 		}
 		n, ok := lookUp(name)
 		if !ok {
-			return nil, invalid("Network %.80q does not exist: correct the name", name)
+			return nil, refuseAnnotation(pod, virtualKey, "Network %.80q does not exist: correct the name", name)
 		}
 		if name != network || slices.Contains(list, ip) {
 			continue
 		}
 		if !n.PrefixOf(ip).IsValid() {
 			// This also refuses link-local addresses, with which a pod could take the one of another pod.
-			return nil, invalid("%s is outside the prefixes of Network %s: choose an address in %v", ip, name, n.Prefixes)
+			return nil, refuseAnnotation(pod, virtualKey, "%s is outside the prefixes of Network %s: choose an address in %v", ip, name, n.Prefixes)
 		}
 		if p := resolve.AddressProblem(model.Ref{}, "", ip, &n); p != nil {
-			return nil, invalid("%s: %s", p.Reason, p.Remedy)
+			return nil, refuseAnnotation(pod, virtualKey, "%s: %s", p.Reason, p.Remedy)
 		}
 		if list = append(list, ip); len(list) > cniapi.MaxAddresses {
-			return nil, invalid("too many addresses in Network %s: list at most %d", name, cniapi.MaxAddresses)
+			return nil, refuseAnnotation(pod, virtualKey, "too many addresses in Network %s: list at most %d", name, cniapi.MaxAddresses)
 		}
 	}
 	return list, nil

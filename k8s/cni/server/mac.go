@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"context"
+	"fmt"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/ipam"
+)
+
+// readFDBEntry reads the FDBEntry of an attachment's MAC from the API server. It returns nil if there is none.
+func (s *Server) readFDBEntry(ctx context.Context, a *cniapi.Attachment) (*v1alpha1.FDBEntry, error) {
+	mac, err := packet.ParseMAC(a.MAC)
+	if err != nil {
+		return nil, refuse("%v", err)
+	}
+	f, err := s.o.Client.FDBEntries().Get(ctx, model.FDBName(a.Network, mac), metav1.GetOptions{})
+	switch {
+	case apierrors.IsNotFound(err):
+		return nil, nil
+	case err != nil:
+		return nil, fmt.Errorf("read who has the MAC %s: %w", a.MAC, err)
+	}
+	return f, nil
+}
+
+// refuseOutsideMAC returns an error if a host behind the network's external port has the attachment's MAC. A pod
+// with that MAC would get the host's traffic, also from the switch.
+func (s *Server) refuseOutsideMAC(ctx context.Context, a *cniapi.Attachment) error {
+	f, err := s.readFDBEntry(ctx, a)
+	if f == nil || f.Status == nil || !ipam.IsOutside(f.Status.Endpoint) {
+		return err
+	}
+	return retryLater("MAC %s in Network %s belongs to a host behind the external port: ask for another one, or delete FDBEntry %s if that host is gone",
+		a.MAC, a.Network, f.Name)
+}
+
+// checkMAC returns an error if another workload has an attachment's MAC. The reservation then keeps its
+// former MAC.
+func (s *Server) checkMAC(ctx context.Context, res *reservation, a *cniapi.Attachment) error {
+	f, err := s.readFDBEntry(ctx, a)
+	switch {
+	case f == nil:
+		return err
+	case f.Spec.Source != v1alpha1.SourceStatic || f.Status == nil || f.Status.Endpoint == nil:
+		return nil
+	case f.Status.Endpoint.Namespace == res.key.Namespace && f.Status.Reservation == res.key.Name:
+		return nil
+	}
+	return retryLater("MAC %s in Network %s belongs to NetworkEndpoint %s/%s: ask for another one", a.MAC, a.Network, f.Status.Endpoint.Namespace, f.Status.Endpoint.Name)
+}
