@@ -136,9 +136,9 @@ func TestHealthDetailNamesEachResource(t *testing.T) {
 	})
 }
 
-// A source that is deaf after it was in sync makes the agent not ready, with the
-// remedy, until it succeeds.
-func TestDeafSourceIsNotReady(t *testing.T) {
+// If a source's watch fails after the source was in sync, the agent is not ready and
+// prints the remedy, until the watch succeeds.
+func TestFailingWatchMakesTheAgentNotReady(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.start()
 		w.listLinks()
@@ -147,7 +147,7 @@ func TestDeafSourceIsNotReady(t *testing.T) {
 		w.probes("in sync", good200, good200)
 		w.agent.desired <- update{synced: true, sourceErrors: []string{"networks.picot.dev: forbidden: install picot's roles, deploy/rbac"}}
 		w.pass(time.Second)
-		w.probes("deaf", good200, bad503)
+		w.probes("failing watch", good200, bad503)
 		if _, body := w.probe("/readyz"); !strings.Contains(body, "deploy/rbac") {
 			t.Errorf("no remedy: %s", body)
 		}

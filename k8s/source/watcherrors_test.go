@@ -19,9 +19,9 @@ import (
 	"picot.dev/picot/k8s/client"
 )
 
-// TestDeafAfterABound has a list or a watch of one resource fail: it counts as deaf
-// once it has failed for WatchFailureTimeout, Changes reports it then, and its success ends it.
-func TestDeafAfterABound(t *testing.T) {
+// A list or a watch of one resource is reported, also through Changes, once it has failed
+// for WatchFailureTimeout, and until it succeeds.
+func TestFailingWatchIsReportedAfterTheTimeout(t *testing.T) {
 	forbidden := apierrors.NewForbidden(schema.GroupResource{Group: "picot.dev", Resource: "networks"}, "", errors.New("no role"))
 	missing := apierrors.NewNotFound(schema.GroupResource{Group: "picot.dev", Resource: "networks"}, "")
 	networks := view{resource: "networks"}
@@ -30,7 +30,7 @@ func TestDeafAfterABound(t *testing.T) {
 		errs          []error
 		remedy        string
 		fails         request
-		between, ends *request // succeeds between the failures; ends the deafness
+		between, ends *request // succeeds between the failures; ends the report
 	}{
 		{"a list is forbidden", []error{forbidden}, "deploy/rbac", request{networks, false}, nil, &request{networks, false}},
 		{"a list is forbidden, then a streamed one succeeds", []error{forbidden}, "deploy/rbac", request{networks, false}, nil, &request{networks, true}},
@@ -61,7 +61,7 @@ func TestDeafAfterABound(t *testing.T) {
 				}
 				fail(119, time.Second)
 				if got := s.WatchErrors(WatchFailureTimeout); len(got) != 0 {
-					t.Errorf("deaf after 119 s: %q", got)
+					t.Errorf("reported after 119 s: %q", got)
 				}
 				if got := s.WatchErrors(0); len(got) != 1 {
 					t.Errorf("fails now: %q", got)

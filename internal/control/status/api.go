@@ -5,7 +5,7 @@ package status
 // API describes the agent's communication with the Kubernetes API server.
 type API struct {
 	// FailingWatches is the number of list or watch requests that have been failing for at least 2 minutes.
-	FailingWatches int `json:"deaf,omitempty"`
+	FailingWatches int `json:"failingWatches,omitempty"`
 	// Queued counts the Kubernetes objects with an unfinished write: the write has not been sent, must be
 	// retried, or has not yet appeared in the agent's watch. The map's keys are the priorities of the writes:
 	// static, learned and refresh.
