@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resolve
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"sigs.k8s.io/yaml"
+
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+)
+
+// The API server accepts a field that ParseNetwork forgets, but the field has no effect.
+func TestEveryFieldOfANetworkReachesTheModel(t *testing.T) {
+	// Admission, the CNI server and IPAM read these fields from the object.
+	notInModel := []string{"namespaceSelector", "segments", "allocation"}
+	// A boolean needs no example.
+	examples := map[string]string{
+		"id":               "2",
+		"prefixes":         "[10.1.0.0/24]",
+		"mtu":              "1300",
+		"gateway":          "{addresses: [10.0.0.2]}",
+		"external":         "{device: eth1}",
+		"routes":           "[{to: 0.0.0.0/0, via: [10.0.0.9]}]",
+		"routerNamespaces": "[routers]",
+		"dhcp":             "{server: network}",
+		"learning":         "{enabled: false}",
+		"portSecurity":     "mac",
+		"bandwidth":        "{egress: 1M}",
+		"isolation":        "{default: deny}",
+	}
+	parse := func(t *testing.T, change string) model.Network {
+		var o v1alpha1.Network
+		o.Name = "red"
+		for _, spec := range []string{`{id: 1, prefixes: [10.0.0.0/24, "fd00::/64"], gateway: {addresses: [10.0.0.1]}}`, change} {
+			if err := yaml.UnmarshalStrict([]byte(spec), &o.Spec); err != nil {
+				t.Fatalf("%v: give the field a valid value in this test's examples", err)
+			}
+		}
+		n, _ := ParseNetwork(&o)
+		return n
+	}
+	for _, f := range reflect.VisibleFields(reflect.TypeFor[v1alpha1.NetworkSpec]()) {
+		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+		if slices.Contains(notInModel, name) {
+			continue
+		}
+		t.Run(name, func(t *testing.T) {
+			values := []string{"true", "false"}
+			if v, ok := examples[name]; ok {
+				values = []string{v}
+			}
+			for _, v := range values {
+				if !reflect.DeepEqual(parse(t, name+": "+v), parse(t, "{}")) {
+					return
+				}
+			}
+			t.Errorf("spec.%s does not change model.Network: copy it in ParseNetwork in parse.go", name)
+		})
+	}
+}
