@@ -83,7 +83,7 @@ func TestMutatedFrames(t *testing.T) {
 	for reason := range walkReasons() {
 		// Two reasons take more frames: see TestWhereAMACMayEnter and TestRequestsToTheOutsideAreRateLimited.
 		if reasons[reason] == 0 && reason != walk.ReasonMACFlapping && reason != walk.ReasonExternalRate {
-			t.Errorf("drop reason %v never met", reason)
+			t.Errorf("no frame was dropped as %q: add a case to walktest/cases.go, or add the settings that cause it to this test's snapshots", reason)
 		}
 	}
 	t.Logf("verdicts %v", verdicts)

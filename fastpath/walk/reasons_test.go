@@ -20,7 +20,7 @@ var update = flag.Bool("update", false, "write docs/drop-reasons.md")
 func TestEveryReasonIsExplained(t *testing.T) {
 	for _, r := range walk.Reasons() {
 		if i := r.Info(); i.Stage == 0 || i.Severity == 0 || i.Meaning == "" || i.Check == "" {
-			t.Errorf("reason %d: %+v", r, i)
+			t.Errorf("reason %d has %+v: complete its entry in reasonTable in reasons.go", r, i)
 		}
 		if got, ok := walk.ParseReason(r.String()); !ok || got != r {
 			t.Errorf("%s is parsed as %s", r, got)
@@ -44,7 +44,8 @@ func TestOnlyFaultsRaiseTheAlert(t *testing.T) {
 	ignored := regexp.MustCompile("^(" + string(selector[1]) + ")$")
 	for _, r := range walk.Reasons() {
 		if alerts := !ignored.MatchString(r.String()); alerts != (r.Info().Severity == walk.Fault) {
-			t.Errorf("%s raises the alert in %s: %t, which contradicts its severity", r, path, alerts)
+			t.Errorf("%s raises the alert: %t, which contradicts its severity: the reason!~ of PicotDropsFrames in %s "+
+				"must match every reason that is not a Fault, and no other", r, alerts, path)
 		}
 	}
 }

@@ -60,7 +60,7 @@ func TestEveryDropReasonOfTheWalkIsHit(t *testing.T) {
 		delete(missing, r) // external_test.go
 	}
 	for r := range missing {
-		t.Errorf("no case for %v", r)
+		t.Errorf("no case is dropped as %q: add one to walktest/cases.go, or name the reason's own test above", r)
 	}
 }
 
