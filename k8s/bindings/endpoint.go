@@ -71,6 +71,9 @@ func (p *Static) status(k source.Object, e *resolve.Endpoint) writer.Op {
 	problems := slices.DeleteFunc(slices.Clone(all), func(pr model.Problem) bool { return pr.Kept })
 	kept := slices.DeleteFunc(slices.Clone(all), func(pr model.Problem) bool { return !pr.Kept })
 	port, why, settled := p.o.Port(e.EndpointKey)
+	if port != "" && port != e.Interface {
+		settled = false // the port belongs to an earlier spec.interface
+	}
 	whole := p.refusedWhole(e, problems)
 	if !whole && (!settled || !e.Admitted) {
 		return writer.Op{}

@@ -3,6 +3,7 @@
 package bindings
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -34,6 +35,7 @@ type rig struct {
 
 	mu      sync.Mutex
 	why     string // the port is missing
+	device  string // of every port; by default the name of its endpoint
 	open    bool   // the port of a deleted endpoint
 	full    bool   // the queue of learned writes
 	reports []string
@@ -86,11 +88,11 @@ func (r *rig) reported(text string, want int) {
 	}
 }
 
-func (r *rig) port(model.EndpointKey) (port, why string, settled bool) {
+func (r *rig) port(k model.EndpointKey) (port, why string, settled bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.why == "" {
-		return "veth", "", true
+		return cmp.Or(r.device, k.Name), "", true
 	}
 	return "", r.why, r.why != "not yet"
 }
@@ -172,7 +174,7 @@ func mac(n byte) packet.MAC { return packet.MAC{2, 5: n} }
 
 func pod(name string, n byte, addresses ...v1alpha1.IPAddress) *v1alpha1.NetworkEndpoint {
 	return &v1alpha1.NetworkEndpoint{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name},
-		Spec: v1alpha1.NetworkEndpointSpec{Network: "red", NodeName: "n1", MAC: v1alpha1.MACAddress(mac(n).String()), Addresses: addresses}}
+		Spec: v1alpha1.NetworkEndpointSpec{Network: "red", NodeName: "n1", Interface: name, MAC: v1alpha1.MACAddress(mac(n).String()), Addresses: addresses}}
 }
 
 // others returns bindings of MAC 1 and 10.0.0.1 to the endpoint x.

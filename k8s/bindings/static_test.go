@@ -29,7 +29,7 @@ func TestBindingsFollowTheirEndpoint(t *testing.T) {
 		r.patch(endpoints, "a", `{"spec":{"addresses":["10.0.0.2","10.0.1.1"],"segment":7}}`)
 		r.want(4, "a:Programmed mac1=a 10.0.0.2/mac1=a 10.0.1.1/mac1=a")
 		entry := apisim.All[*v1alpha1.FDBEntry](r.Server)[0]
-		if e := apisim.All[*v1alpha1.NetworkEndpoint](r.Server)[0]; entry.Status.Segment != 7 || e.Status.Port != "veth" {
+		if e := apisim.All[*v1alpha1.NetworkEndpoint](r.Server)[0]; entry.Status.Segment != 7 || e.Status.Port != "a" {
 			r.t.Errorf("%+v, %+v", entry.Status, e.Status)
 		}
 		r.Delete(entry)
@@ -78,6 +78,27 @@ func TestStatusWaitsForThePort(t *testing.T) {
 		r.want(4, "a lost:UnknownNetwork wrong:Invalid mac1=a")
 		r.portChanged("a", func() { r.why = "no such device" })
 		r.want(1, "a:NoPort lost:UnknownNetwork wrong:Invalid mac1=a")
+	})
+}
+
+func TestReadyOfANewInterfaceWaitsForItsPort(t *testing.T) {
+	inRig(t, nil, func(r *rig) {
+		r.Put(pod("a", 1))
+		r.want(3, "a:Programmed mac1=a")
+		r.patch(endpoints, "a", `{"spec":{"interface":"other"}}`)
+		time.Sleep(time.Second) // the time is simulated
+		behind := func() int64 {
+			e := apisim.All[*v1alpha1.NetworkEndpoint](r.Server)[0]
+			return e.Generation - e.Status.Conditions[0].ObservedGeneration
+		}
+		if behind() != 1 {
+			r.t.Error("the port of the old interface made the new spec ready")
+		}
+		r.portChanged("a", func() { r.device = "other" })
+		r.want(1, "a:Programmed mac1=a")
+		if behind() != 0 {
+			r.t.Error("the port of the new interface did not make the new spec ready")
+		}
 	})
 }
 
