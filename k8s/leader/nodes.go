@@ -333,8 +333,11 @@ func (n *nodes) Decide(name string) writer.Op {
 			status["locator"] = locator.String()
 		}
 	}
-	if c, decided := n.alive(name); decided && !meta.IsStatusConditionPresentAndEqual(conditions, c.Type, c.Status) {
-		changed = meta.SetStatusCondition(&conditions, c)
+	// A new message alone is not worth a write, which every node would receive.
+	if c, decided := n.alive(name); decided {
+		if old := meta.FindStatusCondition(conditions, c.Type); old == nil || old.Status != c.Status || old.ObservedGeneration != c.ObservedGeneration {
+			changed = meta.SetStatusCondition(&conditions, c)
+		}
 	}
 	if !changed {
 		return writer.Op{}

@@ -192,9 +192,13 @@ func (p *pools) count() {
 			delete(p.attempted, name)
 			continue
 		}
-		if pool, err := ipam.PoolOf(n); err == nil { // skip a Network with an invalid spec; its Ready condition reports the error
-			p.usage[name], p.unwritten[name] = pool.Usage(maps.Keys(p.static[name])), true
+		pool, err := ipam.PoolOf(n)
+		if err != nil {
+			// The last count belongs to an earlier spec, so it must not be written with this generation.
+			delete(p.unwritten, name)
+			continue
 		}
+		p.usage[name], p.unwritten[name] = pool.Usage(maps.Keys(p.static[name])), true
 	}
 	var all []ipam.Usage
 	for _, name := range slices.Sorted(maps.Keys(p.usage)) {
