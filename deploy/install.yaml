@@ -44,36 +44,15 @@ spec:
     - jsonPath: .status.managingNode
       name: Node
       type: string
+    - jsonPath: .status.endpoint.namespace
+      name: Namespace
+      type: string
     - jsonPath: .status.endpoint.name
       name: Endpoint
       type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
-    - jsonPath: .status.endpoint.namespace
-      name: Namespace
-      priority: 1
-      type: string
-    - jsonPath: .status.segment
-      name: Segment
-      priority: 1
-      type: integer
-    - jsonPath: .status.lastObserved
-      name: Observed
-      priority: 1
-      type: date
-    - jsonPath: .status.moves
-      name: Moves
-      priority: 1
-      type: integer
-    - jsonPath: .status.frozenUntil
-      name: Frozen
-      priority: 1
-      type: string
-    - jsonPath: .status.conditions[?(@.type=="Ready")].message
-      name: Refused
-      priority: 1
-      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -81,7 +60,7 @@ spec:
           FDBEntry binds a MAC in a network to the node and endpoint that own it. Its name
           is <network>.<mac>, with dashes for the colons of the MAC, and its label
           picot.dev/network equals spec.network. An entry without a status has no effect
-          yet.
+          yet. picot creates and deletes FDBEntries itself.
         properties:
           apiVersion:
             description: |-
@@ -101,11 +80,11 @@ spec:
           metadata:
             type: object
           spec:
-            description: FDBEntrySpec identifies an FDBEntry and records how it was
-              created.
+            description: spec identifies the binding and records how it was created.
             properties:
               mac:
-                description: MAC is the Ethernet address that the entry binds.
+                description: mac is the Ethernet address that the entry binds. It
+                  is immutable.
                 maxLength: 17
                 pattern: ^[0-9a-f][02468ace](:[0-9a-f]{2}){5}$
                 type: string
@@ -115,8 +94,8 @@ spec:
                 - message: the zero address is not a workload address
                   rule: self != '00:00:00:00:00:00'
               network:
-                description: Network is the name of the Network that the MAC belongs
-                  to.
+                description: network is the name of the Network that the MAC belongs
+                  to. It is immutable.
                 maxLength: 63
                 minLength: 1
                 pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
@@ -125,7 +104,9 @@ spec:
                 - message: 'network is immutable: it is part of the key'
                   rule: self == oldSelf
               source:
-                description: 'Source is how the entry was created: learned or static.'
+                description: |-
+                  source is static if an endpoint or an administrator declared the binding, and learned if
+                  picot saw it in traffic. It can change only from learned to static.
                 enum:
                 - learned
                 - static
@@ -139,17 +120,19 @@ spec:
             - source
             type: object
           status:
-            description: FDBEntryStatus names the node and endpoint that own the MAC.
+            description: |-
+              status names the owner. It is not a subresource, so that one write creates the binding
+              with its owner.
             properties:
               autoconfigureIPv6:
                 description: |-
-                  AutoconfigureIPv6 is that setting of the owning endpoint, if the binding is static. Other nodes
-                  need it to relay Router Advertisements to the endpoint.
+                  autoconfigureIPv6 is spec.autoconfigureIPv6 of the owning endpoint, if the binding is
+                  static. Other nodes need it to relay Router Advertisements to the endpoint.
                 type: boolean
               conditions:
                 description: |-
-                  Conditions is empty unless the binding is invalid and therefore ignored. The managing node then sets
-                  the condition Ready to False, with the reason.
+                  conditions are empty unless the binding is invalid and therefore ignored. The managing
+                  node then sets the condition Ready to False, with the reason.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -204,24 +187,27 @@ spec:
                   - status
                   - type
                   type: object
+                maxItems: 16
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
               endpoint:
-                description: Endpoint is the NetworkEndpoint that owns the MAC.
+                description: endpoint is the NetworkEndpoint that owns the MAC.
                 properties:
                   name:
-                    description: Name of the NetworkEndpoint.
+                    description: name is the name of the NetworkEndpoint.
                     maxLength: 253
                     type: string
                   namespace:
-                    description: Namespace of the NetworkEndpoint.
+                    description: |-
+                      namespace is the namespace of the NetworkEndpoint. For a host behind an external port it
+                      is picot.external.
                     maxLength: 63
                     type: string
                   uid:
                     description: |-
-                      UID is the metadata.uid of the NetworkEndpoint. It tells the endpoint apart from a
+                      uid is the metadata.uid of the NetworkEndpoint. It tells the endpoint apart from a
                       later one with the same name. Leave it empty when you write a binding by hand.
                     maxLength: 64
                     type: string
@@ -231,48 +217,48 @@ spec:
                 type: object
               frozenUntil:
                 description: |-
-                  FrozenUntil is set while the binding cannot move, because it
-                  moved too often (RFC 7432 section 15.1).
+                  frozenUntil is the time until which the binding cannot move, because it moved too often
+                  (RFC 7432 section 15.1).
                 format: date-time
                 type: string
               instanceID:
                 description: |-
-                  InstanceID is spec.instanceID of the owning endpoint. An endpoint of the same
-                  namespace with the same InstanceID may take over the static binding.
+                  instanceID is spec.instanceID of the owning endpoint. An endpoint of the same namespace
+                  with the same instanceID may take over the static binding.
                 maxLength: 253
                 type: string
               lastObserved:
                 description: |-
-                  LastObserved is when the managing node last saw the binding in traffic.
+                  lastObserved is when the managing node last saw the binding in traffic.
                   Only learned bindings have it, and it is for information only.
                 format: date-time
                 type: string
               managingNode:
                 description: |-
-                  ManagingNode is the node that owns the binding. Other nodes send the traffic for
+                  managingNode is the node that owns the binding. Other nodes send the traffic for
                   the MAC to this node, and only this node refreshes and deletes the binding.
                 maxLength: 253
                 type: string
               moves:
-                description: Moves counts the changes of owner since MovesSince.
+                description: moves counts the changes of owner since status.movesSince.
                 format: int32
                 minimum: 0
                 type: integer
               movesSince:
-                description: MovesSince is the start of the time window in which Moves
+                description: movesSince is the start of the time window in which status.moves
                   is counted.
                 format: date-time
                 type: string
               reservation:
                 description: |-
-                  Reservation is spec.reservation of the owning endpoint. When that endpoint is
-                  deleted, the binding stays and reserves the MAC: Endpoint then names the
-                  reservation, without a UID, and the binding is not used for forwarding.
+                  reservation is spec.reservation of the owning endpoint. When that endpoint is deleted,
+                  the binding stays and reserves the MAC: status.endpoint then names the reservation,
+                  without a UID, and the binding is not used for forwarding.
                 maxLength: 253
                 type: string
               roles:
                 description: |-
-                  Roles are the roles of the owning endpoint, if the binding is static. Other nodes need them to
+                  roles are the roles of the owning endpoint, if the binding is static. Other nodes need them to
                   relay DHCP requests and Router Solicitations to the endpoint. An endpoint that was
                   written by hand with the address of a next hop also has the role router here.
                 items:
@@ -287,7 +273,7 @@ spec:
                 x-kubernetes-list-type: set
               segment:
                 description: |-
-                  Segment is the segment of the owning endpoint. Sending nodes need it to apply
+                  segment is the segment of the owning endpoint. Sending nodes need it to apply
                   the isolation rules.
                 format: int32
                 maximum: 16777214
@@ -349,36 +335,15 @@ spec:
     - jsonPath: .status.managingNode
       name: Node
       type: string
+    - jsonPath: .status.endpoint.namespace
+      name: Namespace
+      type: string
     - jsonPath: .status.endpoint.name
       name: Endpoint
       type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
-    - jsonPath: .status.endpoint.namespace
-      name: Namespace
-      priority: 1
-      type: string
-    - jsonPath: .status.router
-      name: Router
-      priority: 1
-      type: boolean
-    - jsonPath: .status.lastObserved
-      name: Observed
-      priority: 1
-      type: date
-    - jsonPath: .status.moves
-      name: Moves
-      priority: 1
-      type: integer
-    - jsonPath: .status.frozenUntil
-      name: Frozen
-      priority: 1
-      type: string
-    - jsonPath: .status.conditions[?(@.type=="Ready")].message
-      name: Refused
-      priority: 1
-      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -387,7 +352,8 @@ spec:
           from Neighbors. Its name is <network>.<ip>, with an IPv6 address as 8 groups of
           4 hex digits joined by dashes, and its label picot.dev/network equals
           spec.network. A Neighbor without a MAC is not used for answers; if it is static
-          and names an endpoint, it reserves the address for that endpoint.
+          and names an endpoint, it reserves the address for that endpoint. picot creates and
+          deletes Neighbors itself.
         properties:
           apiVersion:
             description: |-
@@ -407,12 +373,11 @@ spec:
           metadata:
             type: object
           spec:
-            description: NeighborSpec identifies a Neighbor and records how it was
-              created.
+            description: spec identifies the binding and records how it was created.
             properties:
               ip:
-                description: IP is the address that is bound, in its canonical text
-                  form (RFC 5952).
+                description: ip is the address that is bound, in its canonical text
+                  form (RFC 5952). It is immutable.
                 maxLength: 39
                 type: string
                 x-kubernetes-validations:
@@ -426,8 +391,8 @@ spec:
                     multicast or broadcast'
                   rule: '!isIP(self) || ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast()'
               network:
-                description: Network is the name of the Network that the address belongs
-                  to.
+                description: network is the name of the Network that the address belongs
+                  to. It is immutable.
                 maxLength: 63
                 minLength: 1
                 pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
@@ -436,7 +401,9 @@ spec:
                 - message: 'network is immutable: it is part of the key'
                   rule: self == oldSelf
               source:
-                description: 'Source is how the Neighbor was created: learned or static.'
+                description: |-
+                  source is static if an endpoint or an administrator declared the binding, and learned if
+                  picot saw it in traffic. It can change only from learned to static.
                 enum:
                 - learned
                 - static
@@ -450,13 +417,14 @@ spec:
             - source
             type: object
           status:
-            description: NeighborStatus names the MAC, node and endpoint that own
-              the address.
+            description: |-
+              status names the owner. It is not a subresource, so that one write creates the binding
+              with its owner.
             properties:
               conditions:
                 description: |-
-                  Conditions is empty unless the binding is invalid and therefore ignored. The managing node then sets
-                  the condition Ready to False, with the reason.
+                  conditions are empty unless the binding is invalid and therefore ignored. The managing
+                  node then sets the condition Ready to False, with the reason.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -511,24 +479,27 @@ spec:
                   - status
                   - type
                   type: object
+                maxItems: 16
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
               endpoint:
-                description: Endpoint is the NetworkEndpoint that owns the address.
+                description: endpoint is the NetworkEndpoint that owns the address.
                 properties:
                   name:
-                    description: Name of the NetworkEndpoint.
+                    description: name is the name of the NetworkEndpoint.
                     maxLength: 253
                     type: string
                   namespace:
-                    description: Namespace of the NetworkEndpoint.
+                    description: |-
+                      namespace is the namespace of the NetworkEndpoint. For a host behind an external port it
+                      is picot.external.
                     maxLength: 63
                     type: string
                   uid:
                     description: |-
-                      UID is the metadata.uid of the NetworkEndpoint. It tells the endpoint apart from a
+                      uid is the metadata.uid of the NetworkEndpoint. It tells the endpoint apart from a
                       later one with the same name. Leave it empty when you write a binding by hand.
                     maxLength: 64
                     type: string
@@ -538,24 +509,24 @@ spec:
                 type: object
               frozenUntil:
                 description: |-
-                  FrozenUntil is set while the binding cannot move, because it
-                  moved too often (RFC 7432 section 15.1).
+                  frozenUntil is the time until which the binding cannot move, because it moved too often
+                  (RFC 7432 section 15.1).
                 format: date-time
                 type: string
               instanceID:
                 description: |-
-                  InstanceID is spec.instanceID of the owning endpoint. An endpoint of the same
-                  namespace with the same InstanceID may take over the static binding.
+                  instanceID is spec.instanceID of the owning endpoint. An endpoint of the same namespace
+                  with the same instanceID may take over the static binding.
                 maxLength: 253
                 type: string
               lastObserved:
                 description: |-
-                  LastObserved is when the managing node last saw the binding in traffic.
+                  lastObserved is when the managing node last saw the binding in traffic.
                   Only learned bindings have it, and it is for information only.
                 format: date-time
                 type: string
               mac:
-                description: MAC is the Ethernet address that the IP address resolves
+                description: mac is the Ethernet address that the IP address resolves
                   to.
                 maxLength: 17
                 pattern: ^[0-9a-f][02468ace](:[0-9a-f]{2}){5}$
@@ -565,35 +536,35 @@ spec:
                   rule: self != '00:00:00:00:00:00'
               managingNode:
                 description: |-
-                  ManagingNode is the node that owns the binding. Only this node refreshes and
+                  managingNode is the node that owns the binding. Only this node refreshes and
                   deletes the binding.
                 maxLength: 253
                 type: string
               moves:
-                description: Moves counts the changes of owner since MovesSince.
+                description: moves counts the changes of owner since status.movesSince.
                 format: int32
                 minimum: 0
                 type: integer
               movesSince:
-                description: MovesSince is the start of the time window in which Moves
+                description: movesSince is the start of the time window in which status.moves
                   is counted.
                 format: date-time
                 type: string
               reservation:
                 description: |-
-                  Reservation is spec.reservation of the owning endpoint. When that endpoint is
-                  deleted, the binding stays and reserves the address: Endpoint then names the
-                  reservation, without a UID, and the binding is not used for forwarding.
+                  reservation is spec.reservation of the owning endpoint. When that endpoint is deleted,
+                  the binding stays and reserves the address: status.endpoint then names the reservation,
+                  without a UID, and the binding is not used for forwarding.
                 maxLength: 253
                 type: string
               router:
                 description: |-
-                  Router is the R flag of the owner's Neighbor Advertisements; unset when
-                  it is not known.
+                  router is the Router flag of the owner's Neighbor Advertisements. It is unset if the
+                  flag is not known.
                 type: boolean
               virtual:
                 description: |-
-                  Virtual is true for an address in spec.virtualAddresses of an endpoint. Another
+                  virtual is true for an address in spec.virtualAddresses of an endpoint. Another
                   endpoint of the same namespace that lists it there may take it over.
                 type: boolean
             type: object
@@ -644,8 +615,8 @@ spec:
     - jsonPath: .spec.network
       name: Network
       type: string
-    - jsonPath: .spec.nodeName
-      name: Node
+    - jsonPath: .spec['nodeName','reservedFor']
+      name: Node/Owner
       type: string
     - jsonPath: .spec.mac
       name: MAC
@@ -659,32 +630,26 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
-    - jsonPath: .spec.reservedFor
-      name: Reserved-For
-      type: string
-    - jsonPath: .spec.segment
-      name: Segment
-      priority: 1
-      type: integer
-    - jsonPath: .spec.interface
-      name: Interface
-      priority: 1
-      type: string
-    - jsonPath: .status.port
-      name: Port
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
       priority: 1
       type: string
     - jsonPath: .status.conditions[?(@.type=="Conflict")].status
       name: Conflict
       priority: 1
       type: string
+    - jsonPath: .spec.interface
+      name: Interface
+      priority: 1
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
         description: |-
-          NetworkEndpoint is the attachment of one pod or VM to one network. A
-          NetworkEndpoint with spec.reservedFor is a reservation instead: it has no node, and
-          stores the MAC and addresses of a workload that keeps them while it has no pod.
+          NetworkEndpoint is the attachment of one pod or VM to one network. picot creates it
+          for each interface of a pod. A NetworkEndpoint with spec.reservedFor is a reservation
+          instead: it has no node and no status, and stores the MAC and addresses of a workload
+          that keeps them while it has no pod.
         properties:
           apiVersion:
             description: |-
@@ -704,11 +669,12 @@ spec:
           metadata:
             type: object
           spec:
-            description: NetworkEndpointSpec describes the workload and its device.
+            description: spec describes the workload and its device.
             properties:
               addresses:
-                description: Addresses are the workload's IP addresses. Each becomes
-                  a static Neighbor.
+                description: |-
+                  addresses are the workload's IP addresses, without a prefix length. Each becomes a
+                  static Neighbor. They need spec.mac.
                 items:
                   description: |-
                     IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
@@ -730,18 +696,20 @@ spec:
                     == ip(b)))
               autoconfigureIPv6:
                 description: |-
-                  AutoconfigureIPv6 makes picot answer the workload's DHCPv6 requests and send it
-                  Router Advertisements. The CNI plugin sets it for virtual machines. A plain pod
-                  would get a second default route from it. DHCPv4 does not depend on this field.
+                  autoconfigureIPv6 makes picot answer the workload's DHCPv6 requests and send it Router
+                  Advertisements. It defaults to false; the CNI plugin sets it for virtual machines. A
+                  plain pod would get a second default route from it. DHCPv4 does not depend on this
+                  field.
                 type: boolean
               bandwidth:
                 description: |-
-                  Bandwidth replaces the Network's rate limits for this endpoint, in each direction
+                  bandwidth replaces the Network's rate limits for this endpoint, in each direction
                   that it names. Only a user who may set spec.interface may change it.
                 properties:
                   egress:
-                    description: Egress limits what the workload sends, in bits per
-                      second, such as 100M.
+                    description: |-
+                      egress limits what the workload sends, in bits per second from 1k to 1P, such as 100M or
+                      2.5G. picot drops the frames beyond it.
                     maxLength: 34
                     type: string
                     x-kubernetes-validations:
@@ -750,8 +718,9 @@ spec:
                       rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
                         && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
                   ingress:
-                    description: Ingress limits what the workload receives, in bits
-                      per second, such as 100M.
+                    description: |-
+                      ingress limits what the workload receives, in bits per second from 1k to 1P, such as
+                      100M or 2.5G. picot drops the frames beyond it.
                     maxLength: 34
                     type: string
                     x-kubernetes-validations:
@@ -762,12 +731,12 @@ spec:
                 type: object
               gro:
                 description: |-
-                  GRO lets the workload receive several TCP or UDP segments as one packet that is
+                  gro lets the workload receive several TCP or UDP segments as one packet that is
                   longer than its MTU. It defaults to true. Set it to false for a workload that
                   reads raw frames and cannot handle such packets.
                 type: boolean
               hostname:
-                description: Hostname is the host name that picot's DHCP server gives
+                description: hostname is the host name that picot's DHCP server gives
                   to the workload.
                 maxLength: 63
                 type: string
@@ -776,17 +745,18 @@ spec:
                   rule: self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')
               instanceID:
                 description: |-
-                  InstanceID identifies one run of a virtual machine, and allows its live migration.
-                  Endpoints of one namespace with the same InstanceID may have the same MAC and
-                  addresses. Frames go to one of them, and move to another when the guest announces
-                  itself there. For a KubeVirt VM, picot sets the UID of the VirtualMachineInstance.
+                  instanceID identifies one run of a virtual machine, and allows its live migration.
+                  Endpoints of one namespace with the same instanceID may have the same MAC and addresses.
+                  Frames go to one of them, and move to another when the guest announces itself there. For
+                  a KubeVirt VM, picot sets the UID of the VirtualMachineInstance.
                 maxLength: 253
                 pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                 type: string
               interface:
                 description: |-
-                  Interface is the host's end of the attachment: a veth, tap or SR-IOV
-                  representor in the agent's network namespace.
+                  interface is the name of the device on the node, not of the one in the pod: a veth, tap
+                  or SR-IOV representor. The endpoint is not ready without it. Setting it needs the verb
+                  setinterface on networkendpoints.
                 maxLength: 15
                 pattern: ^[!-.0-9;-~]+$
                 type: string
@@ -795,27 +765,30 @@ spec:
                   rule: self != '.' && self != '..'
               mac:
                 description: |-
-                  MAC is the workload's Ethernet address, which becomes a static FDBEntry. If it
-                  is unset, the port has only learned MACs.
+                  mac is the workload's Ethernet address in lower case, such as 02:00:00:00:00:0a. It
+                  becomes a static FDBEntry, and is immutable except in a reservation. If it is unset, the
+                  endpoint has only learned MACs.
                 maxLength: 17
                 pattern: ^[0-9a-f][02468ace](:[0-9a-f]{2}){5}$
                 type: string
                 x-kubernetes-validations:
+                - message: 'picot itself uses this MAC: give another one'
+                  rule: self != '02:70:69:63:6f:74'
                 - message: the zero address is not a workload address
                   rule: self != '00:00:00:00:00:00'
               mtu:
                 description: |-
-                  MTU is the MTU of the workload's interface, if it is lower than that of the
-                  host's end. picot delivers no longer packet to the workload. The CNI plugin gives
-                  the host's end a high MTU, so that a guest's long packets reach picot and get an
-                  ICMP error.
+                  mtu is the MTU in bytes of the workload's interface, if it is lower than that of
+                  spec.interface. picot delivers no larger packet to the workload. The CNI plugin gives
+                  the node's device a high MTU, so that a guest's long packets reach picot and get an ICMP
+                  error.
                 format: int32
                 maximum: 65535
                 minimum: 68
                 type: integer
               network:
-                description: Network is the name of the Network that the endpoint
-                  joins.
+                description: network is the name of the Network that the endpoint
+                  joins. It is immutable.
                 maxLength: 63
                 minLength: 1
                 pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
@@ -824,8 +797,9 @@ spec:
                 - message: 'network is immutable: make a new endpoint'
                   rule: self == oldSelf
               nodeName:
-                description: NodeName is the node that has the device. It is required,
-                  except in a reservation.
+                description: |-
+                  nodeName is the node that has the device. It is immutable, and required except in a
+                  reservation.
                 maxLength: 253
                 minLength: 1
                 pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
@@ -835,8 +809,9 @@ spec:
                   rule: self == oldSelf
               portSecurity:
                 description: |-
-                  PortSecurity restricts the source addresses of the endpoint's frames. It
-                  defaults to the port security of the Network.
+                  portSecurity restricts the source addresses of the endpoint's frames. mac+ip allows only
+                  its MAC and IP addresses, mac allows any IP address, and "off" (with quotes in YAML)
+                  allows everything. It defaults to spec.portSecurity of the Network.
                 enum:
                 - "off"
                 - mac
@@ -844,12 +819,13 @@ spec:
                 type: string
               requestedBandwidth:
                 description: |-
-                  RequestedBandwidth holds the rate limits that the pod asked for. Each applies only
+                  requestedBandwidth holds the rate limits that the pod asked for. Each applies only
                   if it is lower than the limit that the endpoint would have without it.
                 properties:
                   egress:
-                    description: Egress limits what the workload sends, in bits per
-                      second, such as 100M.
+                    description: |-
+                      egress limits what the workload sends, in bits per second from 1k to 1P, such as 100M or
+                      2.5G. picot drops the frames beyond it.
                     maxLength: 34
                     type: string
                     x-kubernetes-validations:
@@ -858,8 +834,9 @@ spec:
                       rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
                         && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
                   ingress:
-                    description: Ingress limits what the workload receives, in bits
-                      per second, such as 100M.
+                    description: |-
+                      ingress limits what the workload receives, in bits per second from 1k to 1P, such as
+                      100M or 2.5G. picot drops the frames beyond it.
                     maxLength: 34
                     type: string
                     x-kubernetes-validations:
@@ -870,14 +847,14 @@ spec:
                 type: object
               reservation:
                 description: |-
-                  Reservation names the reservation in this namespace whose MAC and addresses the
+                  reservation names the reservation in this namespace whose MAC and addresses the
                   endpoint uses. When the endpoint is deleted, they stay reserved.
                 maxLength: 253
                 pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                 type: string
               reservedFor:
                 description: |-
-                  ReservedFor makes this object a reservation, and names its owner as Kind/name. picot
+                  reservedFor makes this object a reservation, and names its owner as Kind/name. picot
                   creates a reservation when a VM first starts, and Kubernetes deletes it with its
                   owner. Delete it earlier to release the MAC and addresses.
                 maxLength: 320
@@ -885,7 +862,7 @@ spec:
                 type: string
               roles:
                 description: |-
-                  Roles lists the services that the workload may offer in its network. With port
+                  roles lists the services that the workload may offer in its network. With port
                   security mac or mac+ip, only a router may send Router Advertisements and
                   Redirects, and only a dhcpServer may send to DHCP clients.
                 items:
@@ -900,15 +877,16 @@ spec:
                 x-kubernetes-list-type: set
               routes:
                 description: |-
-                  Routes are further routes that picot gives to the workload by DHCPv4 and Router
+                  routes are further routes that picot gives to the workload by DHCPv4 and Router
                   Advertisements. An advertisement cannot name another router, so the workload gets
                   no IPv6 route whose next hop is not the network's gateway.
                 items:
                   description: Route is a route that picot gives to a guest.
                   properties:
                     to:
-                      description: To is the destination. 0.0.0.0/0 and ::/0 replace
-                        the default route.
+                      description: |-
+                        to is the destination, such as 192.168.0.0/16. 0.0.0.0/0 and ::/0 replace the default
+                        route.
                       maxLength: 43
                       type: string
                       x-kubernetes-validations:
@@ -921,7 +899,7 @@ spec:
                           cidr(''224.0.0.0/4'').containsIP(cidr(self).ip()) || cidr(''ff00::/8'').containsIP(cidr(self).ip()))'
                     via:
                       description: |-
-                        Via is the next hop. It defaults to the network's gateway. Without a gateway, the
+                        via is the next hop. It defaults to the network's gateway. Without a gateway, the
                         guest then reaches the destination directly.
                       maxLength: 39
                       type: string
@@ -942,15 +920,15 @@ spec:
                 x-kubernetes-list-type: atomic
               segment:
                 description: |-
-                  Segment is the group that the endpoint belongs to in the network's isolation
-                  rules.
+                  segment is the group that the endpoint belongs to in the Network's spec.isolation, up to
+                  16777214. It defaults to 0, which means no segment.
                 format: int32
                 maximum: 16777214
                 minimum: 0
                 type: integer
               virtualAddresses:
                 description: |-
-                  VirtualAddresses are IP addresses that the workload shares with other endpoints
+                  virtualAddresses are IP addresses that the workload shares with other endpoints
                   of its namespace, as keepalived and kube-vip do. Each may send from such an
                   address. The address resolves to the endpoint that announced it last, by
                   gratuitous ARP or an unsolicited Neighbor Advertisement.
@@ -994,11 +972,15 @@ spec:
               rule: '!has(self.addresses) || !has(self.virtualAddresses) || self.virtualAddresses.all(a,
                 !(a in self.addresses))'
           status:
-            description: NetworkEndpointStatus is the state of the endpoint on its
-              node.
+            description: status is the state of the endpoint. The agent of its node
+              writes it.
             properties:
               conditions:
-                description: Conditions can have the types Ready, Conflict and Accepted.
+                description: |-
+                  conditions describe the endpoint's state. Ready is true if it is connected. Conflict is
+                  true if it did not get its MAC or an address, because another object has it or it is
+                  outside the network. Accepted exists only while it is false: the endpoint then keeps an
+                  earlier state, because its spec is invalid or its namespace is no longer selected.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -1053,13 +1035,15 @@ spec:
                   - status
                   - type
                   type: object
+                maxItems: 16
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
               port:
-                description: Port is the endpoint's port on its node, as `picot show
-                  ports` names it.
+                description: |-
+                  port is the device that the agent has attached for the endpoint. It is unset while there
+                  is none.
                 maxLength: 64
                 type: string
             type: object
@@ -1116,18 +1100,20 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
-    - jsonPath: .spec.portSecurity
-      name: Security
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
       priority: 1
       type: string
-    - jsonPath: .status.external.activeNode
-      name: External
+    - jsonPath: .status.conditions[?(@.type=="InUse")].status
+      name: In-Use
       priority: 1
       type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: Network is one L2 broadcast domain.
+        description: |-
+          Network is an L2 network that spans all nodes. A pod joins it with the annotation
+          picot.dev/networks. Its name is a DNS label.
         properties:
           apiVersion:
             description: |-
@@ -1147,19 +1133,20 @@ spec:
           metadata:
             type: object
           spec:
-            description: NetworkSpec describes a network.
+            description: spec is the configuration of the network.
             properties:
               allocation:
                 description: |-
-                  Allocation limits which addresses picot allocates to endpoints that request no
-                  specific address. If it is unset, picot allocates from all prefixes. With an
-                  external port it also limits the addresses that pods can request, and without
-                  ranges picot gives out none.
+                  allocation limits which addresses picot allocates to pods that request no specific
+                  address. If it is unset, picot allocates from all prefixes. It never allocates the
+                  gateway's addresses, the first address of a prefix, or an IPv4 broadcast address. With
+                  an external port it also limits the addresses that pods can request, and without ranges
+                  picot allocates none.
                 properties:
                   exclude:
                     description: |-
-                      Exclude lists blocks that are never allocated, such as 10.0.0.0/28 or
-                      10.0.0.53/32. Use it for the addresses of routers or of another DHCP server.
+                      exclude lists prefixes that are never allocated, such as 10.0.0.0/28 or 10.0.0.53/32.
+                      Use it for the addresses of routers or of another DHCP server.
                     items:
                       description: Prefix is an IPv4 or IPv6 prefix in CIDR form whose
                         host bits are zero.
@@ -1178,8 +1165,9 @@ spec:
                     x-kubernetes-list-type: set
                   ranges:
                     description: |-
-                      Ranges are the blocks to allocate from. Each must be inside one prefix of the
-                      network. If there are none, picot allocates from all prefixes.
+                      ranges are the prefixes to allocate from, such as 10.0.0.128/25. Each must be inside one
+                      of spec.prefixes. An address family without a range gets no addresses. If there are no
+                      ranges at all, picot allocates from all prefixes.
                     items:
                       description: Prefix is an IPv4 or IPv6 prefix in CIDR form whose
                         host bits are zero.
@@ -1199,12 +1187,13 @@ spec:
                 type: object
               bandwidth:
                 description: |-
-                  Bandwidth is the default rate limit of each of the network's endpoints. A pod can
+                  bandwidth is the default rate limit of each of the network's endpoints. A pod can
                   ask for a lower limit, but not for a higher one. If it is unset, there is no limit.
                 properties:
                   egress:
-                    description: Egress limits what the workload sends, in bits per
-                      second, such as 100M.
+                    description: |-
+                      egress limits what the workload sends, in bits per second from 1k to 1P, such as 100M or
+                      2.5G. picot drops the frames beyond it.
                     maxLength: 34
                     type: string
                     x-kubernetes-validations:
@@ -1213,8 +1202,9 @@ spec:
                       rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
                         && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
                   ingress:
-                    description: Ingress limits what the workload receives, in bits
-                      per second, such as 100M.
+                    description: |-
+                      ingress limits what the workload receives, in bits per second from 1k to 1P, such as
+                      100M or 2.5G. picot drops the frames beyond it.
                     maxLength: 34
                     type: string
                     x-kubernetes-validations:
@@ -1225,12 +1215,12 @@ spec:
                 type: object
               dhcp:
                 description: |-
-                  DHCP controls how guests get their addresses, routes and name servers. If it is
+                  dhcp controls how guests get their addresses, routes and name servers. If it is
                   unset, picot answers DHCP and sends Router Advertisements, without name servers.
                 properties:
                   dnsServers:
                     description: |-
-                      DNSServers are the name servers that picot gives to guests. DHCPv4 carries the
+                      dnsServers are the name servers that picot gives to guests. DHCPv4 carries the
                       IPv4 addresses; DHCPv6 and Router Advertisements carry the IPv6 addresses.
                     items:
                       description: |-
@@ -1248,25 +1238,27 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   leaseSeconds:
+                    default: 3600
                     description: |-
-                      LeaseSeconds is the duration of picot's leases, by default 3600. A guest renews
-                      its lease after half of this time, and then gets any changed settings.
+                      leaseSeconds is the duration of picot's leases in seconds: at least 20, by default 3600.
+                      A guest renews its lease after half of this time, and then gets any changed settings.
                     format: int32
                     minimum: 20
                     type: integer
                   routerAdvertisements:
+                    default: picot
                     description: |-
-                      RouterAdvertisements selects who sends Router Advertisements. With picot, the
-                      default, each node sends them to its endpoints that have autoconfigureIPv6. With
-                      network, picot forwards solicitations to the endpoints that have the role router.
+                      routerAdvertisements selects who sends Router Advertisements. With picot, the default,
+                      each node sends them to its endpoints that have spec.autoconfigureIPv6. With network,
+                      picot forwards solicitations to the endpoints that have the role router.
                     enum:
                     - picot
                     - network
                     type: string
                   searchDomains:
                     description: |-
-                      SearchDomains is the DNS search list that picot gives to guests. The first entry
-                      is also their domain name.
+                      searchDomains is the DNS search list that picot gives to guests, in lower case and
+                      without a dot at the end. The first entry is also their domain name.
                     items:
                       description: DomainName is a DNS name in lower case, without
                         a dot at the end.
@@ -1280,8 +1272,9 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   server:
+                    default: picot
                     description: |-
-                      Server selects who answers DHCPv4 and DHCPv6. With picot, the default, each node
+                      server selects who answers DHCPv4 and DHCPv6. With picot, the default, each node
                       gives its endpoints their own addresses. With network, picot forwards the
                       requests to the endpoints that have the role dhcpServer.
                     enum:
@@ -1291,12 +1284,13 @@ spec:
                 type: object
               external:
                 description: |-
-                  External connects the network to a physical link. It needs the Kubernetes API, so
-                  manifests cannot have it.
+                  external connects the network to a physical link, through one node at a time. It needs
+                  learning. In a network with prefixes it also needs spec.allocation.ranges, or the value
+                  network in spec.dhcp.server.
                 properties:
                   device:
                     description: |-
-                      Device is the name of a network card or a bond on the selected nodes. Without a
+                      device is the name of a network card or a bond on the selected nodes. Without a
                       VLAN, picot refuses a device that the node itself uses.
                     maxLength: 15
                     minLength: 1
@@ -1307,7 +1301,7 @@ spec:
                         != '..'
                   nodeSelector:
                     description: |-
-                      NodeSelector selects the nodes whose device is connected to the link. If it is
+                      nodeSelector selects the nodes whose device is connected to the link. If it is
                       unset, all nodes are selected.
                     properties:
                       matchExpressions:
@@ -1361,16 +1355,17 @@ spec:
                         || e.operator == ''NotIn'' : e.operator == ''Exists'' || e.operator
                         == ''DoesNotExist'')'
                   segment:
-                    description: Segment is the segment of the outside hosts, for
-                      the isolation rules.
+                    description: |-
+                      segment is the segment of the outside hosts, for spec.isolation. It defaults to 0, which
+                      means no segment.
                     format: int32
                     maximum: 16777214
                     minimum: 0
                     type: integer
                   vlan:
                     description: |-
-                      VLAN is the VLAN ID of the link. picot creates the VLAN device itself. If it is
-                      unset, picot uses the whole device and adds no tag.
+                      vlan is the VLAN ID of the link, from 1 to 4094. picot creates the VLAN device itself.
+                      If it is unset, picot uses the whole device and adds no tag.
                     format: int32
                     maximum: 4094
                     minimum: 1
@@ -1379,12 +1374,14 @@ spec:
                 - device
                 type: object
               gateway:
-                description: Gateway is the network's gateway, which picot provides
-                  on every node.
+                description: |-
+                  gateway is a router that picot provides on every node. It forwards between the network's
+                  prefixes, and to the next hops of spec.routes. If it is unset, the network has no
+                  gateway.
                 properties:
                   addresses:
                     description: |-
-                      Addresses are the gateway's IP addresses. Each must be inside a prefix of the
+                      addresses are the gateway's IP addresses. Each must be inside a prefix of the
                       network, or IPv6 link-local.
                     items:
                       description: |-
@@ -1403,7 +1400,8 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                   mac:
-                    description: MAC is the gateway's Ethernet address, by default
+                    default: 02:70:69:63:6f:74
+                    description: mac is the gateway's Ethernet address, by default
                       02:70:69:63:6f:74.
                     maxLength: 17
                     pattern: ^[0-9a-f][02468ace](:[0-9a-f]{2}){5}$
@@ -1416,54 +1414,60 @@ spec:
                 type: object
               id:
                 description: |-
-                  ID identifies the network on the wire, as 24 bits of every SID. If it is unset,
-                  picot allocates an ID and shows it in status.id; manifests must set it. If two
-                  networks have the same ID, only the network that had it first is in effect.
+                  id identifies the network on the wire, from 1 to 16777215. It is immutable. If it is
+                  unset, picot allocates an ID and shows it in status.id. If two networks have the same
+                  ID, only the network that had it first is in effect.
                 format: int32
                 maximum: 16777215
                 minimum: 1
                 type: integer
               isolation:
                 description: |-
-                  Isolation restricts which segments may send to which. If it is unset, all
-                  segments may send to each other.
+                  isolation restricts which segments may send to which. If it is unset, all endpoints may
+                  send to each other. With rules or the default deny, endpoints in segment 0 can neither
+                  send nor receive.
                 properties:
                   default:
-                    description: Default applies to the pairs of segments that no
-                      rule covers.
+                    description: |-
+                      default is allow or deny. It applies to the pairs of segments that no rule covers, also
+                      to traffic within one segment.
                     enum:
                     - allow
                     - deny
                     type: string
                   rules:
-                    description: Rules are the exceptions to the default.
+                    description: |-
+                      rules are the exceptions to the default: they allow traffic if it is deny, and deny
+                      traffic if it is allow. A rule covers one direction.
                     items:
                       description: IsolationRule matches traffic from any segment
                         in From to any segment in To.
                       properties:
                         from:
-                          description: From are the sending segments.
+                          description: from lists the sending segments, from 1 to
+                            16777214.
                           items:
                             description: |-
                               Segment is a number that groups the endpoints of a network for the isolation
-                              rules. The default is 0.
+                              rules. 0 means no segment.
                             format: int32
                             maximum: 16777214
-                            minimum: 0
+                            minimum: 1
                             type: integer
                           maxItems: 1024
                           minItems: 1
                           type: array
                           x-kubernetes-list-type: set
                         to:
-                          description: To are the receiving segments.
+                          description: to lists the receiving segments, from 1 to
+                            16777214.
                           items:
                             description: |-
                               Segment is a number that groups the endpoints of a network for the isolation
-                              rules. The default is 0.
+                              rules. 0 means no segment.
                             format: int32
                             maximum: 16777214
-                            minimum: 0
+                            minimum: 1
                             type: integer
                           maxItems: 1024
                           minItems: 1
@@ -1480,69 +1484,66 @@ spec:
                 - default
                 type: object
               learning:
-                description: Learning controls how picot learns MACs and addresses
-                  from traffic.
+                description: |-
+                  learning controls how picot learns MACs and addresses from traffic, as far as port
+                  security allows. If it is unset, learning is enabled.
                 properties:
                   enabled:
                     default: true
                     description: |-
-                      Enabled turns learning on for the ports of the network. If it is false, the
-                      network has only static bindings.
+                      enabled turns learning on, and defaults to true. If it is false, the network has only
+                      static bindings.
                     type: boolean
                   limits:
                     description: |-
-                      Limits restricts learning per port. A limit that is unset defaults to the
-                      agent's setting.
+                      limits restricts how much picot learns from one endpoint. A limit that is unset defaults
+                      to the agent's setting.
                     properties:
                       addressesPerMAC:
-                        description: AddressesPerMAC is the maximum number of learned
-                          IP addresses per MAC.
+                        description: |-
+                          addressesPerMAC is the maximum number of learned IP addresses per MAC. It defaults to
+                          the agent's setting learn-addresses, normally 64.
                         format: int32
                         maximum: 65535
                         minimum: 1
                         type: integer
                       macs:
-                        description: MACs is the maximum number of learned MACs per
-                          port.
+                        description: |-
+                          macs is the maximum number of learned MACs per endpoint. It defaults to the agent's
+                          setting learn-macs, normally 256.
                         format: int32
                         maximum: 65535
                         minimum: 1
                         type: integer
                       observationsPerSecond:
                         description: |-
-                          ObservationsPerSecond is the maximum number of frames per second and per port
-                          that are reported to learning.
+                          observationsPerSecond is the maximum number of frames per second per endpoint from which
+                          picot learns. It defaults to the agent's setting learn-observations, normally 1000.
                         format: int32
                         maximum: 1000000
                         minimum: 1
                         type: integer
                     type: object
                 type: object
-              linkLocal:
-                default: true
-                description: |-
-                  LinkLocal adds fe80::/10 to the network. It has no effect on a network without
-                  an IPv6 prefix.
-                type: boolean
               mtu:
                 description: |-
-                  MTU is the size of the largest inner IP packet in bytes. If it is unset, picot
-                  chooses one that fits every transport of every node: 1386 on an underlay with an
-                  MTU of 1500. status.mtu shows the result.
+                  mtu is the size in bytes of the largest IP packet that a workload may send: at least 68,
+                  or 1280 with an IPv6 prefix. If it is unset, picot chooses one that fits every transport
+                  of every node: 1386 on an underlay with an MTU of 1500. status.mtu shows the result. A
+                  change applies only to new pods.
                 format: int32
                 maximum: 65535
                 minimum: 68
                 type: integer
               namespaceSelector:
                 description: |-
-                  NamespaceSelector selects the namespaces whose pods and NetworkEndpoints may
-                  join the network; {} selects all. Select by kubernetes.io/metadata.name if
-                  tenants may edit their Namespace. Endpoints that have joined stay connected
-                  when the selector changes. Manifests do not need it.
+                  namespaceSelector selects the namespaces whose pods and NetworkEndpoints may join the
+                  network; {} selects all. Select by kubernetes.io/metadata.name if tenants may edit their
+                  Namespace. Endpoints that have joined stay connected when the selector changes.
                 properties:
                   matchExpressions:
-                    description: matchExpressions is a list of label selector requirements.
-                      The requirements are ANDed.
+                    description: matchExpressions are requirements that the labels
+                      of the Namespace must all meet.
                     items:
                       description: |-
                         A label selector requirement is a selector that contains values, a key, and an operator that
@@ -1571,15 +1572,13 @@ spec:
                       - key
                       - operator
                       type: object
+                    maxItems: 64
                     type: array
                     x-kubernetes-list-type: atomic
                   matchLabels:
                     additionalProperties:
                       type: string
-                    description: |-
-                      matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels
-                      map is equivalent to an element of matchExpressions, whose key field is "key", the
-                      operator is "In", and the values array contains only "value". The requirements are ANDed.
+                    description: matchLabels are labels that the Namespace must have.
                     type: object
                 type: object
                 x-kubernetes-map-type: atomic
@@ -1592,16 +1591,18 @@ spec:
                     == ''DoesNotExist'')'
               offloads:
                 description: |-
-                  Offloads lets the network's pods keep TCP and UDP segmentation offload, so that
-                  picot forwards packets of up to 64 KiB as a whole. Their ports then use the driver
-                  af_packet, which is faster for bulk TCP. The default driver, af_xdp, is faster for
-                  small packets.
+                  offloads lets the network's pods keep TCP and UDP segmentation offload, so that picot
+                  forwards packets of up to 64 KiB as a whole. Their ports then use the driver af_packet,
+                  which is faster for bulk TCP. It defaults to false, and the driver af_xdp, which is
+                  faster for small packets.
                 type: boolean
               portSecurity:
                 description: |-
-                  PortSecurity is the default port security of the network's endpoints. If it is
-                  unset, interfaces that the CNI plugin creates get mac+ip (mac in a network
-                  without prefixes, or with dhcp.server network), and other devices get off.
+                  portSecurity restricts the source addresses of endpoints that have no setting of their
+                  own. mac+ip allows only the endpoint's MAC and IP addresses, mac allows any IP address,
+                  and "off" (with quotes in YAML) allows everything. If it is unset, interfaces that the
+                  CNI plugin creates get mac+ip, or mac if the network has no prefixes or its own DHCP
+                  server. Other devices get "off".
                 enum:
                 - "off"
                 - mac
@@ -1609,8 +1610,10 @@ spec:
                 type: string
               prefixes:
                 description: |-
-                  Prefixes are the address ranges that belong to the network. An address outside
-                  them gets no Neighbor, so picot does not answer ARP or NDP for it.
+                  prefixes are the network's IPv4 and IPv6 subnets, such as 10.0.0.0/24 or fd00::/64.
+                  picot allocates addresses from them, and answers ARP and NDP only for addresses inside
+                  them. A network with an IPv6 prefix also includes fe80::/10. Without prefixes, pods get
+                  no addresses.
                 items:
                   description: Prefix is an IPv4 or IPv6 prefix in CIDR form whose
                     host bits are zero.
@@ -1632,8 +1635,9 @@ spec:
                     cidr(p) == cidr(q)))
               routerNamespaces:
                 description: |-
-                  RouterNamespaces are the namespaces whose pods and virtual machines may have the
-                  address of a next hop. They can then read and forge the traffic of its routes.
+                  routerNamespaces are the namespaces whose pods and virtual machines may have the address
+                  of a next hop in spec.routes. They can then read and forge the traffic of its routes. By
+                  default no namespace may.
                 items:
                   maxLength: 63
                   pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
@@ -1643,7 +1647,7 @@ spec:
                 x-kubernetes-list-type: set
               routes:
                 description: |-
-                  Routes tell the gateway where to send packets for destinations outside the
+                  routes tell the gateway where to send packets for destinations outside the
                   network's prefixes. The route with the longest matching prefix applies. Each
                   route needs a gateway address of its family.
                 items:
@@ -1651,7 +1655,7 @@ spec:
                   properties:
                     to:
                       description: |-
-                        To is the destination, such as 192.168.0.0/16. 0.0.0.0/0 and ::/0 are the default
+                        to is the destination, such as 192.168.0.0/16. 0.0.0.0/0 and ::/0 are the default
                         routes.
                       maxLength: 43
                       type: string
@@ -1665,7 +1669,7 @@ spec:
                           cidr(''224.0.0.0/4'').containsIP(cidr(self).ip()) || cidr(''ff00::/8'').containsIP(cidr(self).ip()))'
                     via:
                       description: |-
-                        Via are the next hops: addresses of hosts in the network. The gateway spreads the
+                        via lists the next hops: addresses of hosts in the network. The gateway spreads the
                         flows over those that are alive.
                       items:
                         description: |-
@@ -1697,8 +1701,9 @@ spec:
                 x-kubernetes-list-type: atomic
               segments:
                 description: |-
-                  Segments assigns segments to namespaces. A pod uses the first entry that selects
-                  its namespace. Pods of other namespaces are in segment 0.
+                  segments assigns segments to namespaces. A segment is a number that groups endpoints for
+                  spec.isolation. A pod uses the first entry that selects its namespace. Pods of other
+                  namespaces are in segment 0, which means no segment.
                 items:
                   description: |-
                     NamespaceSegments lists the segments that the pods of the selected namespaces
@@ -1706,12 +1711,12 @@ spec:
                   properties:
                     ids:
                       description: |-
-                        IDs are the segments that a pod may choose with picot.dev/segment. A pod that
-                        chooses none is in the first segment of the list.
+                        ids are the segments that a pod may choose with the annotation picot.dev/segment. A pod
+                        that chooses none is in the first segment of the list.
                       items:
                         description: |-
                           Segment is a number that groups the endpoints of a network for the isolation
-                          rules. The default is 0.
+                          rules. 0 means no segment.
                         format: int32
                         maximum: 16777214
                         minimum: 0
@@ -1721,12 +1726,12 @@ spec:
                       type: array
                       x-kubernetes-list-type: atomic
                     namespaceSelector:
-                      description: NamespaceSelector selects the namespaces; {} selects
+                      description: namespaceSelector selects the namespaces; {} selects
                         all.
                       properties:
                         matchExpressions:
-                          description: matchExpressions is a list of label selector
-                            requirements. The requirements are ANDed.
+                          description: matchExpressions are requirements that the
+                            labels of the Namespace must all meet.
                           items:
                             description: |-
                               A label selector requirement is a selector that contains values, a key, and an operator that
@@ -1755,18 +1760,24 @@ spec:
                             - key
                             - operator
                             type: object
+                          maxItems: 64
                           type: array
                           x-kubernetes-list-type: atomic
                         matchLabels:
                           additionalProperties:
                             type: string
-                          description: |-
-                            matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels
-                            map is equivalent to an element of matchExpressions, whose key field is "key", the
-                            operator is "In", and the values array contains only "value". The requirements are ANDed.
+                          description: matchLabels are labels that the Namespace must
+                            have.
                           type: object
                       type: object
                       x-kubernetes-map-type: atomic
+                      x-kubernetes-validations:
+                      - message: want the operator In or NotIn with values, or Exists
+                          or DoesNotExist without
+                        rule: '!has(self.matchExpressions) || self.matchExpressions.all(e,
+                          has(e.values) && e.values.size() > 0 ? e.operator == ''In''
+                          || e.operator == ''NotIn'' : e.operator == ''Exists'' ||
+                          e.operator == ''DoesNotExist'')'
                   required:
                   - ids
                   - namespaceSelector
@@ -1788,10 +1799,10 @@ spec:
                 has(self.prefixes) && self.prefixes.exists(p, cidr(p).containsCIDR(r)))'
             - fieldPath: .gateway.addresses
               message: each address must be inside one of the network's prefixes,
-                or IPv6 link-local in a network with an IPv6 prefix and linkLocal
+                or IPv6 link-local in a network with an IPv6 prefix
               rule: '!has(self.gateway) || self.gateway.addresses.all(a, !isIP(a)
                 || has(self.prefixes) && self.prefixes.exists(p, !isCIDR(p) || cidr(p).containsIP(a)
-                || p.contains('':'') && self.linkLocal && cidr(''fe80::/10'').containsIP(a)))'
+                || p.contains('':'') && cidr(''fe80::/10'').containsIP(a)))'
             - fieldPath: .external
               message: 'an external port needs learning to find the outside hosts:
                 remove learning.enabled, or external'
@@ -1811,13 +1822,17 @@ spec:
                 !isIP(a) || has(self.allocation) && has(self.allocation.ranges) &&
                 self.allocation.ranges.exists(r, !isCIDR(r) || cidr(r).containsIP(a)))'
           status:
-            description: NetworkStatus is the state of a Network. The elected agent
-              writes it.
+            description: status is the state of the network. The elected agent writes
+              it.
             properties:
               conditions:
                 description: |-
-                  Conditions can have the types Ready, DuplicateID, InUse, Overlap, MTUTooLarge,
-                  PoolFull and ExternalPort.
+                  conditions describe the network's state. Ready is true if the spec is valid and the
+                  network has an ID of its own. InUse is true while it has endpoints or reservations, and
+                  protects it from deletion. PoolFull is true if an address family has no free address.
+                  ExternalPort is true while a node holds the external port. Two warnings exist only while
+                  they are true: Overlap, if a prefix overlaps the addresses of nodes, pods or Services,
+                  and MTUTooLarge, if a node cannot carry the MTU.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -1872,30 +1887,33 @@ spec:
                   - status
                   - type
                   type: object
+                maxItems: 16
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
               defaultMTU:
                 description: |-
-                  DefaultMTU is the MTU that picot chose for a network without spec.mtu. Nodes that
-                  join or change later do not change it. Remove it to let picot choose again.
+                  defaultMTU is the MTU in bytes that picot chose for a network without spec.mtu. Nodes
+                  that join or change later do not change it. Remove it to let picot choose again.
                 format: int32
                 maximum: 65535
                 minimum: 68
                 type: integer
               external:
-                description: External is the state of the external port.
+                description: |-
+                  external is the state of the external port. It names the device and the VLAN that this
+                  network owns. No other network can take them.
                 properties:
                   activeNode:
                     description: |-
-                      ActiveNode is the node that holds the port. If there is none, the condition
+                      activeNode is the node that holds the port. If there is none, the condition
                       ExternalPort gives the reason.
                     maxLength: 253
                     type: string
                   device:
                     description: |-
-                      Device is the name of a network card or a bond on the selected nodes. Without a
+                      device is the name of a network card or a bond on the selected nodes. Without a
                       VLAN, picot refuses a device that the node itself uses.
                     maxLength: 15
                     minLength: 1
@@ -1906,8 +1924,8 @@ spec:
                         != '..'
                   vlan:
                     description: |-
-                      VLAN is the VLAN ID of the link. picot creates the VLAN device itself. If it is
-                      unset, picot uses the whole device and adds no tag.
+                      vlan is the VLAN ID of the link, from 1 to 4094. picot creates the VLAN device itself.
+                      If it is unset, picot uses the whole device and adds no tag.
                     format: int32
                     maximum: 4094
                     minimum: 1
@@ -1917,35 +1935,38 @@ spec:
                 type: object
               id:
                 description: |-
-                  ID is the network's ID: spec.id, or the one that picot allocated. It never
+                  id is the network's ID: spec.id, or the one that picot allocated. It never
                   changes, and no other network can take it.
                 format: int32
                 maximum: 16777215
                 minimum: 1
                 type: integer
               mtu:
-                description: 'MTU is the MTU that new pods get: spec.mtu, or else
-                  defaultMTU.'
+                description: 'mtu is the MTU in bytes that new pods get: spec.mtu,
+                  or else status.defaultMTU.'
                 format: int32
                 type: integer
               pools:
                 description: |-
-                  Pools count the addresses of each family that the network allocates, IPv4
+                  pools count the addresses of each family that the network allocates, IPv4
                   first. They are updated at most every ten seconds.
                 items:
                   description: PoolStatus is the usage of the addresses of one family.
                   properties:
                     allocated:
-                      description: Allocated is the number of addresses that have
-                        a static Neighbor.
+                      description: allocated is the number of addresses that endpoints
+                        have or that are reserved for them.
                       format: int64
                       type: integer
                     family:
-                      description: Family is IPv4 or IPv6.
+                      description: family is IPv4 or IPv6.
+                      enum:
+                      - IPv4
+                      - IPv6
                       type: string
                     free:
                       description: |-
-                        Free is the number of addresses that can still be allocated to endpoints; it
+                        free is the number of addresses that can still be allocated to endpoints; it
                         includes learned addresses. At most 2^32 addresses of each range are counted.
                       format: int64
                       type: integer
@@ -1958,9 +1979,11 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               prefixesInUse:
-                description: PrefixesInUse are the prefixes in which an endpoint has
-                  an address.
+                description: |-
+                  prefixesInUse are the prefixes in which an endpoint has an address. They are protected
+                  against removal.
                 items:
+                  maxLength: 43
                   type: string
                 maxItems: 32
                 type: array
@@ -2011,6 +2034,9 @@ spec:
     - jsonPath: .spec.addresses
       name: Addresses
       type: string
+    - jsonPath: .status.underlayMTU
+      name: Underlay-MTU
+      type: integer
     - jsonPath: .status.conditions[?(@.type=="Accepted")].status
       name: Accepted
       type: string
@@ -2020,24 +2046,16 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
-    - jsonPath: .spec.nextHop
-      name: Next Hop
+    - jsonPath: .status.receives.udp
+      name: UDP
       priority: 1
       type: string
-    - jsonPath: .spec.via
-      name: Via
-      priority: 1
-      type: string
-    - jsonPath: .status.underlayMTU
-      name: MTU
-      priority: 1
-      type: integer
     name: v1alpha1
     schema:
       openAPIV3Schema:
         description: |-
           SRv6Node describes how to reach a node in the underlay. It has the same name as
-          the Kubernetes Node.
+          the Kubernetes Node. picot creates it, unless an administrator has written one.
         properties:
           apiVersion:
             description: |-
@@ -2057,11 +2075,14 @@ spec:
           metadata:
             type: object
           spec:
-            description: SRv6NodeSpec describes how other nodes reach the node.
+            description: |-
+              spec describes how other nodes reach the node. If picot created the object, change it
+              with these annotations of the Node: picot.dev/locator, picot.dev/address,
+              picot.dev/uplink and picot.dev/next-hop.
             properties:
               addresses:
                 description: |-
-                  Addresses lists the node's own addresses in the underlay, with the preferred
+                  addresses lists the node's own addresses in the underlay, with the preferred
                   address first. Without an address, only native SRv6 can reach the node.
                 items:
                   description: |-
@@ -2084,8 +2105,8 @@ spec:
                   rule: self.all(a, !isIP(a) || !ip(a).isLinkLocalUnicast())
               locator:
                 description: |-
-                  Locator is the node's SRv6 prefix, 32 to 64 bits long. Only picot may use this
-                  prefix, and it must not overlap the locator of another node.
+                  locator is the node's SRv6 prefix: an IPv6 prefix of 32 to 64 bits. Only picot may use
+                  it, and it must not overlap the locator of another node.
                 maxLength: 43
                 type: string
                 x-kubernetes-validations:
@@ -2098,7 +2119,7 @@ spec:
                   rule: '!isCIDR(self) || cidr(self).ip().isGlobalUnicast()'
               nextHop:
                 description: |-
-                  NextHop is the underlay address through which the other nodes reach this node.
+                  nextHop is the underlay address through which the other nodes reach this node.
                   It may be link-local. If it is set, each agent installs the route to the locator.
                   Nodes on one link do not need it. Between other nodes, native SRv6 needs a route
                   from a routing daemon or a static route.
@@ -2112,14 +2133,14 @@ spec:
                   rule: '!isIP(self) || ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast()'
               uplink:
                 description: |-
-                  Uplink overrides the agent's setting --uplink on this node. It is a list of
+                  uplink overrides the agent's setting --uplink on this node. It is a list of
                   device names, name patterns or CIDRs, separated by commas.
                 maxLength: 253
                 type: string
               via:
                 description: |-
-                  Via lists the SIDs that a packet visits, in this order, before it reaches the
-                  node (RFC 8986 section 5.1, H.Encaps.L2).
+                  via lists the SRv6 segment identifiers (IPv6 addresses) that a packet visits, in this
+                  order, before it reaches the node. By default packets go directly.
                 items:
                   description: IPv6Address is an IPv6 address without a zone.
                   maxLength: 39
@@ -2137,11 +2158,13 @@ spec:
             - locator
             type: object
           status:
-            description: SRv6NodeStatus is the state of the node.
+            description: status is the state of the node.
             properties:
               conditions:
-                description: Conditions can have the types Alive and Accepted. The
-                  elected agent writes them.
+                description: |-
+                  conditions describe the node's state. Accepted is false if the spec or an annotation of
+                  the Node is invalid, or if the locator overlaps addresses that are in use. Alive is
+                  false if the node's agent has stopped renewing its Lease. The elected agent writes them.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -2196,34 +2219,35 @@ spec:
                   - status
                   - type
                   type: object
+                maxItems: 16
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
               locator:
                 description: |-
-                  Locator is the locator in use: the last spec.locator that covered no address
+                  locator is the locator in use: the last spec.locator that covered no address
                   of a node, pod or Service. The elected agent writes it.
                 maxLength: 43
                 type: string
               receives:
                 description: |-
-                  Receives lists the transports by which the node can receive packets. The
+                  receives lists the transports by which the node can receive packets. The
                   node's agent writes it.
                 properties:
                   linkLocal:
                     description: |-
-                      LinkLocal is the IPv6 link-local address of the node's uplink. Nodes on the same
+                      linkLocal is the IPv6 link-local address of the node's uplink. Nodes on the same
                       link use it as the next hop for native SRv6.
                     maxLength: 45
                     type: string
                   native:
-                    description: Native is true if the node has an uplink that is
+                    description: native is true if the node has an uplink that is
                       suitable for native SRv6.
                     type: boolean
                   rotationStep:
                     description: |-
-                      RotationStep is the step that the node has reached while the secret of the UDP
+                      rotationStep is the step that the node has reached while the secret of the UDP
                       transport is rotated. In step 1 the node accepts the new secret, and in step 2
                       it also sends the new secret. The field is absent at other times.
                     format: int32
@@ -2231,7 +2255,7 @@ spec:
                     type: integer
                   udp:
                     description: |-
-                      UDP lists the addresses and ports at which the node receives UDP packets, such
+                      udp lists the addresses and ports at which the node receives UDP packets, such
                       as 192.0.2.1:4754, with the preferred address first.
                     items:
                       maxLength: 53
@@ -2241,8 +2265,9 @@ spec:
                     x-kubernetes-list-type: atomic
                 type: object
               underlayMTU:
-                description: UnderlayMTU is the smallest MTU of the node's uplinks
-                  in bytes.
+                description: |-
+                  underlayMTU is the smallest MTU in bytes of the devices that lead to the other nodes.
+                  The node's agent writes it.
                 format: int32
                 minimum: 0
                 type: integer
@@ -3112,8 +3137,8 @@ spec:
     name: prefixes
   - expression: object.spec.?gateway.?addresses.orValue([]).map(a, ip(a))
     name: gateways
-  - expression: 'variables.prefixes + (object.spec.linkLocal && variables.prefixes.exists(p,
-      p.ip().family() == 6) ? [cidr(''fe80::/10'')] : [])'
+  - expression: 'variables.prefixes + (variables.prefixes.exists(p, p.ip().family()
+      == 6) ? [cidr(''fe80::/10'')] : [])'
     name: onLink
   - expression: 'variables.gateways + variables.prefixes.filter(p, p.prefixLength()
       < (p.ip().family() == 4 ? 31 : 127)).map(p, p.ip())'

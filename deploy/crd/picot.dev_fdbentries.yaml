@@ -31,36 +31,15 @@ spec:
     - jsonPath: .status.managingNode
       name: Node
       type: string
+    - jsonPath: .status.endpoint.namespace
+      name: Namespace
+      type: string
     - jsonPath: .status.endpoint.name
       name: Endpoint
       type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
-    - jsonPath: .status.endpoint.namespace
-      name: Namespace
-      priority: 1
-      type: string
-    - jsonPath: .status.segment
-      name: Segment
-      priority: 1
-      type: integer
-    - jsonPath: .status.lastObserved
-      name: Observed
-      priority: 1
-      type: date
-    - jsonPath: .status.moves
-      name: Moves
-      priority: 1
-      type: integer
-    - jsonPath: .status.frozenUntil
-      name: Frozen
-      priority: 1
-      type: string
-    - jsonPath: .status.conditions[?(@.type=="Ready")].message
-      name: Refused
-      priority: 1
-      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -68,7 +47,7 @@ spec:
           FDBEntry binds a MAC in a network to the node and endpoint that own it. Its name
           is <network>.<mac>, with dashes for the colons of the MAC, and its label
           picot.dev/network equals spec.network. An entry without a status has no effect
-          yet.
+          yet. picot creates and deletes FDBEntries itself.
         properties:
           apiVersion:
             description: |-
@@ -88,11 +67,11 @@ spec:
           metadata:
             type: object
           spec:
-            description: FDBEntrySpec identifies an FDBEntry and records how it was
-              created.
+            description: spec identifies the binding and records how it was created.
             properties:
               mac:
-                description: MAC is the Ethernet address that the entry binds.
+                description: mac is the Ethernet address that the entry binds. It
+                  is immutable.
                 maxLength: 17
                 pattern: ^[0-9a-f][02468ace](:[0-9a-f]{2}){5}$
                 type: string
@@ -102,8 +81,8 @@ spec:
                 - message: the zero address is not a workload address
                   rule: self != '00:00:00:00:00:00'
               network:
-                description: Network is the name of the Network that the MAC belongs
-                  to.
+                description: network is the name of the Network that the MAC belongs
+                  to. It is immutable.
                 maxLength: 63
                 minLength: 1
                 pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
@@ -112,7 +91,9 @@ spec:
                 - message: 'network is immutable: it is part of the key'
                   rule: self == oldSelf
               source:
-                description: 'Source is how the entry was created: learned or static.'
+                description: |-
+                  source is static if an endpoint or an administrator declared the binding, and learned if
+                  picot saw it in traffic. It can change only from learned to static.
                 enum:
                 - learned
                 - static
@@ -126,17 +107,19 @@ spec:
             - source
             type: object
           status:
-            description: FDBEntryStatus names the node and endpoint that own the MAC.
+            description: |-
+              status names the owner. It is not a subresource, so that one write creates the binding
+              with its owner.
             properties:
               autoconfigureIPv6:
                 description: |-
-                  AutoconfigureIPv6 is that setting of the owning endpoint, if the binding is static. Other nodes
-                  need it to relay Router Advertisements to the endpoint.
+                  autoconfigureIPv6 is spec.autoconfigureIPv6 of the owning endpoint, if the binding is
+                  static. Other nodes need it to relay Router Advertisements to the endpoint.
                 type: boolean
               conditions:
                 description: |-
-                  Conditions is empty unless the binding is invalid and therefore ignored. The managing node then sets
-                  the condition Ready to False, with the reason.
+                  conditions are empty unless the binding is invalid and therefore ignored. The managing
+                  node then sets the condition Ready to False, with the reason.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -191,24 +174,27 @@ spec:
                   - status
                   - type
                   type: object
+                maxItems: 16
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
               endpoint:
-                description: Endpoint is the NetworkEndpoint that owns the MAC.
+                description: endpoint is the NetworkEndpoint that owns the MAC.
                 properties:
                   name:
-                    description: Name of the NetworkEndpoint.
+                    description: name is the name of the NetworkEndpoint.
                     maxLength: 253
                     type: string
                   namespace:
-                    description: Namespace of the NetworkEndpoint.
+                    description: |-
+                      namespace is the namespace of the NetworkEndpoint. For a host behind an external port it
+                      is picot.external.
                     maxLength: 63
                     type: string
                   uid:
                     description: |-
-                      UID is the metadata.uid of the NetworkEndpoint. It tells the endpoint apart from a
+                      uid is the metadata.uid of the NetworkEndpoint. It tells the endpoint apart from a
                       later one with the same name. Leave it empty when you write a binding by hand.
                     maxLength: 64
                     type: string
@@ -218,48 +204,48 @@ spec:
                 type: object
               frozenUntil:
                 description: |-
-                  FrozenUntil is set while the binding cannot move, because it
-                  moved too often (RFC 7432 section 15.1).
+                  frozenUntil is the time until which the binding cannot move, because it moved too often
+                  (RFC 7432 section 15.1).
                 format: date-time
                 type: string
               instanceID:
                 description: |-
-                  InstanceID is spec.instanceID of the owning endpoint. An endpoint of the same
-                  namespace with the same InstanceID may take over the static binding.
+                  instanceID is spec.instanceID of the owning endpoint. An endpoint of the same namespace
+                  with the same instanceID may take over the static binding.
                 maxLength: 253
                 type: string
               lastObserved:
                 description: |-
-                  LastObserved is when the managing node last saw the binding in traffic.
+                  lastObserved is when the managing node last saw the binding in traffic.
                   Only learned bindings have it, and it is for information only.
                 format: date-time
                 type: string
               managingNode:
                 description: |-
-                  ManagingNode is the node that owns the binding. Other nodes send the traffic for
+                  managingNode is the node that owns the binding. Other nodes send the traffic for
                   the MAC to this node, and only this node refreshes and deletes the binding.
                 maxLength: 253
                 type: string
               moves:
-                description: Moves counts the changes of owner since MovesSince.
+                description: moves counts the changes of owner since status.movesSince.
                 format: int32
                 minimum: 0
                 type: integer
               movesSince:
-                description: MovesSince is the start of the time window in which Moves
+                description: movesSince is the start of the time window in which status.moves
                   is counted.
                 format: date-time
                 type: string
               reservation:
                 description: |-
-                  Reservation is spec.reservation of the owning endpoint. When that endpoint is
-                  deleted, the binding stays and reserves the MAC: Endpoint then names the
-                  reservation, without a UID, and the binding is not used for forwarding.
+                  reservation is spec.reservation of the owning endpoint. When that endpoint is deleted,
+                  the binding stays and reserves the MAC: status.endpoint then names the reservation,
+                  without a UID, and the binding is not used for forwarding.
                 maxLength: 253
                 type: string
               roles:
                 description: |-
-                  Roles are the roles of the owning endpoint, if the binding is static. Other nodes need them to
+                  roles are the roles of the owning endpoint, if the binding is static. Other nodes need them to
                   relay DHCP requests and Router Solicitations to the endpoint. An endpoint that was
                   written by hand with the address of a next hop also has the role router here.
                 items:
@@ -274,7 +260,7 @@ spec:
                 x-kubernetes-list-type: set
               segment:
                 description: |-
-                  Segment is the segment of the owning endpoint. Sending nodes need it to apply
+                  segment is the segment of the owning endpoint. Sending nodes need it to apply
                   the isolation rules.
                 format: int32
                 maximum: 16777214

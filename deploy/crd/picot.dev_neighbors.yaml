@@ -34,36 +34,15 @@ spec:
     - jsonPath: .status.managingNode
       name: Node
       type: string
+    - jsonPath: .status.endpoint.namespace
+      name: Namespace
+      type: string
     - jsonPath: .status.endpoint.name
       name: Endpoint
       type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
-    - jsonPath: .status.endpoint.namespace
-      name: Namespace
-      priority: 1
-      type: string
-    - jsonPath: .status.router
-      name: Router
-      priority: 1
-      type: boolean
-    - jsonPath: .status.lastObserved
-      name: Observed
-      priority: 1
-      type: date
-    - jsonPath: .status.moves
-      name: Moves
-      priority: 1
-      type: integer
-    - jsonPath: .status.frozenUntil
-      name: Frozen
-      priority: 1
-      type: string
-    - jsonPath: .status.conditions[?(@.type=="Ready")].message
-      name: Refused
-      priority: 1
-      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -72,7 +51,8 @@ spec:
           from Neighbors. Its name is <network>.<ip>, with an IPv6 address as 8 groups of
           4 hex digits joined by dashes, and its label picot.dev/network equals
           spec.network. A Neighbor without a MAC is not used for answers; if it is static
-          and names an endpoint, it reserves the address for that endpoint.
+          and names an endpoint, it reserves the address for that endpoint. picot creates and
+          deletes Neighbors itself.
         properties:
           apiVersion:
             description: |-
@@ -92,12 +72,11 @@ spec:
           metadata:
             type: object
           spec:
-            description: NeighborSpec identifies a Neighbor and records how it was
-              created.
+            description: spec identifies the binding and records how it was created.
             properties:
               ip:
-                description: IP is the address that is bound, in its canonical text
-                  form (RFC 5952).
+                description: ip is the address that is bound, in its canonical text
+                  form (RFC 5952). It is immutable.
                 maxLength: 39
                 type: string
                 x-kubernetes-validations:
@@ -111,8 +90,8 @@ spec:
                     multicast or broadcast'
                   rule: '!isIP(self) || ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast()'
               network:
-                description: Network is the name of the Network that the address belongs
-                  to.
+                description: network is the name of the Network that the address belongs
+                  to. It is immutable.
                 maxLength: 63
                 minLength: 1
                 pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
@@ -121,7 +100,9 @@ spec:
                 - message: 'network is immutable: it is part of the key'
                   rule: self == oldSelf
               source:
-                description: 'Source is how the Neighbor was created: learned or static.'
+                description: |-
+                  source is static if an endpoint or an administrator declared the binding, and learned if
+                  picot saw it in traffic. It can change only from learned to static.
                 enum:
                 - learned
                 - static
@@ -135,13 +116,14 @@ spec:
             - source
             type: object
           status:
-            description: NeighborStatus names the MAC, node and endpoint that own
-              the address.
+            description: |-
+              status names the owner. It is not a subresource, so that one write creates the binding
+              with its owner.
             properties:
               conditions:
                 description: |-
-                  Conditions is empty unless the binding is invalid and therefore ignored. The managing node then sets
-                  the condition Ready to False, with the reason.
+                  conditions are empty unless the binding is invalid and therefore ignored. The managing
+                  node then sets the condition Ready to False, with the reason.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -196,24 +178,27 @@ spec:
                   - status
                   - type
                   type: object
+                maxItems: 16
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
               endpoint:
-                description: Endpoint is the NetworkEndpoint that owns the address.
+                description: endpoint is the NetworkEndpoint that owns the address.
                 properties:
                   name:
-                    description: Name of the NetworkEndpoint.
+                    description: name is the name of the NetworkEndpoint.
                     maxLength: 253
                     type: string
                   namespace:
-                    description: Namespace of the NetworkEndpoint.
+                    description: |-
+                      namespace is the namespace of the NetworkEndpoint. For a host behind an external port it
+                      is picot.external.
                     maxLength: 63
                     type: string
                   uid:
                     description: |-
-                      UID is the metadata.uid of the NetworkEndpoint. It tells the endpoint apart from a
+                      uid is the metadata.uid of the NetworkEndpoint. It tells the endpoint apart from a
                       later one with the same name. Leave it empty when you write a binding by hand.
                     maxLength: 64
                     type: string
@@ -223,24 +208,24 @@ spec:
                 type: object
               frozenUntil:
                 description: |-
-                  FrozenUntil is set while the binding cannot move, because it
-                  moved too often (RFC 7432 section 15.1).
+                  frozenUntil is the time until which the binding cannot move, because it moved too often
+                  (RFC 7432 section 15.1).
                 format: date-time
                 type: string
               instanceID:
                 description: |-
-                  InstanceID is spec.instanceID of the owning endpoint. An endpoint of the same
-                  namespace with the same InstanceID may take over the static binding.
+                  instanceID is spec.instanceID of the owning endpoint. An endpoint of the same namespace
+                  with the same instanceID may take over the static binding.
                 maxLength: 253
                 type: string
               lastObserved:
                 description: |-
-                  LastObserved is when the managing node last saw the binding in traffic.
+                  lastObserved is when the managing node last saw the binding in traffic.
                   Only learned bindings have it, and it is for information only.
                 format: date-time
                 type: string
               mac:
-                description: MAC is the Ethernet address that the IP address resolves
+                description: mac is the Ethernet address that the IP address resolves
                   to.
                 maxLength: 17
                 pattern: ^[0-9a-f][02468ace](:[0-9a-f]{2}){5}$
@@ -250,35 +235,35 @@ spec:
                   rule: self != '00:00:00:00:00:00'
               managingNode:
                 description: |-
-                  ManagingNode is the node that owns the binding. Only this node refreshes and
+                  managingNode is the node that owns the binding. Only this node refreshes and
                   deletes the binding.
                 maxLength: 253
                 type: string
               moves:
-                description: Moves counts the changes of owner since MovesSince.
+                description: moves counts the changes of owner since status.movesSince.
                 format: int32
                 minimum: 0
                 type: integer
               movesSince:
-                description: MovesSince is the start of the time window in which Moves
+                description: movesSince is the start of the time window in which status.moves
                   is counted.
                 format: date-time
                 type: string
               reservation:
                 description: |-
-                  Reservation is spec.reservation of the owning endpoint. When that endpoint is
-                  deleted, the binding stays and reserves the address: Endpoint then names the
-                  reservation, without a UID, and the binding is not used for forwarding.
+                  reservation is spec.reservation of the owning endpoint. When that endpoint is deleted,
+                  the binding stays and reserves the address: status.endpoint then names the reservation,
+                  without a UID, and the binding is not used for forwarding.
                 maxLength: 253
                 type: string
               router:
                 description: |-
-                  Router is the R flag of the owner's Neighbor Advertisements; unset when
-                  it is not known.
+                  router is the Router flag of the owner's Neighbor Advertisements. It is unset if the
+                  flag is not known.
                 type: boolean
               virtual:
                 description: |-
-                  Virtual is true for an address in spec.virtualAddresses of an endpoint. Another
+                  virtual is true for an address in spec.virtualAddresses of an endpoint. Another
                   endpoint of the same namespace that lists it there may take it over.
                 type: boolean
             type: object

@@ -22,8 +22,8 @@ spec:
     - jsonPath: .spec.network
       name: Network
       type: string
-    - jsonPath: .spec.nodeName
-      name: Node
+    - jsonPath: .spec['nodeName','reservedFor']
+      name: Node/Owner
       type: string
     - jsonPath: .spec.mac
       name: MAC
@@ -37,32 +37,26 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
-    - jsonPath: .spec.reservedFor
-      name: Reserved-For
-      type: string
-    - jsonPath: .spec.segment
-      name: Segment
-      priority: 1
-      type: integer
-    - jsonPath: .spec.interface
-      name: Interface
-      priority: 1
-      type: string
-    - jsonPath: .status.port
-      name: Port
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
       priority: 1
       type: string
     - jsonPath: .status.conditions[?(@.type=="Conflict")].status
       name: Conflict
       priority: 1
       type: string
+    - jsonPath: .spec.interface
+      name: Interface
+      priority: 1
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
         description: |-
-          NetworkEndpoint is the attachment of one pod or VM to one network. A
-          NetworkEndpoint with spec.reservedFor is a reservation instead: it has no node, and
-          stores the MAC and addresses of a workload that keeps them while it has no pod.
+          NetworkEndpoint is the attachment of one pod or VM to one network. picot creates it
+          for each interface of a pod. A NetworkEndpoint with spec.reservedFor is a reservation
+          instead: it has no node and no status, and stores the MAC and addresses of a workload
+          that keeps them while it has no pod.
         properties:
           apiVersion:
             description: |-
@@ -82,11 +76,12 @@ spec:
           metadata:
             type: object
           spec:
-            description: NetworkEndpointSpec describes the workload and its device.
+            description: spec describes the workload and its device.
             properties:
               addresses:
-                description: Addresses are the workload's IP addresses. Each becomes
-                  a static Neighbor.
+                description: |-
+                  addresses are the workload's IP addresses, without a prefix length. Each becomes a
+                  static Neighbor. They need spec.mac.
                 items:
                   description: |-
                     IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
@@ -108,18 +103,20 @@ spec:
                     == ip(b)))
               autoconfigureIPv6:
                 description: |-
-                  AutoconfigureIPv6 makes picot answer the workload's DHCPv6 requests and send it
-                  Router Advertisements. The CNI plugin sets it for virtual machines. A plain pod
-                  would get a second default route from it. DHCPv4 does not depend on this field.
+                  autoconfigureIPv6 makes picot answer the workload's DHCPv6 requests and send it Router
+                  Advertisements. It defaults to false; the CNI plugin sets it for virtual machines. A
+                  plain pod would get a second default route from it. DHCPv4 does not depend on this
+                  field.
                 type: boolean
               bandwidth:
                 description: |-
-                  Bandwidth replaces the Network's rate limits for this endpoint, in each direction
+                  bandwidth replaces the Network's rate limits for this endpoint, in each direction
                   that it names. Only a user who may set spec.interface may change it.
                 properties:
                   egress:
-                    description: Egress limits what the workload sends, in bits per
-                      second, such as 100M.
+                    description: |-
+                      egress limits what the workload sends, in bits per second from 1k to 1P, such as 100M or
+                      2.5G. picot drops the frames beyond it.
                     maxLength: 34
                     type: string
                     x-kubernetes-validations:
@@ -128,8 +125,9 @@ spec:
                       rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
                         && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
                   ingress:
-                    description: Ingress limits what the workload receives, in bits
-                      per second, such as 100M.
+                    description: |-
+                      ingress limits what the workload receives, in bits per second from 1k to 1P, such as
+                      100M or 2.5G. picot drops the frames beyond it.
                     maxLength: 34
                     type: string
                     x-kubernetes-validations:
@@ -140,12 +138,12 @@ spec:
                 type: object
               gro:
                 description: |-
-                  GRO lets the workload receive several TCP or UDP segments as one packet that is
+                  gro lets the workload receive several TCP or UDP segments as one packet that is
                   longer than its MTU. It defaults to true. Set it to false for a workload that
                   reads raw frames and cannot handle such packets.
                 type: boolean
               hostname:
-                description: Hostname is the host name that picot's DHCP server gives
+                description: hostname is the host name that picot's DHCP server gives
                   to the workload.
                 maxLength: 63
                 type: string
@@ -154,17 +152,18 @@ spec:
                   rule: self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')
               instanceID:
                 description: |-
-                  InstanceID identifies one run of a virtual machine, and allows its live migration.
-                  Endpoints of one namespace with the same InstanceID may have the same MAC and
-                  addresses. Frames go to one of them, and move to another when the guest announces
-                  itself there. For a KubeVirt VM, picot sets the UID of the VirtualMachineInstance.
+                  instanceID identifies one run of a virtual machine, and allows its live migration.
+                  Endpoints of one namespace with the same instanceID may have the same MAC and addresses.
+                  Frames go to one of them, and move to another when the guest announces itself there. For
+                  a KubeVirt VM, picot sets the UID of the VirtualMachineInstance.
                 maxLength: 253
                 pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                 type: string
               interface:
                 description: |-
-                  Interface is the host's end of the attachment: a veth, tap or SR-IOV
-                  representor in the agent's network namespace.
+                  interface is the name of the device on the node, not of the one in the pod: a veth, tap
+                  or SR-IOV representor. The endpoint is not ready without it. Setting it needs the verb
+                  setinterface on networkendpoints.
                 maxLength: 15
                 pattern: ^[!-.0-9;-~]+$
                 type: string
@@ -173,27 +172,30 @@ spec:
                   rule: self != '.' && self != '..'
               mac:
                 description: |-
-                  MAC is the workload's Ethernet address, which becomes a static FDBEntry. If it
-                  is unset, the port has only learned MACs.
+                  mac is the workload's Ethernet address in lower case, such as 02:00:00:00:00:0a. It
+                  becomes a static FDBEntry, and is immutable except in a reservation. If it is unset, the
+                  endpoint has only learned MACs.
                 maxLength: 17
                 pattern: ^[0-9a-f][02468ace](:[0-9a-f]{2}){5}$
                 type: string
                 x-kubernetes-validations:
+                - message: 'picot itself uses this MAC: give another one'
+                  rule: self != '02:70:69:63:6f:74'
                 - message: the zero address is not a workload address
                   rule: self != '00:00:00:00:00:00'
               mtu:
                 description: |-
-                  MTU is the MTU of the workload's interface, if it is lower than that of the
-                  host's end. picot delivers no longer packet to the workload. The CNI plugin gives
-                  the host's end a high MTU, so that a guest's long packets reach picot and get an
-                  ICMP error.
+                  mtu is the MTU in bytes of the workload's interface, if it is lower than that of
+                  spec.interface. picot delivers no larger packet to the workload. The CNI plugin gives
+                  the node's device a high MTU, so that a guest's long packets reach picot and get an ICMP
+                  error.
                 format: int32
                 maximum: 65535
                 minimum: 68
                 type: integer
               network:
-                description: Network is the name of the Network that the endpoint
-                  joins.
+                description: network is the name of the Network that the endpoint
+                  joins. It is immutable.
                 maxLength: 63
                 minLength: 1
                 pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
@@ -202,8 +204,9 @@ spec:
                 - message: 'network is immutable: make a new endpoint'
                   rule: self == oldSelf
               nodeName:
-                description: NodeName is the node that has the device. It is required,
-                  except in a reservation.
+                description: |-
+                  nodeName is the node that has the device. It is immutable, and required except in a
+                  reservation.
                 maxLength: 253
                 minLength: 1
                 pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
@@ -213,8 +216,9 @@ spec:
                   rule: self == oldSelf
               portSecurity:
                 description: |-
-                  PortSecurity restricts the source addresses of the endpoint's frames. It
-                  defaults to the port security of the Network.
+                  portSecurity restricts the source addresses of the endpoint's frames. mac+ip allows only
+                  its MAC and IP addresses, mac allows any IP address, and "off" (with quotes in YAML)
+                  allows everything. It defaults to spec.portSecurity of the Network.
                 enum:
                 - "off"
                 - mac
@@ -222,12 +226,13 @@ spec:
                 type: string
               requestedBandwidth:
                 description: |-
-                  RequestedBandwidth holds the rate limits that the pod asked for. Each applies only
+                  requestedBandwidth holds the rate limits that the pod asked for. Each applies only
                   if it is lower than the limit that the endpoint would have without it.
                 properties:
                   egress:
-                    description: Egress limits what the workload sends, in bits per
-                      second, such as 100M.
+                    description: |-
+                      egress limits what the workload sends, in bits per second from 1k to 1P, such as 100M or
+                      2.5G. picot drops the frames beyond it.
                     maxLength: 34
                     type: string
                     x-kubernetes-validations:
@@ -236,8 +241,9 @@ spec:
                       rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
                         && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
                   ingress:
-                    description: Ingress limits what the workload receives, in bits
-                      per second, such as 100M.
+                    description: |-
+                      ingress limits what the workload receives, in bits per second from 1k to 1P, such as
+                      100M or 2.5G. picot drops the frames beyond it.
                     maxLength: 34
                     type: string
                     x-kubernetes-validations:
@@ -248,14 +254,14 @@ spec:
                 type: object
               reservation:
                 description: |-
-                  Reservation names the reservation in this namespace whose MAC and addresses the
+                  reservation names the reservation in this namespace whose MAC and addresses the
                   endpoint uses. When the endpoint is deleted, they stay reserved.
                 maxLength: 253
                 pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                 type: string
               reservedFor:
                 description: |-
-                  ReservedFor makes this object a reservation, and names its owner as Kind/name. picot
+                  reservedFor makes this object a reservation, and names its owner as Kind/name. picot
                   creates a reservation when a VM first starts, and Kubernetes deletes it with its
                   owner. Delete it earlier to release the MAC and addresses.
                 maxLength: 320
@@ -263,7 +269,7 @@ spec:
                 type: string
               roles:
                 description: |-
-                  Roles lists the services that the workload may offer in its network. With port
+                  roles lists the services that the workload may offer in its network. With port
                   security mac or mac+ip, only a router may send Router Advertisements and
                   Redirects, and only a dhcpServer may send to DHCP clients.
                 items:
@@ -278,15 +284,16 @@ spec:
                 x-kubernetes-list-type: set
               routes:
                 description: |-
-                  Routes are further routes that picot gives to the workload by DHCPv4 and Router
+                  routes are further routes that picot gives to the workload by DHCPv4 and Router
                   Advertisements. An advertisement cannot name another router, so the workload gets
                   no IPv6 route whose next hop is not the network's gateway.
                 items:
                   description: Route is a route that picot gives to a guest.
                   properties:
                     to:
-                      description: To is the destination. 0.0.0.0/0 and ::/0 replace
-                        the default route.
+                      description: |-
+                        to is the destination, such as 192.168.0.0/16. 0.0.0.0/0 and ::/0 replace the default
+                        route.
                       maxLength: 43
                       type: string
                       x-kubernetes-validations:
@@ -299,7 +306,7 @@ spec:
                           cidr(''224.0.0.0/4'').containsIP(cidr(self).ip()) || cidr(''ff00::/8'').containsIP(cidr(self).ip()))'
                     via:
                       description: |-
-                        Via is the next hop. It defaults to the network's gateway. Without a gateway, the
+                        via is the next hop. It defaults to the network's gateway. Without a gateway, the
                         guest then reaches the destination directly.
                       maxLength: 39
                       type: string
@@ -320,15 +327,15 @@ spec:
                 x-kubernetes-list-type: atomic
               segment:
                 description: |-
-                  Segment is the group that the endpoint belongs to in the network's isolation
-                  rules.
+                  segment is the group that the endpoint belongs to in the Network's spec.isolation, up to
+                  16777214. It defaults to 0, which means no segment.
                 format: int32
                 maximum: 16777214
                 minimum: 0
                 type: integer
               virtualAddresses:
                 description: |-
-                  VirtualAddresses are IP addresses that the workload shares with other endpoints
+                  virtualAddresses are IP addresses that the workload shares with other endpoints
                   of its namespace, as keepalived and kube-vip do. Each may send from such an
                   address. The address resolves to the endpoint that announced it last, by
                   gratuitous ARP or an unsolicited Neighbor Advertisement.
@@ -372,11 +379,15 @@ spec:
               rule: '!has(self.addresses) || !has(self.virtualAddresses) || self.virtualAddresses.all(a,
                 !(a in self.addresses))'
           status:
-            description: NetworkEndpointStatus is the state of the endpoint on its
-              node.
+            description: status is the state of the endpoint. The agent of its node
+              writes it.
             properties:
               conditions:
-                description: Conditions can have the types Ready, Conflict and Accepted.
+                description: |-
+                  conditions describe the endpoint's state. Ready is true if it is connected. Conflict is
+                  true if it did not get its MAC or an address, because another object has it or it is
+                  outside the network. Accepted exists only while it is false: the endpoint then keeps an
+                  earlier state, because its spec is invalid or its namespace is no longer selected.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -431,13 +442,15 @@ spec:
                   - status
                   - type
                   type: object
+                maxItems: 16
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
               port:
-                description: Port is the endpoint's port on its node, as `picot show
-                  ports` names it.
+                description: |-
+                  port is the device that the agent has attached for the endpoint. It is unset while there
+                  is none.
                 maxLength: 64
                 type: string
             type: object

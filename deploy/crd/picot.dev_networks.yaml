@@ -40,18 +40,20 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
-    - jsonPath: .spec.portSecurity
-      name: Security
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
       priority: 1
       type: string
-    - jsonPath: .status.external.activeNode
-      name: External
+    - jsonPath: .status.conditions[?(@.type=="InUse")].status
+      name: In-Use
       priority: 1
       type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: Network is one L2 broadcast domain.
+        description: |-
+          Network is an L2 network that spans all nodes. A pod joins it with the annotation
+          picot.dev/networks. Its name is a DNS label.
         properties:
           apiVersion:
             description: |-
@@ -71,19 +73,20 @@ spec:
           metadata:
             type: object
           spec:
-            description: NetworkSpec describes a network.
+            description: spec is the configuration of the network.
             properties:
               allocation:
                 description: |-
-                  Allocation limits which addresses picot allocates to endpoints that request no
-                  specific address. If it is unset, picot allocates from all prefixes. With an
-                  external port it also limits the addresses that pods can request, and without
-                  ranges picot gives out none.
+                  allocation limits which addresses picot allocates to pods that request no specific
+                  address. If it is unset, picot allocates from all prefixes. It never allocates the
+                  gateway's addresses, the first address of a prefix, or an IPv4 broadcast address. With
+                  an external port it also limits the addresses that pods can request, and without ranges
+                  picot allocates none.
                 properties:
                   exclude:
                     description: |-
-                      Exclude lists blocks that are never allocated, such as 10.0.0.0/28 or
-                      10.0.0.53/32. Use it for the addresses of routers or of another DHCP server.
+                      exclude lists prefixes that are never allocated, such as 10.0.0.0/28 or 10.0.0.53/32.
+                      Use it for the addresses of routers or of another DHCP server.
                     items:
                       description: Prefix is an IPv4 or IPv6 prefix in CIDR form whose
                         host bits are zero.
@@ -102,8 +105,9 @@ spec:
                     x-kubernetes-list-type: set
                   ranges:
                     description: |-
-                      Ranges are the blocks to allocate from. Each must be inside one prefix of the
-                      network. If there are none, picot allocates from all prefixes.
+                      ranges are the prefixes to allocate from, such as 10.0.0.128/25. Each must be inside one
+                      of spec.prefixes. An address family without a range gets no addresses. If there are no
+                      ranges at all, picot allocates from all prefixes.
                     items:
                       description: Prefix is an IPv4 or IPv6 prefix in CIDR form whose
                         host bits are zero.
@@ -123,12 +127,13 @@ spec:
                 type: object
               bandwidth:
                 description: |-
-                  Bandwidth is the default rate limit of each of the network's endpoints. A pod can
+                  bandwidth is the default rate limit of each of the network's endpoints. A pod can
                   ask for a lower limit, but not for a higher one. If it is unset, there is no limit.
                 properties:
                   egress:
-                    description: Egress limits what the workload sends, in bits per
-                      second, such as 100M.
+                    description: |-
+                      egress limits what the workload sends, in bits per second from 1k to 1P, such as 100M or
+                      2.5G. picot drops the frames beyond it.
                     maxLength: 34
                     type: string
                     x-kubernetes-validations:
@@ -137,8 +142,9 @@ spec:
                       rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
                         && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
                   ingress:
-                    description: Ingress limits what the workload receives, in bits
-                      per second, such as 100M.
+                    description: |-
+                      ingress limits what the workload receives, in bits per second from 1k to 1P, such as
+                      100M or 2.5G. picot drops the frames beyond it.
                     maxLength: 34
                     type: string
                     x-kubernetes-validations:
@@ -149,12 +155,12 @@ spec:
                 type: object
               dhcp:
                 description: |-
-                  DHCP controls how guests get their addresses, routes and name servers. If it is
+                  dhcp controls how guests get their addresses, routes and name servers. If it is
                   unset, picot answers DHCP and sends Router Advertisements, without name servers.
                 properties:
                   dnsServers:
                     description: |-
-                      DNSServers are the name servers that picot gives to guests. DHCPv4 carries the
+                      dnsServers are the name servers that picot gives to guests. DHCPv4 carries the
                       IPv4 addresses; DHCPv6 and Router Advertisements carry the IPv6 addresses.
                     items:
                       description: |-
@@ -172,25 +178,27 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   leaseSeconds:
+                    default: 3600
                     description: |-
-                      LeaseSeconds is the duration of picot's leases, by default 3600. A guest renews
-                      its lease after half of this time, and then gets any changed settings.
+                      leaseSeconds is the duration of picot's leases in seconds: at least 20, by default 3600.
+                      A guest renews its lease after half of this time, and then gets any changed settings.
                     format: int32
                     minimum: 20
                     type: integer
                   routerAdvertisements:
+                    default: picot
                     description: |-
-                      RouterAdvertisements selects who sends Router Advertisements. With picot, the
-                      default, each node sends them to its endpoints that have autoconfigureIPv6. With
-                      network, picot forwards solicitations to the endpoints that have the role router.
+                      routerAdvertisements selects who sends Router Advertisements. With picot, the default,
+                      each node sends them to its endpoints that have spec.autoconfigureIPv6. With network,
+                      picot forwards solicitations to the endpoints that have the role router.
                     enum:
                     - picot
                     - network
                     type: string
                   searchDomains:
                     description: |-
-                      SearchDomains is the DNS search list that picot gives to guests. The first entry
-                      is also their domain name.
+                      searchDomains is the DNS search list that picot gives to guests, in lower case and
+                      without a dot at the end. The first entry is also their domain name.
                     items:
                       description: DomainName is a DNS name in lower case, without
                         a dot at the end.
@@ -204,8 +212,9 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   server:
+                    default: picot
                     description: |-
-                      Server selects who answers DHCPv4 and DHCPv6. With picot, the default, each node
+                      server selects who answers DHCPv4 and DHCPv6. With picot, the default, each node
                       gives its endpoints their own addresses. With network, picot forwards the
                       requests to the endpoints that have the role dhcpServer.
                     enum:
@@ -215,12 +224,13 @@ spec:
                 type: object
               external:
                 description: |-
-                  External connects the network to a physical link. It needs the Kubernetes API, so
-                  manifests cannot have it.
+                  external connects the network to a physical link, through one node at a time. It needs
+                  learning. In a network with prefixes it also needs spec.allocation.ranges, or the value
+                  network in spec.dhcp.server.
                 properties:
                   device:
                     description: |-
-                      Device is the name of a network card or a bond on the selected nodes. Without a
+                      device is the name of a network card or a bond on the selected nodes. Without a
                       VLAN, picot refuses a device that the node itself uses.
                     maxLength: 15
                     minLength: 1
@@ -231,7 +241,7 @@ spec:
                         != '..'
                   nodeSelector:
                     description: |-
-                      NodeSelector selects the nodes whose device is connected to the link. If it is
+                      nodeSelector selects the nodes whose device is connected to the link. If it is
                       unset, all nodes are selected.
                     properties:
                       matchExpressions:
@@ -285,16 +295,17 @@ spec:
                         || e.operator == ''NotIn'' : e.operator == ''Exists'' || e.operator
                         == ''DoesNotExist'')'
                   segment:
-                    description: Segment is the segment of the outside hosts, for
-                      the isolation rules.
+                    description: |-
+                      segment is the segment of the outside hosts, for spec.isolation. It defaults to 0, which
+                      means no segment.
                     format: int32
                     maximum: 16777214
                     minimum: 0
                     type: integer
                   vlan:
                     description: |-
-                      VLAN is the VLAN ID of the link. picot creates the VLAN device itself. If it is
-                      unset, picot uses the whole device and adds no tag.
+                      vlan is the VLAN ID of the link, from 1 to 4094. picot creates the VLAN device itself.
+                      If it is unset, picot uses the whole device and adds no tag.
                     format: int32
                     maximum: 4094
                     minimum: 1
@@ -303,12 +314,14 @@ spec:
                 - device
                 type: object
               gateway:
-                description: Gateway is the network's gateway, which picot provides
-                  on every node.
+                description: |-
+                  gateway is a router that picot provides on every node. It forwards between the network's
+                  prefixes, and to the next hops of spec.routes. If it is unset, the network has no
+                  gateway.
                 properties:
                   addresses:
                     description: |-
-                      Addresses are the gateway's IP addresses. Each must be inside a prefix of the
+                      addresses are the gateway's IP addresses. Each must be inside a prefix of the
                       network, or IPv6 link-local.
                     items:
                       description: |-
@@ -327,7 +340,8 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                   mac:
-                    description: MAC is the gateway's Ethernet address, by default
+                    default: 02:70:69:63:6f:74
+                    description: mac is the gateway's Ethernet address, by default
                       02:70:69:63:6f:74.
                     maxLength: 17
                     pattern: ^[0-9a-f][02468ace](:[0-9a-f]{2}){5}$
@@ -340,54 +354,60 @@ spec:
                 type: object
               id:
                 description: |-
-                  ID identifies the network on the wire, as 24 bits of every SID. If it is unset,
-                  picot allocates an ID and shows it in status.id; manifests must set it. If two
-                  networks have the same ID, only the network that had it first is in effect.
+                  id identifies the network on the wire, from 1 to 16777215. It is immutable. If it is
+                  unset, picot allocates an ID and shows it in status.id. If two networks have the same
+                  ID, only the network that had it first is in effect.
                 format: int32
                 maximum: 16777215
                 minimum: 1
                 type: integer
               isolation:
                 description: |-
-                  Isolation restricts which segments may send to which. If it is unset, all
-                  segments may send to each other.
+                  isolation restricts which segments may send to which. If it is unset, all endpoints may
+                  send to each other. With rules or the default deny, endpoints in segment 0 can neither
+                  send nor receive.
                 properties:
                   default:
-                    description: Default applies to the pairs of segments that no
-                      rule covers.
+                    description: |-
+                      default is allow or deny. It applies to the pairs of segments that no rule covers, also
+                      to traffic within one segment.
                     enum:
                     - allow
                     - deny
                     type: string
                   rules:
-                    description: Rules are the exceptions to the default.
+                    description: |-
+                      rules are the exceptions to the default: they allow traffic if it is deny, and deny
+                      traffic if it is allow. A rule covers one direction.
                     items:
                       description: IsolationRule matches traffic from any segment
                         in From to any segment in To.
                       properties:
                         from:
-                          description: From are the sending segments.
+                          description: from lists the sending segments, from 1 to
+                            16777214.
                           items:
                             description: |-
                               Segment is a number that groups the endpoints of a network for the isolation
-                              rules. The default is 0.
+                              rules. 0 means no segment.
                             format: int32
                             maximum: 16777214
-                            minimum: 0
+                            minimum: 1
                             type: integer
                           maxItems: 1024
                           minItems: 1
                           type: array
                           x-kubernetes-list-type: set
                         to:
-                          description: To are the receiving segments.
+                          description: to lists the receiving segments, from 1 to
+                            16777214.
                           items:
                             description: |-
                               Segment is a number that groups the endpoints of a network for the isolation
-                              rules. The default is 0.
+                              rules. 0 means no segment.
                             format: int32
                             maximum: 16777214
-                            minimum: 0
+                            minimum: 1
                             type: integer
                           maxItems: 1024
                           minItems: 1
@@ -404,69 +424,66 @@ spec:
                 - default
                 type: object
               learning:
-                description: Learning controls how picot learns MACs and addresses
-                  from traffic.
+                description: |-
+                  learning controls how picot learns MACs and addresses from traffic, as far as port
+                  security allows. If it is unset, learning is enabled.
                 properties:
                   enabled:
                     default: true
                     description: |-
-                      Enabled turns learning on for the ports of the network. If it is false, the
-                      network has only static bindings.
+                      enabled turns learning on, and defaults to true. If it is false, the network has only
+                      static bindings.
                     type: boolean
                   limits:
                     description: |-
-                      Limits restricts learning per port. A limit that is unset defaults to the
-                      agent's setting.
+                      limits restricts how much picot learns from one endpoint. A limit that is unset defaults
+                      to the agent's setting.
                     properties:
                       addressesPerMAC:
-                        description: AddressesPerMAC is the maximum number of learned
-                          IP addresses per MAC.
+                        description: |-
+                          addressesPerMAC is the maximum number of learned IP addresses per MAC. It defaults to
+                          the agent's setting learn-addresses, normally 64.
                         format: int32
                         maximum: 65535
                         minimum: 1
                         type: integer
                       macs:
-                        description: MACs is the maximum number of learned MACs per
-                          port.
+                        description: |-
+                          macs is the maximum number of learned MACs per endpoint. It defaults to the agent's
+                          setting learn-macs, normally 256.
                         format: int32
                         maximum: 65535
                         minimum: 1
                         type: integer
                       observationsPerSecond:
                         description: |-
-                          ObservationsPerSecond is the maximum number of frames per second and per port
-                          that are reported to learning.
+                          observationsPerSecond is the maximum number of frames per second per endpoint from which
+                          picot learns. It defaults to the agent's setting learn-observations, normally 1000.
                         format: int32
                         maximum: 1000000
                         minimum: 1
                         type: integer
                     type: object
                 type: object
-              linkLocal:
-                default: true
-                description: |-
-                  LinkLocal adds fe80::/10 to the network. It has no effect on a network without
-                  an IPv6 prefix.
-                type: boolean
               mtu:
                 description: |-
-                  MTU is the size of the largest inner IP packet in bytes. If it is unset, picot
-                  chooses one that fits every transport of every node: 1386 on an underlay with an
-                  MTU of 1500. status.mtu shows the result.
+                  mtu is the size in bytes of the largest IP packet that a workload may send: at least 68,
+                  or 1280 with an IPv6 prefix. If it is unset, picot chooses one that fits every transport
+                  of every node: 1386 on an underlay with an MTU of 1500. status.mtu shows the result. A
+                  change applies only to new pods.
                 format: int32
                 maximum: 65535
                 minimum: 68
                 type: integer
               namespaceSelector:
                 description: |-
-                  NamespaceSelector selects the namespaces whose pods and NetworkEndpoints may
-                  join the network; {} selects all. Select by kubernetes.io/metadata.name if
-                  tenants may edit their Namespace. Endpoints that have joined stay connected
-                  when the selector changes. Manifests do not need it.
+                  namespaceSelector selects the namespaces whose pods and NetworkEndpoints may join the
+                  network; {} selects all. Select by kubernetes.io/metadata.name if tenants may edit their
+                  Namespace. Endpoints that have joined stay connected when the selector changes.
                 properties:
                   matchExpressions:
-                    description: matchExpressions is a list of label selector requirements.
-                      The requirements are ANDed.
+                    description: matchExpressions are requirements that the labels
+                      of the Namespace must all meet.
                     items:
                       description: |-
                         A label selector requirement is a selector that contains values, a key, and an operator that
@@ -495,15 +512,13 @@ spec:
                       - key
                       - operator
                       type: object
+                    maxItems: 64
                     type: array
                     x-kubernetes-list-type: atomic
                   matchLabels:
                     additionalProperties:
                       type: string
-                    description: |-
-                      matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels
-                      map is equivalent to an element of matchExpressions, whose key field is "key", the
-                      operator is "In", and the values array contains only "value". The requirements are ANDed.
+                    description: matchLabels are labels that the Namespace must have.
                     type: object
                 type: object
                 x-kubernetes-map-type: atomic
@@ -516,16 +531,18 @@ spec:
                     == ''DoesNotExist'')'
               offloads:
                 description: |-
-                  Offloads lets the network's pods keep TCP and UDP segmentation offload, so that
-                  picot forwards packets of up to 64 KiB as a whole. Their ports then use the driver
-                  af_packet, which is faster for bulk TCP. The default driver, af_xdp, is faster for
-                  small packets.
+                  offloads lets the network's pods keep TCP and UDP segmentation offload, so that picot
+                  forwards packets of up to 64 KiB as a whole. Their ports then use the driver af_packet,
+                  which is faster for bulk TCP. It defaults to false, and the driver af_xdp, which is
+                  faster for small packets.
                 type: boolean
               portSecurity:
                 description: |-
-                  PortSecurity is the default port security of the network's endpoints. If it is
-                  unset, interfaces that the CNI plugin creates get mac+ip (mac in a network
-                  without prefixes, or with dhcp.server network), and other devices get off.
+                  portSecurity restricts the source addresses of endpoints that have no setting of their
+                  own. mac+ip allows only the endpoint's MAC and IP addresses, mac allows any IP address,
+                  and "off" (with quotes in YAML) allows everything. If it is unset, interfaces that the
+                  CNI plugin creates get mac+ip, or mac if the network has no prefixes or its own DHCP
+                  server. Other devices get "off".
                 enum:
                 - "off"
                 - mac
@@ -533,8 +550,10 @@ spec:
                 type: string
               prefixes:
                 description: |-
-                  Prefixes are the address ranges that belong to the network. An address outside
-                  them gets no Neighbor, so picot does not answer ARP or NDP for it.
+                  prefixes are the network's IPv4 and IPv6 subnets, such as 10.0.0.0/24 or fd00::/64.
+                  picot allocates addresses from them, and answers ARP and NDP only for addresses inside
+                  them. A network with an IPv6 prefix also includes fe80::/10. Without prefixes, pods get
+                  no addresses.
                 items:
                   description: Prefix is an IPv4 or IPv6 prefix in CIDR form whose
                     host bits are zero.
@@ -556,8 +575,9 @@ spec:
                     cidr(p) == cidr(q)))
               routerNamespaces:
                 description: |-
-                  RouterNamespaces are the namespaces whose pods and virtual machines may have the
-                  address of a next hop. They can then read and forge the traffic of its routes.
+                  routerNamespaces are the namespaces whose pods and virtual machines may have the address
+                  of a next hop in spec.routes. They can then read and forge the traffic of its routes. By
+                  default no namespace may.
                 items:
                   maxLength: 63
                   pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
@@ -567,7 +587,7 @@ spec:
                 x-kubernetes-list-type: set
               routes:
                 description: |-
-                  Routes tell the gateway where to send packets for destinations outside the
+                  routes tell the gateway where to send packets for destinations outside the
                   network's prefixes. The route with the longest matching prefix applies. Each
                   route needs a gateway address of its family.
                 items:
@@ -575,7 +595,7 @@ spec:
                   properties:
                     to:
                       description: |-
-                        To is the destination, such as 192.168.0.0/16. 0.0.0.0/0 and ::/0 are the default
+                        to is the destination, such as 192.168.0.0/16. 0.0.0.0/0 and ::/0 are the default
                         routes.
                       maxLength: 43
                       type: string
@@ -589,7 +609,7 @@ spec:
                           cidr(''224.0.0.0/4'').containsIP(cidr(self).ip()) || cidr(''ff00::/8'').containsIP(cidr(self).ip()))'
                     via:
                       description: |-
-                        Via are the next hops: addresses of hosts in the network. The gateway spreads the
+                        via lists the next hops: addresses of hosts in the network. The gateway spreads the
                         flows over those that are alive.
                       items:
                         description: |-
@@ -621,8 +641,9 @@ spec:
                 x-kubernetes-list-type: atomic
               segments:
                 description: |-
-                  Segments assigns segments to namespaces. A pod uses the first entry that selects
-                  its namespace. Pods of other namespaces are in segment 0.
+                  segments assigns segments to namespaces. A segment is a number that groups endpoints for
+                  spec.isolation. A pod uses the first entry that selects its namespace. Pods of other
+                  namespaces are in segment 0, which means no segment.
                 items:
                   description: |-
                     NamespaceSegments lists the segments that the pods of the selected namespaces
@@ -630,12 +651,12 @@ spec:
                   properties:
                     ids:
                       description: |-
-                        IDs are the segments that a pod may choose with picot.dev/segment. A pod that
-                        chooses none is in the first segment of the list.
+                        ids are the segments that a pod may choose with the annotation picot.dev/segment. A pod
+                        that chooses none is in the first segment of the list.
                       items:
                         description: |-
                           Segment is a number that groups the endpoints of a network for the isolation
-                          rules. The default is 0.
+                          rules. 0 means no segment.
                         format: int32
                         maximum: 16777214
                         minimum: 0
@@ -645,12 +666,12 @@ spec:
                       type: array
                       x-kubernetes-list-type: atomic
                     namespaceSelector:
-                      description: NamespaceSelector selects the namespaces; {} selects
+                      description: namespaceSelector selects the namespaces; {} selects
                         all.
                       properties:
                         matchExpressions:
-                          description: matchExpressions is a list of label selector
-                            requirements. The requirements are ANDed.
+                          description: matchExpressions are requirements that the
+                            labels of the Namespace must all meet.
                           items:
                             description: |-
                               A label selector requirement is a selector that contains values, a key, and an operator that
@@ -679,18 +700,24 @@ spec:
                             - key
                             - operator
                             type: object
+                          maxItems: 64
                           type: array
                           x-kubernetes-list-type: atomic
                         matchLabels:
                           additionalProperties:
                             type: string
-                          description: |-
-                            matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels
-                            map is equivalent to an element of matchExpressions, whose key field is "key", the
-                            operator is "In", and the values array contains only "value". The requirements are ANDed.
+                          description: matchLabels are labels that the Namespace must
+                            have.
                           type: object
                       type: object
                       x-kubernetes-map-type: atomic
+                      x-kubernetes-validations:
+                      - message: want the operator In or NotIn with values, or Exists
+                          or DoesNotExist without
+                        rule: '!has(self.matchExpressions) || self.matchExpressions.all(e,
+                          has(e.values) && e.values.size() > 0 ? e.operator == ''In''
+                          || e.operator == ''NotIn'' : e.operator == ''Exists'' ||
+                          e.operator == ''DoesNotExist'')'
                   required:
                   - ids
                   - namespaceSelector
@@ -712,10 +739,10 @@ spec:
                 has(self.prefixes) && self.prefixes.exists(p, cidr(p).containsCIDR(r)))'
             - fieldPath: .gateway.addresses
               message: each address must be inside one of the network's prefixes,
-                or IPv6 link-local in a network with an IPv6 prefix and linkLocal
+                or IPv6 link-local in a network with an IPv6 prefix
               rule: '!has(self.gateway) || self.gateway.addresses.all(a, !isIP(a)
                 || has(self.prefixes) && self.prefixes.exists(p, !isCIDR(p) || cidr(p).containsIP(a)
-                || p.contains('':'') && self.linkLocal && cidr(''fe80::/10'').containsIP(a)))'
+                || p.contains('':'') && cidr(''fe80::/10'').containsIP(a)))'
             - fieldPath: .external
               message: 'an external port needs learning to find the outside hosts:
                 remove learning.enabled, or external'
@@ -735,13 +762,17 @@ spec:
                 !isIP(a) || has(self.allocation) && has(self.allocation.ranges) &&
                 self.allocation.ranges.exists(r, !isCIDR(r) || cidr(r).containsIP(a)))'
           status:
-            description: NetworkStatus is the state of a Network. The elected agent
-              writes it.
+            description: status is the state of the network. The elected agent writes
+              it.
             properties:
               conditions:
                 description: |-
-                  Conditions can have the types Ready, DuplicateID, InUse, Overlap, MTUTooLarge,
-                  PoolFull and ExternalPort.
+                  conditions describe the network's state. Ready is true if the spec is valid and the
+                  network has an ID of its own. InUse is true while it has endpoints or reservations, and
+                  protects it from deletion. PoolFull is true if an address family has no free address.
+                  ExternalPort is true while a node holds the external port. Two warnings exist only while
+                  they are true: Overlap, if a prefix overlaps the addresses of nodes, pods or Services,
+                  and MTUTooLarge, if a node cannot carry the MTU.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -796,30 +827,33 @@ spec:
                   - status
                   - type
                   type: object
+                maxItems: 16
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
               defaultMTU:
                 description: |-
-                  DefaultMTU is the MTU that picot chose for a network without spec.mtu. Nodes that
-                  join or change later do not change it. Remove it to let picot choose again.
+                  defaultMTU is the MTU in bytes that picot chose for a network without spec.mtu. Nodes
+                  that join or change later do not change it. Remove it to let picot choose again.
                 format: int32
                 maximum: 65535
                 minimum: 68
                 type: integer
               external:
-                description: External is the state of the external port.
+                description: |-
+                  external is the state of the external port. It names the device and the VLAN that this
+                  network owns. No other network can take them.
                 properties:
                   activeNode:
                     description: |-
-                      ActiveNode is the node that holds the port. If there is none, the condition
+                      activeNode is the node that holds the port. If there is none, the condition
                       ExternalPort gives the reason.
                     maxLength: 253
                     type: string
                   device:
                     description: |-
-                      Device is the name of a network card or a bond on the selected nodes. Without a
+                      device is the name of a network card or a bond on the selected nodes. Without a
                       VLAN, picot refuses a device that the node itself uses.
                     maxLength: 15
                     minLength: 1
@@ -830,8 +864,8 @@ spec:
                         != '..'
                   vlan:
                     description: |-
-                      VLAN is the VLAN ID of the link. picot creates the VLAN device itself. If it is
-                      unset, picot uses the whole device and adds no tag.
+                      vlan is the VLAN ID of the link, from 1 to 4094. picot creates the VLAN device itself.
+                      If it is unset, picot uses the whole device and adds no tag.
                     format: int32
                     maximum: 4094
                     minimum: 1
@@ -841,35 +875,38 @@ spec:
                 type: object
               id:
                 description: |-
-                  ID is the network's ID: spec.id, or the one that picot allocated. It never
+                  id is the network's ID: spec.id, or the one that picot allocated. It never
                   changes, and no other network can take it.
                 format: int32
                 maximum: 16777215
                 minimum: 1
                 type: integer
               mtu:
-                description: 'MTU is the MTU that new pods get: spec.mtu, or else
-                  defaultMTU.'
+                description: 'mtu is the MTU in bytes that new pods get: spec.mtu,
+                  or else status.defaultMTU.'
                 format: int32
                 type: integer
               pools:
                 description: |-
-                  Pools count the addresses of each family that the network allocates, IPv4
+                  pools count the addresses of each family that the network allocates, IPv4
                   first. They are updated at most every ten seconds.
                 items:
                   description: PoolStatus is the usage of the addresses of one family.
                   properties:
                     allocated:
-                      description: Allocated is the number of addresses that have
-                        a static Neighbor.
+                      description: allocated is the number of addresses that endpoints
+                        have or that are reserved for them.
                       format: int64
                       type: integer
                     family:
-                      description: Family is IPv4 or IPv6.
+                      description: family is IPv4 or IPv6.
+                      enum:
+                      - IPv4
+                      - IPv6
                       type: string
                     free:
                       description: |-
-                        Free is the number of addresses that can still be allocated to endpoints; it
+                        free is the number of addresses that can still be allocated to endpoints; it
                         includes learned addresses. At most 2^32 addresses of each range are counted.
                       format: int64
                       type: integer
@@ -882,9 +919,11 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               prefixesInUse:
-                description: PrefixesInUse are the prefixes in which an endpoint has
-                  an address.
+                description: |-
+                  prefixesInUse are the prefixes in which an endpoint has an address. They are protected
+                  against removal.
                 items:
+                  maxLength: 43
                   type: string
                 maxItems: 32
                 type: array

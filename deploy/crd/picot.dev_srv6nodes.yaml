@@ -25,6 +25,9 @@ spec:
     - jsonPath: .spec.addresses
       name: Addresses
       type: string
+    - jsonPath: .status.underlayMTU
+      name: Underlay-MTU
+      type: integer
     - jsonPath: .status.conditions[?(@.type=="Accepted")].status
       name: Accepted
       type: string
@@ -34,24 +37,16 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
-    - jsonPath: .spec.nextHop
-      name: Next Hop
+    - jsonPath: .status.receives.udp
+      name: UDP
       priority: 1
       type: string
-    - jsonPath: .spec.via
-      name: Via
-      priority: 1
-      type: string
-    - jsonPath: .status.underlayMTU
-      name: MTU
-      priority: 1
-      type: integer
     name: v1alpha1
     schema:
       openAPIV3Schema:
         description: |-
           SRv6Node describes how to reach a node in the underlay. It has the same name as
-          the Kubernetes Node.
+          the Kubernetes Node. picot creates it, unless an administrator has written one.
         properties:
           apiVersion:
             description: |-
@@ -71,11 +66,14 @@ spec:
           metadata:
             type: object
           spec:
-            description: SRv6NodeSpec describes how other nodes reach the node.
+            description: |-
+              spec describes how other nodes reach the node. If picot created the object, change it
+              with these annotations of the Node: picot.dev/locator, picot.dev/address,
+              picot.dev/uplink and picot.dev/next-hop.
             properties:
               addresses:
                 description: |-
-                  Addresses lists the node's own addresses in the underlay, with the preferred
+                  addresses lists the node's own addresses in the underlay, with the preferred
                   address first. Without an address, only native SRv6 can reach the node.
                 items:
                   description: |-
@@ -98,8 +96,8 @@ spec:
                   rule: self.all(a, !isIP(a) || !ip(a).isLinkLocalUnicast())
               locator:
                 description: |-
-                  Locator is the node's SRv6 prefix, 32 to 64 bits long. Only picot may use this
-                  prefix, and it must not overlap the locator of another node.
+                  locator is the node's SRv6 prefix: an IPv6 prefix of 32 to 64 bits. Only picot may use
+                  it, and it must not overlap the locator of another node.
                 maxLength: 43
                 type: string
                 x-kubernetes-validations:
@@ -112,7 +110,7 @@ spec:
                   rule: '!isCIDR(self) || cidr(self).ip().isGlobalUnicast()'
               nextHop:
                 description: |-
-                  NextHop is the underlay address through which the other nodes reach this node.
+                  nextHop is the underlay address through which the other nodes reach this node.
                   It may be link-local. If it is set, each agent installs the route to the locator.
                   Nodes on one link do not need it. Between other nodes, native SRv6 needs a route
                   from a routing daemon or a static route.
@@ -126,14 +124,14 @@ spec:
                   rule: '!isIP(self) || ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast()'
               uplink:
                 description: |-
-                  Uplink overrides the agent's setting --uplink on this node. It is a list of
+                  uplink overrides the agent's setting --uplink on this node. It is a list of
                   device names, name patterns or CIDRs, separated by commas.
                 maxLength: 253
                 type: string
               via:
                 description: |-
-                  Via lists the SIDs that a packet visits, in this order, before it reaches the
-                  node (RFC 8986 section 5.1, H.Encaps.L2).
+                  via lists the SRv6 segment identifiers (IPv6 addresses) that a packet visits, in this
+                  order, before it reaches the node. By default packets go directly.
                 items:
                   description: IPv6Address is an IPv6 address without a zone.
                   maxLength: 39
@@ -151,11 +149,13 @@ spec:
             - locator
             type: object
           status:
-            description: SRv6NodeStatus is the state of the node.
+            description: status is the state of the node.
             properties:
               conditions:
-                description: Conditions can have the types Alive and Accepted. The
-                  elected agent writes them.
+                description: |-
+                  conditions describe the node's state. Accepted is false if the spec or an annotation of
+                  the Node is invalid, or if the locator overlaps addresses that are in use. Alive is
+                  false if the node's agent has stopped renewing its Lease. The elected agent writes them.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -210,34 +210,35 @@ spec:
                   - status
                   - type
                   type: object
+                maxItems: 16
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
               locator:
                 description: |-
-                  Locator is the locator in use: the last spec.locator that covered no address
+                  locator is the locator in use: the last spec.locator that covered no address
                   of a node, pod or Service. The elected agent writes it.
                 maxLength: 43
                 type: string
               receives:
                 description: |-
-                  Receives lists the transports by which the node can receive packets. The
+                  receives lists the transports by which the node can receive packets. The
                   node's agent writes it.
                 properties:
                   linkLocal:
                     description: |-
-                      LinkLocal is the IPv6 link-local address of the node's uplink. Nodes on the same
+                      linkLocal is the IPv6 link-local address of the node's uplink. Nodes on the same
                       link use it as the next hop for native SRv6.
                     maxLength: 45
                     type: string
                   native:
-                    description: Native is true if the node has an uplink that is
+                    description: native is true if the node has an uplink that is
                       suitable for native SRv6.
                     type: boolean
                   rotationStep:
                     description: |-
-                      RotationStep is the step that the node has reached while the secret of the UDP
+                      rotationStep is the step that the node has reached while the secret of the UDP
                       transport is rotated. In step 1 the node accepts the new secret, and in step 2
                       it also sends the new secret. The field is absent at other times.
                     format: int32
@@ -245,7 +246,7 @@ spec:
                     type: integer
                   udp:
                     description: |-
-                      UDP lists the addresses and ports at which the node receives UDP packets, such
+                      udp lists the addresses and ports at which the node receives UDP packets, such
                       as 192.0.2.1:4754, with the preferred address first.
                     items:
                       maxLength: 53
@@ -255,8 +256,9 @@ spec:
                     x-kubernetes-list-type: atomic
                 type: object
               underlayMTU:
-                description: UnderlayMTU is the smallest MTU of the node's uplinks
-                  in bytes.
+                description: |-
+                  underlayMTU is the smallest MTU in bytes of the devices that lead to the other nodes.
+                  The node's agent writes it.
                 format: int32
                 minimum: 0
                 type: integer

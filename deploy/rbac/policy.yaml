@@ -434,7 +434,7 @@ spec:
   # onLink holds the ranges in which a next hop can be.
   - name: onLink
     expression: >-
-      variables.prefixes + (object.spec.linkLocal && variables.prefixes.exists(p, p.ip().family() == 6) ? [cidr('fe80::/10')] : [])
+      variables.prefixes + (variables.prefixes.exists(p, p.ip().family() == 6) ? [cidr('fe80::/10')] : [])
   # reserved holds the addresses that no host can have: the gateway's, and the first of each prefix.
   - name: reserved
     expression: >-

@@ -130,7 +130,7 @@ func (t *connectivity) between(ctx context.Context, from, to, other *testPod) (c
 		switch {
 		case r.Check == status.IsolationCheck:
 			if c.to, c.transport = other.node, ""; r.Error != "" {
-				c.cause = "two networks are not kept apart, or the pod cannot send: check their IDs with kubectl get networks, and report it with kubectl picot sysdump"
+				c.cause = "two networks are not kept apart, or the pod cannot send: check their IDs with kubectl get pnet, and report it with kubectl picot sysdump"
 			}
 		case r.Error != "":
 			c.cause = t.why(ctx, from, to, r)

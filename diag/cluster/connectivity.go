@@ -163,7 +163,7 @@ func admits(n *v1alpha1.Network, namespace labels.Set) bool {
 	if n.Spec.NamespaceSelector == nil {
 		return false
 	}
-	selector, err := metav1.LabelSelectorAsSelector(&n.Spec.NamespaceSelector.LabelSelector)
+	selector, err := metav1.LabelSelectorAsSelector((*metav1.LabelSelector)(n.Spec.NamespaceSelector))
 	return err == nil && selector.Matches(namespace)
 }
 
@@ -243,7 +243,7 @@ func (t *connectivity) attachByMultus(ctx context.Context, pod *corev1.Pod, netw
 
 // addNetwork creates a Network that only the test's namespace may join.
 func (t *connectivity) addNetwork(ctx context.Context, name string) error {
-	only := &v1alpha1.NamespaceSelector{LabelSelector: metav1.LabelSelector{MatchLabels: map[string]string{corev1.LabelMetadataName: t.name}}}
+	only := &v1alpha1.NamespaceSelector{MatchLabels: map[string]string{corev1.LabelMetadataName: t.name}}
 	n := &v1alpha1.Network{
 		TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetwork},
 		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{testLabel: ""},

@@ -4,6 +4,7 @@ package integration
 
 import (
 	"fmt"
+	"reflect"
 	"testing"
 
 	"sigs.k8s.io/yaml"
@@ -26,7 +27,7 @@ func problemsOf[O, V any](t *testing.T, text string, parse func(*O) (V, []model.
 // testAgreement holds that the API server refuses every object that an agent would reject.
 func testAgreement(t *testing.T, s *apitest.Server) {
 	const (
-		gateway = `prefixes: [%s], linkLocal: %t, gateway: {mac: "02:00:00:00:00:fe", addresses: [%s]}`
+		gateway = `prefixes: [%s], gateway: {mac: "02:00:00:00:00:fe", addresses: [%s]}`
 		dual    = `10.0.0.0/24, "fd00::/64"`
 		host    = `nodeName: n1, mac: "02:00:00:00:00:0a", addresses: `
 		locator = `locator: "2001:db8::/64", `
@@ -36,21 +37,22 @@ func testAgreement(t *testing.T, s *apitest.Server) {
 		valid, invalid []string
 	}{
 		{v1alpha1.KindNetwork, "namespaceSelector: {}, id: 1, ", []string{
-			fmt.Sprintf(gateway, dual, true, `10.0.0.1, "fd00::1", "fe80::1"`), fmt.Sprintf(gateway, dual, false, `"FD00::1"`),
+			fmt.Sprintf(gateway, dual, `10.0.0.1, "fd00::1", "fe80::1"`), fmt.Sprintf(gateway, dual, `"FD00::1"`),
 			`prefixes: [0.0.0.0/0, "::/0", 169.254.0.0/16]`, "prefixes: [10.0.0.0/24, 10.0.0.0/16]", "mtu: 68",
 			"offloads: true, bandwidth: {ingress: 1k, egress: 1P}", `bandwidth: {ingress: 2.5Gi, egress: "1000"}`,
 			`dhcp: {server: network, routerAdvertisements: picot, dnsServers: [10.9.0.53, "fd09::53"], searchDomains: [a.example], leaseSeconds: 20}`,
 		}, []string{
 			"dhcp: {server: dnsmasq}", "dhcp: {routerAdvertisements: none}", "dhcp: {dnsServers: [127.0.0.53]}", "dhcp: {leaseSeconds: 19}",
 			"dhcp: {searchDomains: [example.com.]}", "dhcp: {searchDomains: [Example.com]}", "dhcp: {searchDomains: [a, b, c, d, e, f, g]}",
-			fmt.Sprintf(gateway, dual, true, "10.0.1.1"), fmt.Sprintf(gateway, dual, true, `10.0.0.1, "fd01::1"`),
-			fmt.Sprintf(gateway, dual, false, `"fe80::1"`), fmt.Sprintf(gateway, "10.0.0.0/24", true, `"fe80::1"`),
-			fmt.Sprintf(gateway, dual, true, "169.254.0.1"), fmt.Sprintf(gateway, "", true, "10.0.0.1"), fmt.Sprintf(gateway, dual, true, ""),
-			fmt.Sprintf(gateway, "0.0.0.0/0", true, "0.0.0.0"), fmt.Sprintf(gateway, "0.0.0.0/0", true, "255.255.255.255"),
+			fmt.Sprintf(gateway, dual, "10.0.1.1"), fmt.Sprintf(gateway, dual, `10.0.0.1, "fd01::1"`),
+			fmt.Sprintf(gateway, "10.0.0.0/24", `"fe80::1"`),
+			fmt.Sprintf(gateway, dual, "169.254.0.1"), fmt.Sprintf(gateway, "", "10.0.0.1"), fmt.Sprintf(gateway, dual, ""),
+			fmt.Sprintf(gateway, "0.0.0.0/0", "0.0.0.0"), fmt.Sprintf(gateway, "0.0.0.0/0", "255.255.255.255"),
 			`gateway: {mac: "02:00:00:00:00:fe", addresses: [10.0.0.1]}`,
 			"prefixes: [127.0.0.0/8]", "prefixes: [224.0.0.0/24]", `prefixes: ["ff02::/64"]`, `prefixes: ["::1/128"]`, "prefixes: [10.0.0.1/24]",
 			`prefixes: ["fd00::/64", "FD00:0::/64"]`, "mtu: 67", "mtu: 65536", `prefixes: ["fd00::/64"], mtu: 1279`,
 			"portSecurity: strict", "learning: {limits: {macs: 65536}}", "isolation: {default: deny, rules: [{from: [16777216], to: [1]}]}",
+			"isolation: {default: deny, rules: [{from: [0], to: [1]}]}", "isolation: {default: allow, rules: [{from: [1], to: [0]}]}",
 			"bandwidth: {egress: 100m}", "bandwidth: {egress: 100Mbit}", "bandwidth: {ingress: 10K}", "bandwidth: {ingress: 0.9k}", "bandwidth: {egress: 1.1P}",
 		}},
 		{v1alpha1.KindNetworkEndpoint, "network: red, ", []string{
@@ -64,7 +66,7 @@ func testAgreement(t *testing.T, s *apitest.Server) {
 			host + `["fd00::a", "FD00:0::A"]`, "nodeName: Node1", "nodeName: n1, instanceID: n_2", "nodeName: n1, addresses: [10.0.0.1]",
 			`nodeName: n1, interface: ".."`, `nodeName: n1, interface: "a\vb"`, `nodeName: n1, interface: "\u00e4bcdefghijklmno"`, "nodeName: n1, roles: [relay]",
 			host + "[10.0.0.1], virtualAddresses: [10.0.0.1]", "nodeName: n1, virtualAddresses: [10.0.0.1]", "nodeName: n1, mtu: 67",
-			"nodeName: n1, bandwidth: {egress: -1M}", "nodeName: n1, requestedBandwidth: {ingress: 0M}",
+			"nodeName: n1, bandwidth: {egress: -1M}", "nodeName: n1, requestedBandwidth: {ingress: 0M}", `nodeName: n1, mac: "02:70:69:63:6f:74"`,
 		}},
 		{v1alpha1.KindSRv6Node, "", []string{
 			locator + `nextHop: "fe80::1", via: ["2001:db8:1::1"]`, `locator: "fd00::/32", nextHop: 192.0.2.1`,
@@ -90,5 +92,21 @@ func testAgreement(t *testing.T, s *apitest.Server) {
 				t.Errorf("%s {%s}: want valid: %t; the API server returns %v, the agent %v", c.kind, spec, valid, err, list)
 			}
 		}
+	}
+}
+
+// testDefaults checks that the API server fills in the defaults that the agent assumes for a manifest.
+func testDefaults(t *testing.T, s *apitest.Server) {
+	n := network(unique("net"), 1, "10.0.0.0/24")
+	n.Spec.Gateway, n.Spec.DHCP, n.Spec.Learning = &v1alpha1.Gateway{Addresses: []v1alpha1.IPAddress{"10.0.0.1"}}, &v1alpha1.DHCP{}, &v1alpha1.Learning{}
+	manifest, _ := resolve.ParseNetwork(n)
+	testnet.Must(t, create(s.Client(t), n))
+	if d := n.Spec.DHCP; n.Spec.Gateway.MAC == "" || d.Server == "" || d.RouterAdvertisements == "" || d.LeaseSeconds == 0 || n.Spec.Learning.Enabled == nil {
+		t.Fatalf("a default is missing: %+v, %+v, %+v", n.Spec.Gateway, d, n.Spec.Learning)
+	}
+	stored, problems := resolve.ParseNetwork(n)
+	manifest.DHCP.LeaseSeconds = int(manifest.DHCP.Lease().Seconds())
+	if len(problems) > 0 || !reflect.DeepEqual(stored, manifest) {
+		t.Errorf("with the API server's defaults: %+v, %v; want %+v", stored, problems, manifest)
 	}
 }

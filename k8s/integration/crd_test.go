@@ -5,6 +5,7 @@ package integration
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -25,9 +26,11 @@ func TestAPI(t *testing.T) {
 	t.Run("creation", func(t *testing.T) { testCreation(t, s) })
 	t.Run("changes", func(t *testing.T) { testChanges(t, s) })
 	t.Run("agreement", func(t *testing.T) { testAgreement(t, s) })
+	t.Run("defaults", func(t *testing.T) { testDefaults(t, s) })
 	t.Run("routes", func(t *testing.T) { testRoutes(t, s) })
 	t.Run("status", func(t *testing.T) { testStatus(t, s) })
 	t.Run("selectors", func(t *testing.T) { testSelectors(t, s) })
+	t.Run("reservation's row", func(t *testing.T) { testReservationRow(t, s) })
 	t.Run("access", func(t *testing.T) { testAccess(t, s) })
 	t.Run("interface", func(t *testing.T) { testInterface(t, s) })
 	t.Run("reservations", func(t *testing.T) { testReservationAccess(t, s) })
@@ -81,6 +84,7 @@ func testCreation(t *testing.T, s *apitest.Server) {
 		{"selector", "", net + "{namespaceSelector: {matchLabels: {a: b}, matchExpressions: [{key: c, operator: Exists}, {key: d, operator: In, values: [e]}]}}", ""},
 		{"selector's operator", "", net + "{namespaceSelector: {matchExpressions: [{key: c, operator: in, values: [e]}]}}", "want the operator"},
 		{"selector without values", "", net + "{namespaceSelector: {matchExpressions: [{key: c, operator: NotIn}]}}", "want the operator"},
+		{"selector of a segment", "", net + "{namespaceSelector: {}, segments: [{ids: [1], namespaceSelector: {matchExpressions: [{key: c, operator: in, values: [e]}]}}]}", "want the operator"},
 		{"host bits", "", net + "{namespaceSelector: {}, id: 1, prefixes: [10.0.0.5/24]}", "host bits zero"},
 		{"host bits 6", "", net + `{namespaceSelector: {}, id: 1, prefixes: ["fd00::5/64"]}`, "host bits zero"},
 		{"no prefix", "", net + "{namespaceSelector: {}, id: 1, prefixes: [10.0.0.0]}", "want a prefix"},
@@ -228,9 +232,6 @@ func testStatus(t *testing.T, s *apitest.Server) {
 	if e.Status == nil || e.Status.Segment != 3 {
 		t.Error("an FDBEntry was created without its status")
 	}
-	if n.Spec.LinkLocal == nil || !*n.Spec.LinkLocal || n.Spec.PortSecurity != "" {
-		t.Errorf("defaults: %+v", n.Spec)
-	}
 }
 
 // testSelectors holds what nodes select their objects by.
@@ -254,5 +255,16 @@ func testSelectors(t *testing.T, s *apitest.Server) {
 		if len(list.Items) != 1 {
 			t.Errorf("%d entries by %+v", len(list.Items), o)
 		}
+	}
+}
+
+// testReservationRow checks that kubectl get shows the owner of a reservation in place of a node.
+func testReservationRow(t *testing.T, s *apitest.Server) {
+	e := endpoint(unique("vm"), "red", "", "02:00:00:00:04:01")
+	e.Spec.ReservedFor = "VirtualMachine/fedora"
+	testnet.Must(t, create(s.Client(t), e))
+	rows := s.Table(t, v1alpha1.ResourceNetworkEndpoints)
+	if !slices.ContainsFunc(rows, func(r map[string]any) bool { return r["Name"] == e.Name && r["Node/Owner"] == e.Spec.ReservedFor }) {
+		t.Errorf("no row shows %s: %v", e.Spec.ReservedFor, rows)
 	}
 }

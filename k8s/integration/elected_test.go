@@ -78,22 +78,20 @@ func TestLeaderChecksNetworks(t *testing.T) {
 	time.Sleep(1100 * time.Millisecond) // creation times are whole seconds
 	young := network(unique("net"), 5, "10.1.0.0/24")
 	testnet.Must(t, create(c, young))
-	condition := func(name, kind string, status metav1.ConditionStatus) {
+	condition := func(name, kind string, status metav1.ConditionStatus, reason string) {
 		t.Helper()
 		testnet.Eventually(t, 0, fmt.Sprintf("%s of %s to be %s", kind, name, status), func() error {
 			var n v1alpha1.Network
 			testnet.Must(t, c.Get(ctx(), client.Resource{Name: v1alpha1.ResourceNetworks}, name, &n))
 			x := meta.FindStatusCondition(n.Status.Conditions, kind)
-			if x == nil || x.Status != status || x.ObservedGeneration != n.Generation || x.Message == "" {
+			if x == nil || x.Status != status || x.Reason != reason || x.ObservedGeneration != n.Generation || x.Message == "" {
 				return fmt.Errorf("conditions %+v", n.Status.Conditions)
 			}
 			return nil
 		})
 	}
-	condition(old.Name, v1alpha1.ConditionReady, metav1.ConditionTrue)
-	condition(old.Name, v1alpha1.ConditionDuplicateID, metav1.ConditionFalse)
-	condition(young.Name, v1alpha1.ConditionDuplicateID, metav1.ConditionTrue)
-	condition(young.Name, v1alpha1.ConditionReady, metav1.ConditionFalse)
+	condition(old.Name, v1alpha1.ConditionReady, metav1.ConditionTrue, "Valid")
+	condition(young.Name, v1alpha1.ConditionReady, metav1.ConditionFalse, "DuplicateID")
 
 	var first string
 	// On a busy machine the leader can lose its Lease, so there may briefly be no leader.
@@ -112,8 +110,7 @@ func TestLeaderChecksNetworks(t *testing.T) {
 	t.Logf("handed over in %v", time.Since(handed).Round(time.Millisecond))
 	// The older one goes: the younger gets the id, and its conditions report it.
 	testnet.Must(t, c.Delete(ctx(), client.Resource{Name: v1alpha1.ResourceNetworks}, old.Name, "", ""))
-	condition(young.Name, v1alpha1.ConditionDuplicateID, metav1.ConditionFalse)
-	condition(young.Name, v1alpha1.ConditionReady, metav1.ConditionTrue)
+	condition(young.Name, v1alpha1.ConditionReady, metav1.ConditionTrue, "Valid")
 }
 
 // TestElectionSurvivesTheServer kills the server: the elected one steps down in

@@ -35,7 +35,6 @@ func testRoutes(t *testing.T, s *apitest.Server) {
 		{route("0.0.0.0/0", "10.0.0.2, 10.0.1.0") + ", routerNamespaces: [routers]", ""},
 		{route("10.0.0.0/8", "10.0.0.2"), ""},
 		{route("::/0", `"FD00::2", "fe80::2"`), ""},
-		{route("::/0", `"fe80::2"`) + ", linkLocal: false", "a next hop to ::/0 is outside spec.prefixes"},
 		{route("0.0.0.0/0", "10.0.0.2, 10.9.0.2"), "a next hop to 0.0.0.0/0 is outside spec.prefixes: give the address"},
 		{route("::/0", `"FD00::1"`), "is the gateway itself"},
 		{route("0.0.0.0/0", "10.0.0.0"), "the first address of a prefix"},

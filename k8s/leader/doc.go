@@ -3,7 +3,7 @@
 // Package leader does the work of the elected agent, which makes the decisions that concern all nodes.
 //
 // For each Network it writes status.id, which is spec.id or an allocated ID, and the conditions Ready,
-// DuplicateID, InUse, Overlap, MTUTooLarge, PoolFull and ExternalPort. If two Networks have the same ID, the Network that
+// InUse, Overlap, MTUTooLarge, PoolFull and ExternalPort. If two Networks have the same ID, the Network that
 // already has it in its status keeps it, and otherwise the older Network. For a Network without spec.mtu it
 // chooses an MTU once, from the MTUs that the nodes have published.
 //

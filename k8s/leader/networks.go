@@ -118,13 +118,12 @@ func (n *networks) Decide(name string) writer.Op {
 		c.ObservedGeneration, c.LastTransitionTime = x.Generation, now
 		meta.SetStatusCondition(&next.Conditions, c)
 	}
-	ready, duplicate := validity(x.Problems)
+	ready := validity(x.Problems)
 	set(ready)
-	set(duplicate)
 	// Do not write a duplicate ID to a Network's status. An ID in the status takes precedence, so the write
 	// could take the ID away from a valid Network. The resolver finds duplicates only among valid Networks,
 	// so invalid ones are checked here.
-	taken := duplicate.Status == metav1.ConditionTrue ||
+	taken := ready.Reason == reasonDuplicateID ||
 		next.ID == 0 && ready.Reason == "Invalid" && x.SpecID != 0 && n.view.OtherHasID(x.Version.UID, x.SpecID)
 	if next.ID == 0 && !taken && x.SpecID >= 0 && x.SpecID <= v1alpha1.MaxID {
 		next.ID = n.idOf(&x)
@@ -173,27 +172,28 @@ func (n *networks) warnings(name string, x *source.NetworkObject, next *v1alpha1
 	}
 }
 
-// validity converts the problems of a Network to its conditions Ready and DuplicateID.
-func validity(problems []model.Problem) (ready, duplicate metav1.Condition) {
-	ready = metav1.Condition{Type: v1alpha1.ConditionReady, Status: metav1.ConditionTrue, Reason: "Valid", Message: "the network is valid"}
-	duplicate = metav1.Condition{Type: v1alpha1.ConditionDuplicateID, Status: metav1.ConditionFalse, Reason: "UniqueID", Message: "no other network has this id"}
+// reasonDuplicateID is the reason of Ready=False for a Network that is ignored because another one has its ID.
+const reasonDuplicateID = "DuplicateID"
+
+// validity converts the problems of a Network to its condition Ready.
+func validity(problems []model.Problem) metav1.Condition {
+	ready := metav1.Condition{Type: v1alpha1.ConditionReady, Status: metav1.ConditionTrue, Reason: "Valid", Message: "the network is valid"}
 	// A Network that overlaps the cluster's addresses stays Ready, because the separate Overlap condition
 	// reports that problem.
 	problems = slices.DeleteFunc(slices.Clone(problems), func(p model.Problem) bool { return errors.Is(p.Is, model.ErrOverlap) })
 	if len(problems) == 0 {
-		return ready, duplicate
+		return ready
 	}
 	ready.Status, ready.Reason, ready.Message = metav1.ConditionFalse, "Invalid", describe(problems)
 	switch is := problems[0].Is; {
 	case errors.Is(is, model.ErrNotSelected):
-		ready.Reason = "NoNamespaceSelector"
-	case errors.Is(is, model.ErrDuplicate):
-		ready.Reason = v1alpha1.ConditionDuplicateID
-		duplicate.Status, duplicate.Reason, duplicate.Message = metav1.ConditionTrue, "UsedByAnother", ready.Message
+		ready.Reason = "InvalidSelector"
+	case errors.Is(is, model.ErrDuplicate) && problems[0].Field == "spec.id":
+		ready.Reason = reasonDuplicateID
 	case !problems[0].Kept: // this agent never saw a valid version of the Network, but other nodes may still use one
 		ready.Message += keptByNodes
 	}
-	return ready, duplicate
+	return ready
 }
 
 const keptByNodes = "; nodes that had a valid state keep it"

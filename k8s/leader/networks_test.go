@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apisim"
 	"picot.dev/picot/k8s/client"
@@ -42,4 +43,12 @@ func TestInvalidNetworkDoesNotTakeTheIDOfAValidOne(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestOnlyATakenIDHasTheReasonDuplicateID(t *testing.T) {
+	for field, want := range map[string]string{"spec.id": "DuplicateID", "spec.gateway.addresses": "Invalid"} {
+		if got := validity([]model.Problem{{Field: field, Is: model.ErrDuplicate}}).Reason; got != want {
+			t.Errorf("a duplicate in %s has the reason %s, want %s", field, got, want)
+		}
+	}
 }

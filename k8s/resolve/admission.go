@@ -43,14 +43,14 @@ func (n *networkRow) parseSelectors(o *v1alpha1.Network) []model.Problem {
 	if o.Spec.NamespaceSelector == nil {
 		return problem("spec.namespaceSelector", "the selector is missing")
 	}
-	selector, err := metav1.LabelSelectorAsSelector(&o.Spec.NamespaceSelector.LabelSelector)
+	selector, err := metav1.LabelSelectorAsSelector((*metav1.LabelSelector)(o.Spec.NamespaceSelector))
 	if err != nil {
 		return problem("spec.namespaceSelector", err.Error())
 	}
 	grants := make([]segmentGrant, len(o.Spec.Segments))
 	for i, x := range o.Spec.Segments {
 		grants[i].ids = x.IDs
-		if grants[i].selector, err = metav1.LabelSelectorAsSelector(&x.NamespaceSelector); err != nil {
+		if grants[i].selector, err = metav1.LabelSelectorAsSelector((*metav1.LabelSelector)(&x.NamespaceSelector)); err != nil {
 			return problem(fmt.Sprintf("spec.segments[%d].namespaceSelector", i), err.Error())
 		}
 	}

@@ -41,7 +41,7 @@ func ParseNetwork(o *v1alpha1.Network) (model.Network, []model.Problem) {
 			n.Prefixes = append(n.Prefixes, px)
 		}
 	}
-	n.LinkLocal = n.Has6() && (s.LinkLocal == nil || *s.LinkLocal)
+	n.LinkLocal = n.Has6()
 	if s.MTU != 0 {
 		n.MTU = p.rangeOf("spec.mtu", s.MTU, minMTU, maxMTU)
 		if n.MTU > 0 && n.MTU < minMTU6 && n.Has6() {
@@ -133,7 +133,8 @@ func (p *problems) segments(field string, in []v1alpha1.Segment) []uint32 {
 	}
 	out := make([]uint32, 0, len(in))
 	for i, s := range in {
-		out = append(out, p.segment(fmt.Sprintf("%s[%d]", field, i), s))
+		// A rule cannot name segment 0, which means that an endpoint has no segment.
+		out = append(out, uint32(p.rangeOf(fmt.Sprintf("%s[%d]", field, i), int32(s), 1, v1alpha1.MaxSegment)))
 	}
 	return out
 }

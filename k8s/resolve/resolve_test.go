@@ -366,7 +366,6 @@ func TestIsolationRulesAreExceptions(t *testing.T) {
 }
 
 func TestParseRefusals(t *testing.T) {
-	yes := true
 	meta := metav1.ObjectMeta{Name: "a", Namespace: "default"}
 	ep := func(f func(*v1alpha1.NetworkEndpointSpec)) []model.Problem {
 		o := &v1alpha1.NetworkEndpoint{ObjectMeta: meta, Spec: v1alpha1.NetworkEndpointSpec{Network: "red", NodeName: "n1", MAC: "02:00:00:00:00:0a", Interface: "tap0"}}
@@ -375,7 +374,7 @@ func TestParseRefusals(t *testing.T) {
 		return p
 	}
 	net := func(f func(*v1alpha1.NetworkSpec)) []model.Problem {
-		o := &v1alpha1.Network{ObjectMeta: meta, Spec: v1alpha1.NetworkSpec{ID: 1, Prefixes: []v1alpha1.Prefix{"10.0.0.0/24", "fd00::/64"}, LinkLocal: &yes}}
+		o := &v1alpha1.Network{ObjectMeta: meta, Spec: v1alpha1.NetworkSpec{ID: 1, Prefixes: []v1alpha1.Prefix{"10.0.0.0/24", "fd00::/64"}}}
 		f(&o.Spec)
 		_, p := ParseNetwork(o)
 		return p

@@ -105,7 +105,7 @@ func TestOnlySelectedNamespacesJoin(t *testing.T) {
 	c.wantReady(a)
 	id := c.network("red").Status.ID
 	c.server.Apply(t, fmt.Sprintf(networkObject, "thief", fmt.Sprintf("namespaceSelector: {}, id: %d", id)))
-	c.wantNetworkCondition("thief", "DuplicateID=True UsedByAnother")
+	c.wantNetworkCondition("thief", "Ready=False DuplicateID")
 	wantError(t, "another id", c.patchRed(`{"spec": {"id": 5}}`), "id is immutable")
 	testnet.Must(t, c.patchRed(fmt.Sprintf(`{"spec": {"id": %d}}`, id)))
 
@@ -120,7 +120,7 @@ func TestOnlySelectedNamespacesJoin(t *testing.T) {
 	c.server.JSONPatch(t, crd, `[{"op": "remove", "path": "`+required+`"}]`)
 	c.eventually(0, "a Network without a selector", func() error { return c.patchRed(`{"spec": {"namespaceSelector": null}}`) })
 	c.server.JSONPatch(t, crd, `[{"op": "add", "path": "`+required+`", "value": ["namespaceSelector"]}]`)
-	c.wantNetworkCondition("red", "Ready=False NoNamespaceSelector")
+	c.wantNetworkCondition("red", "Ready=False InvalidSelector")
 	c.restartAgent(c.n1, 1)
 	c.wantProblemWith(c.n1, "Network red: spec.namespaceSelector")
 	c.reaches(a, b)

@@ -100,14 +100,14 @@ func TestBadObjectsPastTheServer(t *testing.T) {
 	})
 	// What is wrong with a network for all nodes the elected agent says.
 	testnet.Must(t, network("twin", 100, "10.9.0.0/24"))
-	for name, kind := range map[string]string{"hostbits": "Ready=False", "big": "Ready=False", "twin": "DuplicateID=True", "red": "Ready=True"} {
+	for name, kind := range map[string]string{"hostbits": "Ready=False Invalid", "big": "Ready=False Invalid", "twin": "Ready=False DuplicateID", "red": "Ready=True Valid"} {
 		c.eventually(time.Minute, "Network "+name+" to have "+kind, func() error {
 			var n v1alpha1.Network
 			if err := c.api.Get(testnet.Within(t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceNetworks}, name, &n); err != nil {
 				return err
 			}
 			for _, x := range n.Status.Conditions {
-				if x.Type+"="+string(x.Status) == kind && x.Message != "" && x.ObservedGeneration == n.Generation {
+				if x.Type+"="+string(x.Status)+" "+x.Reason == kind && x.Message != "" && x.ObservedGeneration == n.Generation {
 					return nil
 				}
 			}

@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -167,6 +168,28 @@ func (c *cluster) wantReady(p *lab.Pod) {
 		}
 		return nil
 	})
+}
+
+// wantAllColumns waits until "kubectl get -o wide" shows objects of each kind, with a value in every column.
+func (c *cluster) wantAllColumns() {
+	c.t.Helper()
+	for _, resource := range []string{v1alpha1.ResourceNetworks, v1alpha1.ResourceNetworkEndpoints, v1alpha1.ResourceFDBEntries,
+		v1alpha1.ResourceNeighbors, v1alpha1.ResourceSRv6Nodes} {
+		c.eventually(time.Minute, "a value in every column of "+resource, func() error {
+			rows := c.server.Table(c.t, resource)
+			if len(rows) == 0 {
+				return errors.New("no objects")
+			}
+			for _, row := range rows {
+				for column, cell := range row {
+					if cell == nil || cell == "" {
+						return fmt.Errorf("column %s is empty: %v", column, row)
+					}
+				}
+			}
+			return nil
+		})
+	}
 }
 
 // wantGone waits until an endpoint is gone.

@@ -70,6 +70,7 @@ func TestIPv4ClusterNeedsNoSettings(t *testing.T) {
 	c.uses(c.n2, map[string]model.Transport{"node1": model.Native})
 	c.reaches(a, b)
 	wantMTU()
+	c.wantAllColumns()
 	if routes, err := c.n1.Run(t.Context(), "ip", "-6", "route", "show", "table", "all"); err != nil || !strings.Contains(routes, "via fe80::") {
 		t.Errorf("node1 has no route through a link-local address: %v\n%s", err, routes)
 	}

@@ -5,35 +5,38 @@ package v1alpha1
 // DHCP controls how guests get their network settings by DHCPv4, DHCPv6 and Router
 // Advertisements.
 type DHCP struct {
-	// Server selects who answers DHCPv4 and DHCPv6. With picot, the default, each node
+	// server selects who answers DHCPv4 and DHCPv6. With picot, the default, each node
 	// gives its endpoints their own addresses. With network, picot forwards the
 	// requests to the endpoints that have the role dhcpServer.
+	// +kubebuilder:default=picot
 	// +optional
 	Server Provider `json:"server,omitempty"`
 
-	// RouterAdvertisements selects who sends Router Advertisements. With picot, the
-	// default, each node sends them to its endpoints that have autoconfigureIPv6. With
-	// network, picot forwards solicitations to the endpoints that have the role router.
+	// routerAdvertisements selects who sends Router Advertisements. With picot, the default,
+	// each node sends them to its endpoints that have spec.autoconfigureIPv6. With network,
+	// picot forwards solicitations to the endpoints that have the role router.
+	// +kubebuilder:default=picot
 	// +optional
 	RouterAdvertisements Provider `json:"routerAdvertisements,omitempty"`
 
-	// DNSServers are the name servers that picot gives to guests. DHCPv4 carries the
+	// dnsServers are the name servers that picot gives to guests. DHCPv4 carries the
 	// IPv4 addresses; DHCPv6 and Router Advertisements carry the IPv6 addresses.
 	// +kubebuilder:validation:MaxItems=8
 	// +listType=atomic
 	// +optional
 	DNSServers []IPAddress `json:"dnsServers,omitempty"`
 
-	// SearchDomains is the DNS search list that picot gives to guests. The first entry
-	// is also their domain name.
+	// searchDomains is the DNS search list that picot gives to guests, in lower case and
+	// without a dot at the end. The first entry is also their domain name.
 	// +kubebuilder:validation:MaxItems=6
 	// +listType=atomic
 	// +optional
 	SearchDomains []DomainName `json:"searchDomains,omitempty"`
 
-	// LeaseSeconds is the duration of picot's leases, by default 3600. A guest renews
-	// its lease after half of this time, and then gets any changed settings.
+	// leaseSeconds is the duration of picot's leases in seconds: at least 20, by default 3600.
+	// A guest renews its lease after half of this time, and then gets any changed settings.
 	// +kubebuilder:validation:Minimum=20
+	// +kubebuilder:default=3600
 	// +optional
 	LeaseSeconds int32 `json:"leaseSeconds,omitempty"`
 }
@@ -61,10 +64,11 @@ type DomainName string
 //
 // +kubebuilder:validation:XValidation:rule="!has(self.via) || self.via.contains(':') == self.to.contains(':')",message="give a next hop of the same address family as the destination"
 type Route struct {
-	// To is the destination. 0.0.0.0/0 and ::/0 replace the default route.
+	// to is the destination, such as 192.168.0.0/16. 0.0.0.0/0 and ::/0 replace the default
+	// route.
 	// +required
 	To Prefix `json:"to"`
-	// Via is the next hop. It defaults to the network's gateway. Without a gateway, the
+	// via is the next hop. It defaults to the network's gateway. Without a gateway, the
 	// guest then reaches the destination directly.
 	// +optional
 	Via IPAddress `json:"via,omitempty"`

@@ -18,6 +18,9 @@
 // The CRDs validate each object by itself: formats, ranges, immutability and the
 // name. The agents check the rules that involve several objects.
 //
+// The comment of a field becomes its text in kubectl explain. So it starts with the field's JSON name,
+// and gives the unit and the default.
+//
 // The types are plain data; values may be shared between goroutines as long as
 // no one changes them.
 //

@@ -8,26 +8,28 @@ import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 // the hosts on that link. One of the selected nodes is active at a time.
 type External struct {
 	ExternalLink `json:",inline"`
-	// NodeSelector selects the nodes whose device is connected to the link. If it is
+	// nodeSelector selects the nodes whose device is connected to the link. If it is
 	// unset, all nodes are selected.
 	// +optional
 	NodeSelector *NodeSelector `json:"nodeSelector,omitempty"`
-	// Segment is the segment of the outside hosts, for the isolation rules.
+	// segment is the segment of the outside hosts, for spec.isolation. It defaults to 0, which
+	// means no segment.
+	// +kubebuilder:validation:Minimum=0
 	// +optional
 	Segment Segment `json:"segment,omitempty"`
 }
 
 // ExternalLink names a device, or a VLAN on a device. Only one Network can use it.
 type ExternalLink struct {
-	// Device is the name of a network card or a bond on the selected nodes. Without a
+	// device is the name of a network card or a bond on the selected nodes. Without a
 	// VLAN, picot refuses a device that the node itself uses.
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=15
 	// +kubebuilder:validation:XValidation:rule="self.matches('^[^/:[:space:]]+$') && self != '.' && self != '..'",message="give the name of a device, without spaces, / and :"
 	// +required
 	Device string `json:"device"`
-	// VLAN is the VLAN ID of the link. picot creates the VLAN device itself. If it is
-	// unset, picot uses the whole device and adds no tag.
+	// vlan is the VLAN ID of the link, from 1 to 4094. picot creates the VLAN device itself.
+	// If it is unset, picot uses the whole device and adds no tag.
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=4094
 	// +optional
@@ -45,7 +47,7 @@ type NodeSelector struct {
 // VLAN that the Network owns. No other Network can take them.
 type ExternalStatus struct {
 	ExternalLink `json:",inline"`
-	// ActiveNode is the node that holds the port. If there is none, the condition
+	// activeNode is the node that holds the port. If there is none, the condition
 	// ExternalPort gives the reason.
 	// +kubebuilder:validation:MaxLength=253
 	// +optional

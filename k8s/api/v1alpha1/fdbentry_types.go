@@ -7,7 +7,7 @@ import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 // FDBEntry binds a MAC in a network to the node and endpoint that own it. Its name
 // is <network>.<mac>, with dashes for the colons of the MAC, and its label
 // picot.dev/network equals spec.network. An entry without a status has no effect
-// yet.
+// yet. picot creates and deletes FDBEntries itself.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:resource:path=fdbentries,scope=Cluster,shortName=fdb,categories=picot
@@ -16,94 +16,95 @@ import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 // +kubebuilder:printcolumn:name="MAC",type=string,JSONPath=`.spec.mac`
 // +kubebuilder:printcolumn:name="Source",type=string,JSONPath=`.spec.source`
 // +kubebuilder:printcolumn:name="Node",type=string,JSONPath=`.status.managingNode`
+// +kubebuilder:printcolumn:name="Namespace",type=string,JSONPath=`.status.endpoint.namespace`
 // +kubebuilder:printcolumn:name="Endpoint",type=string,JSONPath=`.status.endpoint.name`
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
-// +kubebuilder:printcolumn:name="Namespace",type=string,JSONPath=`.status.endpoint.namespace`,priority=1
-// +kubebuilder:printcolumn:name="Segment",type=integer,JSONPath=`.status.segment`,priority=1
-// +kubebuilder:printcolumn:name="Observed",type=date,JSONPath=`.status.lastObserved`,priority=1
-// +kubebuilder:printcolumn:name="Moves",type=integer,JSONPath=`.status.moves`,priority=1
-// +kubebuilder:printcolumn:name="Frozen",type=string,JSONPath=`.status.frozenUntil`,priority=1
-// +kubebuilder:printcolumn:name="Refused",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].message`,priority=1
 // +kubebuilder:validation:XValidation:rule="self.metadata.name == self.spec.network + '.' + self.spec.mac.replace(':', '-')",message="the name must be <network>.<mac>, the MAC's colons as dashes"
 // +kubebuilder:validation:XValidation:rule="oldSelf.spec.source != 'static' || !has(oldSelf.status) || !has(oldSelf.status.managingNode) || (has(self.status) && has(self.status.managingNode) && self.status.managingNode == oldSelf.status.managingNode) || (has(self.status) && has(self.status.endpoint) && has(self.status.endpoint.uid) && (!has(oldSelf.status.endpoint) || !has(oldSelf.status.endpoint.uid) || self.status.endpoint.uid != oldSelf.status.endpoint.uid))",message="a static binding keeps its managingNode, but for the claim of another endpoint"
 type FDBEntry struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
 
+	// spec identifies the binding and records how it was created.
 	// +required
 	Spec FDBEntrySpec `json:"spec"`
+	// status names the owner. It is not a subresource, so that one write creates the binding
+	// with its owner.
 	// +optional
 	Status *FDBEntryStatus `json:"status,omitempty"`
 }
 
 // FDBEntrySpec identifies an FDBEntry and records how it was created.
 type FDBEntrySpec struct {
-	// Network is the name of the Network that the MAC belongs to.
+	// network is the name of the Network that the MAC belongs to. It is immutable.
 	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="network is immutable: it is part of the key"
 	// +required
 	Network NetworkName `json:"network"`
-	// MAC is the Ethernet address that the entry binds.
+	// mac is the Ethernet address that the entry binds. It is immutable.
 	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="mac is immutable: it is part of the key"
 	// +required
 	MAC MACAddress `json:"mac"`
-	// Source is how the entry was created: learned or static.
+	// source is static if an endpoint or an administrator declared the binding, and learned if
+	// picot saw it in traffic. It can change only from learned to static.
 	// +required
 	Source Source `json:"source"`
 }
 
 // FDBEntryStatus names the node and endpoint that own the MAC.
 type FDBEntryStatus struct {
-	// Endpoint is the NetworkEndpoint that owns the MAC.
+	// endpoint is the NetworkEndpoint that owns the MAC.
 	// +optional
 	Endpoint *EndpointReference `json:"endpoint,omitempty"`
-	// Reservation is spec.reservation of the owning endpoint. When that endpoint is
-	// deleted, the binding stays and reserves the MAC: Endpoint then names the
-	// reservation, without a UID, and the binding is not used for forwarding.
+	// reservation is spec.reservation of the owning endpoint. When that endpoint is deleted,
+	// the binding stays and reserves the MAC: status.endpoint then names the reservation,
+	// without a UID, and the binding is not used for forwarding.
 	// +kubebuilder:validation:MaxLength=253
 	// +optional
 	Reservation string `json:"reservation,omitempty"`
-	// ManagingNode is the node that owns the binding. Other nodes send the traffic for
+	// managingNode is the node that owns the binding. Other nodes send the traffic for
 	// the MAC to this node, and only this node refreshes and deletes the binding.
 	// +kubebuilder:validation:MaxLength=253
 	// +optional
 	ManagingNode string `json:"managingNode,omitempty"`
-	// InstanceID is spec.instanceID of the owning endpoint. An endpoint of the same
-	// namespace with the same InstanceID may take over the static binding.
+	// instanceID is spec.instanceID of the owning endpoint. An endpoint of the same namespace
+	// with the same instanceID may take over the static binding.
 	// +kubebuilder:validation:MaxLength=253
 	// +optional
 	InstanceID string `json:"instanceID,omitempty"`
-	// Segment is the segment of the owning endpoint. Sending nodes need it to apply
+	// segment is the segment of the owning endpoint. Sending nodes need it to apply
 	// the isolation rules.
+	// +kubebuilder:validation:Minimum=0
 	// +optional
 	Segment Segment `json:"segment,omitempty"`
-	// Roles are the roles of the owning endpoint, if the binding is static. Other nodes need them to
+	// roles are the roles of the owning endpoint, if the binding is static. Other nodes need them to
 	// relay DHCP requests and Router Solicitations to the endpoint. An endpoint that was
 	// written by hand with the address of a next hop also has the role router here.
 	// +kubebuilder:validation:MaxItems=2
 	// +listType=set
 	// +optional
 	Roles []Role `json:"roles,omitempty"`
-	// AutoconfigureIPv6 is that setting of the owning endpoint, if the binding is static. Other nodes
-	// need it to relay Router Advertisements to the endpoint.
+	// autoconfigureIPv6 is spec.autoconfigureIPv6 of the owning endpoint, if the binding is
+	// static. Other nodes need it to relay Router Advertisements to the endpoint.
 	// +optional
 	AutoconfigureIPv6 bool `json:"autoconfigureIPv6,omitempty"`
-	// LastObserved is when the managing node last saw the binding in traffic.
+	// lastObserved is when the managing node last saw the binding in traffic.
 	// Only learned bindings have it, and it is for information only.
 	// +optional
 	LastObserved *metav1.MicroTime `json:"lastObserved,omitempty"`
-	// Moves counts the changes of owner since MovesSince.
+	// moves counts the changes of owner since status.movesSince.
 	// +kubebuilder:validation:Minimum=0
 	// +optional
 	Moves int32 `json:"moves,omitempty"`
-	// MovesSince is the start of the time window in which Moves is counted.
+	// movesSince is the start of the time window in which status.moves is counted.
 	// +optional
 	MovesSince *metav1.MicroTime `json:"movesSince,omitempty"`
-	// FrozenUntil is set while the binding cannot move, because it
-	// moved too often (RFC 7432 section 15.1).
+	// frozenUntil is the time until which the binding cannot move, because it moved too often
+	// (RFC 7432 section 15.1).
 	// +optional
 	FrozenUntil *metav1.MicroTime `json:"frozenUntil,omitempty"`
-	// Conditions is empty unless the binding is invalid and therefore ignored. The managing node then sets
-	// the condition Ready to False, with the reason.
+	// conditions are empty unless the binding is invalid and therefore ignored. The managing
+	// node then sets the condition Ready to False, with the reason.
+	// +kubebuilder:validation:MaxItems=16
 	// +listType=map
 	// +listMapKey=type
 	// +optional

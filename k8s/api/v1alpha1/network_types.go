@@ -4,7 +4,8 @@ package v1alpha1
 
 import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-// Network is one L2 broadcast domain.
+// Network is an L2 network that spans all nodes. A pod joins it with the annotation
+// picot.dev/networks. Its name is a DNS label.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:resource:path=networks,scope=Cluster,shortName=pnet,categories=picot
@@ -16,8 +17,8 @@ import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 // +kubebuilder:printcolumn:name="MTU",type=integer,JSONPath=`.status.mtu`
 // +kubebuilder:printcolumn:name="Ready",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].status`
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
-// +kubebuilder:printcolumn:name="Security",type=string,JSONPath=`.spec.portSecurity`,priority=1
-// +kubebuilder:printcolumn:name="External",type=string,JSONPath=`.status.external.activeNode`,priority=1
+// +kubebuilder:printcolumn:name="Reason",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].reason`,priority=1
+// +kubebuilder:printcolumn:name="In-Use",type=string,JSONPath=`.status.conditions[?(@.type=="InUse")].status`,priority=1
 // +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 63 && self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')",message="a network's name is a DNS label: at most 63 of a-z, 0-9 and -"
 // +kubebuilder:validation:XValidation:rule="has(self.status) && has(self.status.id) ? !has(self.spec.id) || self.spec.id == self.status.id : self.spec.?id == oldSelf.spec.?id",message="id is immutable: make a new network",fieldPath=".spec.id"
 // +kubebuilder:validation:XValidation:rule="!has(oldSelf.status) || !has(oldSelf.status.id) || has(self.status) && self.status.?id == oldSelf.status.?id",message="id is immutable: make a new network",fieldPath=".status.id"
@@ -25,8 +26,10 @@ type Network struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
 
+	// spec is the configuration of the network.
 	// +required
 	Spec NetworkSpec `json:"spec"`
+	// status is the state of the network. The elected agent writes it.
 	// +optional
 	Status NetworkStatus `json:"status,omitempty"`
 }
@@ -35,65 +38,65 @@ type Network struct {
 //
 // +kubebuilder:validation:XValidation:rule="!has(self.mtu) || self.mtu >= 1280 || !has(self.prefixes) || !self.prefixes.exists(p, p.contains(':'))",message="a network with IPv6 prefixes needs an mtu of at least 1280 (RFC 8200 section 5)"
 // +kubebuilder:validation:XValidation:rule="!has(self.allocation) || !has(self.allocation.ranges) || self.allocation.ranges.all(r, has(self.prefixes) && self.prefixes.exists(p, cidr(p).containsCIDR(r)))",message="each range of allocation must be inside one of the network's prefixes"
-// +kubebuilder:validation:XValidation:rule="!has(self.gateway) || self.gateway.addresses.all(a, !isIP(a) || has(self.prefixes) && self.prefixes.exists(p, !isCIDR(p) || cidr(p).containsIP(a) || p.contains(':') && self.linkLocal && cidr('fe80::/10').containsIP(a)))",message="each address must be inside one of the network's prefixes, or IPv6 link-local in a network with an IPv6 prefix and linkLocal",fieldPath=".gateway.addresses"
+// +kubebuilder:validation:XValidation:rule="!has(self.gateway) || self.gateway.addresses.all(a, !isIP(a) || has(self.prefixes) && self.prefixes.exists(p, !isCIDR(p) || cidr(p).containsIP(a) || p.contains(':') && cidr('fe80::/10').containsIP(a)))",message="each address must be inside one of the network's prefixes, or IPv6 link-local in a network with an IPv6 prefix",fieldPath=".gateway.addresses"
 // +kubebuilder:validation:XValidation:rule="!has(self.external) || self.?learning.?enabled.orValue(true)",message="an external port needs learning to find the outside hosts: remove learning.enabled, or external",fieldPath=".external"
 // +kubebuilder:validation:XValidation:rule="!has(self.external) || !has(self.prefixes) || self.prefixes.size() == 0 || self.?allocation.?ranges.orValue([]).size() > 0 || self.?dhcp.?server.orValue('picot') == 'network'",message="a network with an external port shares its prefixes with physical hosts: list the addresses that only picot uses, or set dhcp.server to network",fieldPath=".allocation.ranges"
 // +kubebuilder:validation:XValidation:rule="!has(self.external) || !has(self.gateway) || self.gateway.addresses.all(a, !isIP(a) || has(self.allocation) && has(self.allocation.ranges) && self.allocation.ranges.exists(r, !isCIDR(r) || cidr(r).containsIP(a)))",message="picot answers for its gateway on the physical link too, so each address must be inside allocation.ranges: to use a physical router, name it in routes[].via",fieldPath=".gateway.addresses"
 type NetworkSpec struct {
-	// NamespaceSelector selects the namespaces whose pods and NetworkEndpoints may
-	// join the network; {} selects all. Select by kubernetes.io/metadata.name if
-	// tenants may edit their Namespace. Endpoints that have joined stay connected
-	// when the selector changes. Manifests do not need it.
+	// namespaceSelector selects the namespaces whose pods and NetworkEndpoints may join the
+	// network; {} selects all. Select by kubernetes.io/metadata.name if tenants may edit their
+	// Namespace. Endpoints that have joined stay connected when the selector changes.
 	// +required
 	NamespaceSelector *NamespaceSelector `json:"namespaceSelector,omitempty"`
 
-	// ID identifies the network on the wire, as 24 bits of every SID. If it is unset,
-	// picot allocates an ID and shows it in status.id; manifests must set it. If two
-	// networks have the same ID, only the network that had it first is in effect.
+	// id identifies the network on the wire, from 1 to 16777215. It is immutable. If it is
+	// unset, picot allocates an ID and shows it in status.id. If two networks have the same
+	// ID, only the network that had it first is in effect.
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=16777215
 	// +optional
 	ID int32 `json:"id,omitempty"`
 
-	// Prefixes are the address ranges that belong to the network. An address outside
-	// them gets no Neighbor, so picot does not answer ARP or NDP for it.
+	// prefixes are the network's IPv4 and IPv6 subnets, such as 10.0.0.0/24 or fd00::/64.
+	// picot allocates addresses from them, and answers ARP and NDP only for addresses inside
+	// them. A network with an IPv6 prefix also includes fe80::/10. Without prefixes, pods get
+	// no addresses.
 	// +kubebuilder:validation:MaxItems=32
 	// +kubebuilder:validation:XValidation:rule="self.all(p, !isCIDR(p) || self.exists_one(q, isCIDR(q) && cidr(p) == cidr(q)))",message="list each prefix once"
 	// +listType=set
 	// +optional
 	Prefixes []Prefix `json:"prefixes,omitempty"`
 
-	// Allocation limits which addresses picot allocates to endpoints that request no
-	// specific address. If it is unset, picot allocates from all prefixes. With an
-	// external port it also limits the addresses that pods can request, and without
-	// ranges picot gives out none.
+	// allocation limits which addresses picot allocates to pods that request no specific
+	// address. If it is unset, picot allocates from all prefixes. It never allocates the
+	// gateway's addresses, the first address of a prefix, or an IPv4 broadcast address. With
+	// an external port it also limits the addresses that pods can request, and without ranges
+	// picot allocates none.
 	// +optional
 	Allocation *Allocation `json:"allocation,omitempty"`
 
-	// MTU is the size of the largest inner IP packet in bytes. If it is unset, picot
-	// chooses one that fits every transport of every node: 1386 on an underlay with an
-	// MTU of 1500. status.mtu shows the result.
+	// mtu is the size in bytes of the largest IP packet that a workload may send: at least 68,
+	// or 1280 with an IPv6 prefix. If it is unset, picot chooses one that fits every transport
+	// of every node: 1386 on an underlay with an MTU of 1500. status.mtu shows the result. A
+	// change applies only to new pods.
 	// +kubebuilder:validation:Minimum=68
 	// +kubebuilder:validation:Maximum=65535
 	// +optional
 	MTU int32 `json:"mtu,omitempty"`
 
-	// LinkLocal adds fe80::/10 to the network. It has no effect on a network without
-	// an IPv6 prefix.
-	// +kubebuilder:default=true
-	// +optional
-	LinkLocal *bool `json:"linkLocal,omitempty"`
-
-	// Gateway is the network's gateway, which picot provides on every node.
+	// gateway is a router that picot provides on every node. It forwards between the network's
+	// prefixes, and to the next hops of spec.routes. If it is unset, the network has no
+	// gateway.
 	// +optional
 	Gateway *Gateway `json:"gateway,omitempty"`
 
-	// External connects the network to a physical link. It needs the Kubernetes API, so
-	// manifests cannot have it.
+	// external connects the network to a physical link, through one node at a time. It needs
+	// learning. In a network with prefixes it also needs spec.allocation.ranges, or the value
+	// network in spec.dhcp.server.
 	// +optional
 	External *External `json:"external,omitempty"`
 
-	// Routes tell the gateway where to send packets for destinations outside the
+	// routes tell the gateway where to send packets for destinations outside the
 	// network's prefixes. The route with the longest matching prefix applies. Each
 	// route needs a gateway address of its family.
 	// +kubebuilder:validation:MaxItems=10000
@@ -101,8 +104,9 @@ type NetworkSpec struct {
 	// +optional
 	Routes []NetworkRoute `json:"routes,omitempty"`
 
-	// RouterNamespaces are the namespaces whose pods and virtual machines may have the
-	// address of a next hop. They can then read and forge the traffic of its routes.
+	// routerNamespaces are the namespaces whose pods and virtual machines may have the address
+	// of a next hop in spec.routes. They can then read and forge the traffic of its routes. By
+	// default no namespace may.
 	// +kubebuilder:validation:MaxItems=64
 	// +kubebuilder:validation:items:MaxLength=63
 	// +kubebuilder:validation:items:Pattern=`^[a-z0-9]([-a-z0-9]*[a-z0-9])?$`
@@ -110,63 +114,78 @@ type NetworkSpec struct {
 	// +optional
 	RouterNamespaces []string `json:"routerNamespaces,omitempty"`
 
-	// DHCP controls how guests get their addresses, routes and name servers. If it is
+	// dhcp controls how guests get their addresses, routes and name servers. If it is
 	// unset, picot answers DHCP and sends Router Advertisements, without name servers.
 	// +optional
 	DHCP *DHCP `json:"dhcp,omitempty"`
 
-	// Learning controls how picot learns MACs and addresses from traffic.
+	// learning controls how picot learns MACs and addresses from traffic, as far as port
+	// security allows. If it is unset, learning is enabled.
 	// +optional
 	Learning *Learning `json:"learning,omitempty"`
 
-	// PortSecurity is the default port security of the network's endpoints. If it is
-	// unset, interfaces that the CNI plugin creates get mac+ip (mac in a network
-	// without prefixes, or with dhcp.server network), and other devices get off.
+	// portSecurity restricts the source addresses of endpoints that have no setting of their
+	// own. mac+ip allows only the endpoint's MAC and IP addresses, mac allows any IP address,
+	// and "off" (with quotes in YAML) allows everything. If it is unset, interfaces that the
+	// CNI plugin creates get mac+ip, or mac if the network has no prefixes or its own DHCP
+	// server. Other devices get "off".
 	// +optional
 	PortSecurity PortSecurity `json:"portSecurity,omitempty"`
 
-	// Bandwidth is the default rate limit of each of the network's endpoints. A pod can
+	// bandwidth is the default rate limit of each of the network's endpoints. A pod can
 	// ask for a lower limit, but not for a higher one. If it is unset, there is no limit.
 	// +optional
 	Bandwidth *Bandwidth `json:"bandwidth,omitempty"`
 
-	// Offloads lets the network's pods keep TCP and UDP segmentation offload, so that
-	// picot forwards packets of up to 64 KiB as a whole. Their ports then use the driver
-	// af_packet, which is faster for bulk TCP. The default driver, af_xdp, is faster for
-	// small packets.
+	// offloads lets the network's pods keep TCP and UDP segmentation offload, so that picot
+	// forwards packets of up to 64 KiB as a whole. Their ports then use the driver af_packet,
+	// which is faster for bulk TCP. It defaults to false, and the driver af_xdp, which is
+	// faster for small packets.
 	// +optional
 	Offloads bool `json:"offloads,omitempty"`
 
-	// Segments assigns segments to namespaces. A pod uses the first entry that selects
-	// its namespace. Pods of other namespaces are in segment 0.
+	// segments assigns segments to namespaces. A segment is a number that groups endpoints for
+	// spec.isolation. A pod uses the first entry that selects its namespace. Pods of other
+	// namespaces are in segment 0, which means no segment.
 	// +kubebuilder:validation:MaxItems=256
 	// +listType=atomic
 	// +optional
 	Segments []NamespaceSegments `json:"segments,omitempty"`
 
-	// Isolation restricts which segments may send to which. If it is unset, all
-	// segments may send to each other.
+	// isolation restricts which segments may send to which. If it is unset, all endpoints may
+	// send to each other. With rules or the default deny, endpoints in segment 0 can neither
+	// send nor receive.
 	// +optional
 	Isolation *Isolation `json:"isolation,omitempty"`
 }
 
-// NamespaceSelector is a label selector of Namespaces.
+// NamespaceSelector is a label selector of Namespaces. It has the fields of metav1.LabelSelector, but
+// limits their size, so that the API server accepts the rule below also in a list.
 //
+// +structType=atomic
 // +kubebuilder:validation:XValidation:rule="!has(self.matchExpressions) || self.matchExpressions.all(e, has(e.values) && e.values.size() > 0 ? e.operator == 'In' || e.operator == 'NotIn' : e.operator == 'Exists' || e.operator == 'DoesNotExist')",message="want the operator In or NotIn with values, or Exists or DoesNotExist without"
 type NamespaceSelector struct {
-	metav1.LabelSelector `json:",inline"`
+	// matchLabels are labels that the Namespace must have.
+	// +optional
+	MatchLabels map[string]string `json:"matchLabels,omitempty"`
+	// matchExpressions are requirements that the labels of the Namespace must all meet.
+	// +kubebuilder:validation:MaxItems=64
+	// +listType=atomic
+	// +optional
+	MatchExpressions []metav1.LabelSelectorRequirement `json:"matchExpressions,omitempty"`
 }
 
 // NamespaceSegments lists the segments that the pods of the selected namespaces
 // may use.
 type NamespaceSegments struct {
-	// NamespaceSelector selects the namespaces; {} selects all.
+	// namespaceSelector selects the namespaces; {} selects all.
 	// +required
-	NamespaceSelector metav1.LabelSelector `json:"namespaceSelector"`
-	// IDs are the segments that a pod may choose with picot.dev/segment. A pod that
-	// chooses none is in the first segment of the list.
+	NamespaceSelector NamespaceSelector `json:"namespaceSelector"`
+	// ids are the segments that a pod may choose with the annotation picot.dev/segment. A pod
+	// that chooses none is in the first segment of the list.
 	// +kubebuilder:validation:MinItems=1
 	// +kubebuilder:validation:MaxItems=1024
+	// +kubebuilder:validation:items:Minimum=0
 	// +listType=atomic
 	// +required
 	IDs []Segment `json:"ids"`
@@ -176,14 +195,15 @@ type NamespaceSegments struct {
 // allocates the gateway's addresses, the first address of a prefix, or the
 // broadcast address of an IPv4 prefix.
 type Allocation struct {
-	// Ranges are the blocks to allocate from. Each must be inside one prefix of the
-	// network. If there are none, picot allocates from all prefixes.
+	// ranges are the prefixes to allocate from, such as 10.0.0.128/25. Each must be inside one
+	// of spec.prefixes. An address family without a range gets no addresses. If there are no
+	// ranges at all, picot allocates from all prefixes.
 	// +kubebuilder:validation:MaxItems=16
 	// +listType=set
 	// +optional
 	Ranges []Prefix `json:"ranges,omitempty"`
-	// Exclude lists blocks that are never allocated, such as 10.0.0.0/28 or
-	// 10.0.0.53/32. Use it for the addresses of routers or of another DHCP server.
+	// exclude lists prefixes that are never allocated, such as 10.0.0.0/28 or 10.0.0.53/32.
+	// Use it for the addresses of routers or of another DHCP server.
 	// +kubebuilder:validation:MaxItems=64
 	// +listType=set
 	// +optional
@@ -193,45 +213,48 @@ type Allocation struct {
 // Gateway is the network's gateway: ARP and NDP for its addresses are answered
 // with its MAC on every node.
 type Gateway struct {
-	// Addresses are the gateway's IP addresses. Each must be inside a prefix of the
+	// addresses are the gateway's IP addresses. Each must be inside a prefix of the
 	// network, or IPv6 link-local.
 	// +kubebuilder:validation:MinItems=1
 	// +kubebuilder:validation:MaxItems=8
 	// +listType=set
 	// +required
 	Addresses []IPAddress `json:"addresses"`
-	// MAC is the gateway's Ethernet address, by default 02:70:69:63:6f:74.
+	// mac is the gateway's Ethernet address, by default 02:70:69:63:6f:74.
+	// +kubebuilder:default="02:70:69:63:6f:74"
 	// +optional
 	MAC MACAddress `json:"mac,omitempty"`
 }
 
 // Learning controls how picot learns MACs and addresses from traffic.
 type Learning struct {
-	// Enabled turns learning on for the ports of the network. If it is false, the
-	// network has only static bindings.
+	// enabled turns learning on, and defaults to true. If it is false, the network has only
+	// static bindings.
 	// +kubebuilder:default=true
 	// +optional
 	Enabled *bool `json:"enabled,omitempty"`
-	// Limits restricts learning per port. A limit that is unset defaults to the
-	// agent's setting.
+	// limits restricts how much picot learns from one endpoint. A limit that is unset defaults
+	// to the agent's setting.
 	// +optional
 	Limits *LearningLimits `json:"limits,omitempty"`
 }
 
 // LearningLimits restricts how much picot learns from one port.
 type LearningLimits struct {
-	// MACs is the maximum number of learned MACs per port.
+	// macs is the maximum number of learned MACs per endpoint. It defaults to the agent's
+	// setting learn-macs, normally 256.
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=65535
 	// +optional
 	MACs int32 `json:"macs,omitempty"`
-	// AddressesPerMAC is the maximum number of learned IP addresses per MAC.
+	// addressesPerMAC is the maximum number of learned IP addresses per MAC. It defaults to
+	// the agent's setting learn-addresses, normally 64.
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=65535
 	// +optional
 	AddressesPerMAC int32 `json:"addressesPerMAC,omitempty"`
-	// ObservationsPerSecond is the maximum number of frames per second and per port
-	// that are reported to learning.
+	// observationsPerSecond is the maximum number of frames per second per endpoint from which
+	// picot learns. It defaults to the agent's setting learn-observations, normally 1000.
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=1000000
 	// +optional
@@ -256,10 +279,12 @@ const (
 // default is allow. A rule applies in one direction only, so two-way traffic must
 // be allowed in both directions.
 type Isolation struct {
-	// Default applies to the pairs of segments that no rule covers.
+	// default is allow or deny. It applies to the pairs of segments that no rule covers, also
+	// to traffic within one segment.
 	// +required
 	Default IsolationDefault `json:"default"`
-	// Rules are the exceptions to the default.
+	// rules are the exceptions to the default: they allow traffic if it is deny, and deny
+	// traffic if it is allow. A rule covers one direction.
 	// +kubebuilder:validation:MaxItems=1024
 	// +listType=atomic
 	// +optional
@@ -268,15 +293,17 @@ type Isolation struct {
 
 // IsolationRule matches traffic from any segment in From to any segment in To.
 type IsolationRule struct {
-	// From are the sending segments.
+	// from lists the sending segments, from 1 to 16777214.
 	// +kubebuilder:validation:MinItems=1
 	// +kubebuilder:validation:MaxItems=1024
+	// +kubebuilder:validation:items:Minimum=1
 	// +listType=set
 	// +required
 	From []Segment `json:"from"`
-	// To are the receiving segments.
+	// to lists the receiving segments, from 1 to 16777214.
 	// +kubebuilder:validation:MinItems=1
 	// +kubebuilder:validation:MaxItems=1024
+	// +kubebuilder:validation:items:Minimum=1
 	// +listType=set
 	// +required
 	To []Segment `json:"to"`
@@ -286,9 +313,6 @@ type IsolationRule struct {
 const (
 	// ConditionReady is true when the object is in effect as specified.
 	ConditionReady = "Ready"
-	// ConditionDuplicateID is true on a Network that is ignored because another
-	// Network has its ID.
-	ConditionDuplicateID = "DuplicateID"
 	// ConditionPoolFull is true on a Network that has no free address of a family.
 	ConditionPoolFull = "PoolFull"
 	// ConditionInUse is true while an endpoint has joined the Network. The admission
@@ -308,42 +332,50 @@ const AllowDisruptionAnnotation = Group + "/allow-disruption"
 
 // NetworkStatus is the state of a Network. The elected agent writes it.
 type NetworkStatus struct {
-	// ID is the network's ID: spec.id, or the one that picot allocated. It never
+	// id is the network's ID: spec.id, or the one that picot allocated. It never
 	// changes, and no other network can take it.
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=16777215
 	// +optional
 	ID int32 `json:"id,omitempty"`
 
-	// MTU is the MTU that new pods get: spec.mtu, or else defaultMTU.
+	// mtu is the MTU in bytes that new pods get: spec.mtu, or else status.defaultMTU.
 	// +optional
 	MTU int32 `json:"mtu,omitempty"`
 
-	// DefaultMTU is the MTU that picot chose for a network without spec.mtu. Nodes that
-	// join or change later do not change it. Remove it to let picot choose again.
+	// defaultMTU is the MTU in bytes that picot chose for a network without spec.mtu. Nodes
+	// that join or change later do not change it. Remove it to let picot choose again.
 	// +kubebuilder:validation:Minimum=68
 	// +kubebuilder:validation:Maximum=65535
 	// +optional
 	DefaultMTU int32 `json:"defaultMTU,omitempty"`
 
-	// PrefixesInUse are the prefixes in which an endpoint has an address.
+	// prefixesInUse are the prefixes in which an endpoint has an address. They are protected
+	// against removal.
 	// +kubebuilder:validation:MaxItems=32
+	// +kubebuilder:validation:items:MaxLength=43
 	// +listType=atomic
 	// +optional
 	PrefixesInUse []string `json:"prefixesInUse,omitempty"`
 
-	// External is the state of the external port.
+	// external is the state of the external port. It names the device and the VLAN that this
+	// network owns. No other network can take them.
 	// +optional
 	External *ExternalStatus `json:"external,omitempty"`
 
-	// Conditions can have the types Ready, DuplicateID, InUse, Overlap, MTUTooLarge,
-	// PoolFull and ExternalPort.
+	// conditions describe the network's state. Ready is true if the spec is valid and the
+	// network has an ID of its own. InUse is true while it has endpoints or reservations, and
+	// protects it from deletion. PoolFull is true if an address family has no free address.
+	// ExternalPort is true while a node holds the external port. Two warnings exist only while
+	// they are true: Overlap, if a prefix overlaps the addresses of nodes, pods or Services,
+	// and MTUTooLarge, if a node cannot carry the MTU.
+	// +kubebuilder:validation:MaxItems=16
 	// +listType=map
 	// +listMapKey=type
 	// +optional
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 
-	// Pools count the addresses of each family that the network allocates, IPv4
+	// pools count the addresses of each family that the network allocates, IPv4
 	// first. They are updated at most every ten seconds.
 	// +kubebuilder:validation:MaxItems=2
 	// +listType=atomic
@@ -353,12 +385,16 @@ type NetworkStatus struct {
 
 // PoolStatus is the usage of the addresses of one family.
 type PoolStatus struct {
-	// Family is IPv4 or IPv6.
+	// family is IPv4 or IPv6.
+	// +kubebuilder:validation:Enum=IPv4;IPv6
+	// +required
 	Family string `json:"family"`
-	// Allocated is the number of addresses that have a static Neighbor.
+	// allocated is the number of addresses that endpoints have or that are reserved for them.
+	// +required
 	Allocated int64 `json:"allocated"`
-	// Free is the number of addresses that can still be allocated to endpoints; it
+	// free is the number of addresses that can still be allocated to endpoints; it
 	// includes learned addresses. At most 2^32 addresses of each range are counted.
+	// +required
 	Free int64 `json:"free"`
 }
 

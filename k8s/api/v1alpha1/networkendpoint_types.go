@@ -4,9 +4,10 @@ package v1alpha1
 
 import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-// NetworkEndpoint is the attachment of one pod or VM to one network. A
-// NetworkEndpoint with spec.reservedFor is a reservation instead: it has no node, and
-// stores the MAC and addresses of a workload that keeps them while it has no pod.
+// NetworkEndpoint is the attachment of one pod or VM to one network. picot creates it
+// for each interface of a pod. A NetworkEndpoint with spec.reservedFor is a reservation
+// instead: it has no node and no status, and stores the MAC and addresses of a workload
+// that keeps them while it has no pod.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:resource:path=networkendpoints,scope=Namespaced,shortName=nep,categories=picot
@@ -15,22 +16,22 @@ import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 // +kubebuilder:selectablefield:JSONPath=`.spec.network`
 // +kubebuilder:selectablefield:JSONPath=`.spec.reservation`
 // +kubebuilder:printcolumn:name="Network",type=string,JSONPath=`.spec.network`
-// +kubebuilder:printcolumn:name="Node",type=string,JSONPath=`.spec.nodeName`
+// +kubebuilder:printcolumn:name="Node/Owner",type=string,JSONPath=`.spec['nodeName','reservedFor']`
 // +kubebuilder:printcolumn:name="MAC",type=string,JSONPath=`.spec.mac`
 // +kubebuilder:printcolumn:name="Addresses",type=string,JSONPath=`.spec.addresses`
 // +kubebuilder:printcolumn:name="Ready",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].status`
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
-// +kubebuilder:printcolumn:name="Reserved-For",type=string,JSONPath=`.spec.reservedFor`
-// +kubebuilder:printcolumn:name="Segment",type=integer,JSONPath=`.spec.segment`,priority=1
-// +kubebuilder:printcolumn:name="Interface",type=string,JSONPath=`.spec.interface`,priority=1
-// +kubebuilder:printcolumn:name="Port",type=string,JSONPath=`.status.port`,priority=1
+// +kubebuilder:printcolumn:name="Reason",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].reason`,priority=1
 // +kubebuilder:printcolumn:name="Conflict",type=string,JSONPath=`.status.conditions[?(@.type=="Conflict")].status`,priority=1
+// +kubebuilder:printcolumn:name="Interface",type=string,JSONPath=`.spec.interface`,priority=1
 type NetworkEndpoint struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
 
+	// spec describes the workload and its device.
 	// +required
 	Spec NetworkEndpointSpec `json:"spec"`
+	// status is the state of the endpoint. The agent of its node writes it.
 	// +optional
 	Status NetworkEndpointStatus `json:"status,omitempty"`
 }
@@ -45,12 +46,13 @@ type NetworkEndpoint struct {
 // +kubebuilder:validation:XValidation:rule="has(self.mac) || !has(self.virtualAddresses) || self.virtualAddresses.size() == 0",message="virtualAddresses need a mac to be bound to"
 // +kubebuilder:validation:XValidation:rule="!has(self.addresses) || !has(self.virtualAddresses) || self.virtualAddresses.all(a, !(a in self.addresses))",message="list an address in addresses or in virtualAddresses, not in both"
 type NetworkEndpointSpec struct {
-	// Network is the name of the Network that the endpoint joins.
+	// network is the name of the Network that the endpoint joins. It is immutable.
 	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="network is immutable: make a new endpoint"
 	// +required
 	Network NetworkName `json:"network"`
 
-	// NodeName is the node that has the device. It is required, except in a reservation.
+	// nodeName is the node that has the device. It is immutable, and required except in a
+	// reservation.
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=253
 	// +kubebuilder:validation:Pattern=`^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$`
@@ -58,7 +60,7 @@ type NetworkEndpointSpec struct {
 	// +optional
 	NodeName string `json:"nodeName,omitempty"`
 
-	// ReservedFor makes this object a reservation, and names its owner as Kind/name. picot
+	// reservedFor makes this object a reservation, and names its owner as Kind/name. picot
 	// creates a reservation when a VM first starts, and Kubernetes deletes it with its
 	// owner. Delete it earlier to release the MAC and addresses.
 	// +kubebuilder:validation:MinLength=1
@@ -66,26 +68,29 @@ type NetworkEndpointSpec struct {
 	// +optional
 	ReservedFor string `json:"reservedFor,omitempty"`
 
-	// Reservation names the reservation in this namespace whose MAC and addresses the
+	// reservation names the reservation in this namespace whose MAC and addresses the
 	// endpoint uses. When the endpoint is deleted, they stay reserved.
 	// +kubebuilder:validation:MaxLength=253
 	// +kubebuilder:validation:Pattern=`^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$`
 	// +optional
 	Reservation string `json:"reservation,omitempty"`
 
-	// MAC is the workload's Ethernet address, which becomes a static FDBEntry. If it
-	// is unset, the port has only learned MACs.
+	// mac is the workload's Ethernet address in lower case, such as 02:00:00:00:00:0a. It
+	// becomes a static FDBEntry, and is immutable except in a reservation. If it is unset, the
+	// endpoint has only learned MACs.
+	// +kubebuilder:validation:XValidation:rule="self != '02:70:69:63:6f:74'",message="picot itself uses this MAC: give another one"
 	// +optional
 	MAC MACAddress `json:"mac,omitempty"`
 
-	// Addresses are the workload's IP addresses. Each becomes a static Neighbor.
+	// addresses are the workload's IP addresses, without a prefix length. Each becomes a
+	// static Neighbor. They need spec.mac.
 	// +kubebuilder:validation:MaxItems=64
 	// +kubebuilder:validation:XValidation:rule="self.all(a, !isIP(a) || self.exists_one(b, isIP(b) && ip(a) == ip(b)))",message="list each address once"
 	// +listType=set
 	// +optional
 	Addresses []IPAddress `json:"addresses,omitempty"`
 
-	// VirtualAddresses are IP addresses that the workload shares with other endpoints
+	// virtualAddresses are IP addresses that the workload shares with other endpoints
 	// of its namespace, as keepalived and kube-vip do. Each may send from such an
 	// address. The address resolves to the endpoint that announced it last, by
 	// gratuitous ARP or an unsolicited Neighbor Advertisement.
@@ -94,13 +99,13 @@ type NetworkEndpointSpec struct {
 	// +optional
 	VirtualAddresses []IPAddress `json:"virtualAddresses,omitempty"`
 
-	// Hostname is the host name that picot's DHCP server gives to the workload.
+	// hostname is the host name that picot's DHCP server gives to the workload.
 	// +kubebuilder:validation:MaxLength=63
 	// +kubebuilder:validation:XValidation:rule="self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')",message="write a DNS label: at most 63 of a-z, 0-9 and -"
 	// +optional
 	Hostname string `json:"hostname,omitempty"`
 
-	// Routes are further routes that picot gives to the workload by DHCPv4 and Router
+	// routes are further routes that picot gives to the workload by DHCPv4 and Router
 	// Advertisements. An advertisement cannot name another router, so the workload gets
 	// no IPv6 route whose next hop is not the network's gateway.
 	// +kubebuilder:validation:MaxItems=64
@@ -108,40 +113,44 @@ type NetworkEndpointSpec struct {
 	// +optional
 	Routes []Route `json:"routes,omitempty"`
 
-	// AutoconfigureIPv6 makes picot answer the workload's DHCPv6 requests and send it
-	// Router Advertisements. The CNI plugin sets it for virtual machines. A plain pod
-	// would get a second default route from it. DHCPv4 does not depend on this field.
+	// autoconfigureIPv6 makes picot answer the workload's DHCPv6 requests and send it Router
+	// Advertisements. It defaults to false; the CNI plugin sets it for virtual machines. A
+	// plain pod would get a second default route from it. DHCPv4 does not depend on this
+	// field.
 	// +optional
 	AutoconfigureIPv6 bool `json:"autoconfigureIPv6,omitempty"`
 
-	// Segment is the group that the endpoint belongs to in the network's isolation
-	// rules.
+	// segment is the group that the endpoint belongs to in the Network's spec.isolation, up to
+	// 16777214. It defaults to 0, which means no segment.
+	// +kubebuilder:validation:Minimum=0
 	// +optional
 	Segment Segment `json:"segment,omitempty"`
 
-	// Interface is the host's end of the attachment: a veth, tap or SR-IOV
-	// representor in the agent's network namespace.
+	// interface is the name of the device on the node, not of the one in the pod: a veth, tap
+	// or SR-IOV representor. The endpoint is not ready without it. Setting it needs the verb
+	// setinterface on networkendpoints.
 	// +kubebuilder:validation:MaxLength=15
 	// +kubebuilder:validation:Pattern=`^[!-.0-9;-~]+$`
 	// +kubebuilder:validation:XValidation:rule="self != '.' && self != '..'",message="want the name of a device"
 	// +optional
 	Interface string `json:"interface,omitempty"`
 
-	// MTU is the MTU of the workload's interface, if it is lower than that of the
-	// host's end. picot delivers no longer packet to the workload. The CNI plugin gives
-	// the host's end a high MTU, so that a guest's long packets reach picot and get an
-	// ICMP error.
+	// mtu is the MTU in bytes of the workload's interface, if it is lower than that of
+	// spec.interface. picot delivers no larger packet to the workload. The CNI plugin gives
+	// the node's device a high MTU, so that a guest's long packets reach picot and get an ICMP
+	// error.
 	// +kubebuilder:validation:Minimum=68
 	// +kubebuilder:validation:Maximum=65535
 	// +optional
 	MTU int32 `json:"mtu,omitempty"`
 
-	// PortSecurity restricts the source addresses of the endpoint's frames. It
-	// defaults to the port security of the Network.
+	// portSecurity restricts the source addresses of the endpoint's frames. mac+ip allows only
+	// its MAC and IP addresses, mac allows any IP address, and "off" (with quotes in YAML)
+	// allows everything. It defaults to spec.portSecurity of the Network.
 	// +optional
 	PortSecurity PortSecurity `json:"portSecurity,omitempty"`
 
-	// Roles lists the services that the workload may offer in its network. With port
+	// roles lists the services that the workload may offer in its network. With port
 	// security mac or mac+ip, only a router may send Router Advertisements and
 	// Redirects, and only a dhcpServer may send to DHCP clients.
 	// +kubebuilder:validation:MaxItems=2
@@ -149,26 +158,26 @@ type NetworkEndpointSpec struct {
 	// +optional
 	Roles []Role `json:"roles,omitempty"`
 
-	// Bandwidth replaces the Network's rate limits for this endpoint, in each direction
+	// bandwidth replaces the Network's rate limits for this endpoint, in each direction
 	// that it names. Only a user who may set spec.interface may change it.
 	// +optional
 	Bandwidth *Bandwidth `json:"bandwidth,omitempty"`
 
-	// RequestedBandwidth holds the rate limits that the pod asked for. Each applies only
+	// requestedBandwidth holds the rate limits that the pod asked for. Each applies only
 	// if it is lower than the limit that the endpoint would have without it.
 	// +optional
 	RequestedBandwidth *Bandwidth `json:"requestedBandwidth,omitempty"`
 
-	// GRO lets the workload receive several TCP or UDP segments as one packet that is
+	// gro lets the workload receive several TCP or UDP segments as one packet that is
 	// longer than its MTU. It defaults to true. Set it to false for a workload that
 	// reads raw frames and cannot handle such packets.
 	// +optional
 	GRO *bool `json:"gro,omitempty"`
 
-	// InstanceID identifies one run of a virtual machine, and allows its live migration.
-	// Endpoints of one namespace with the same InstanceID may have the same MAC and
-	// addresses. Frames go to one of them, and move to another when the guest announces
-	// itself there. For a KubeVirt VM, picot sets the UID of the VirtualMachineInstance.
+	// instanceID identifies one run of a virtual machine, and allows its live migration.
+	// Endpoints of one namespace with the same instanceID may have the same MAC and addresses.
+	// Frames go to one of them, and move to another when the guest announces itself there. For
+	// a KubeVirt VM, picot sets the UID of the VirtualMachineInstance.
 	// +kubebuilder:validation:MaxLength=253
 	// +kubebuilder:validation:Pattern=`^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$`
 	// +optional
@@ -209,13 +218,18 @@ const (
 
 // NetworkEndpointStatus is the state of the endpoint on its node.
 type NetworkEndpointStatus struct {
-	// Conditions can have the types Ready, Conflict and Accepted.
+	// conditions describe the endpoint's state. Ready is true if it is connected. Conflict is
+	// true if it did not get its MAC or an address, because another object has it or it is
+	// outside the network. Accepted exists only while it is false: the endpoint then keeps an
+	// earlier state, because its spec is invalid or its namespace is no longer selected.
+	// +kubebuilder:validation:MaxItems=16
 	// +listType=map
 	// +listMapKey=type
 	// +optional
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 
-	// Port is the endpoint's port on its node, as `picot show ports` names it.
+	// port is the device that the agent has attached for the endpoint. It is unset while there
+	// is none.
 	// +kubebuilder:validation:MaxLength=64
 	// +optional
 	Port string `json:"port,omitempty"`

@@ -13,11 +13,11 @@ const (
 //
 // +kubebuilder:validation:XValidation:rule="self.via.all(a, a.contains(':') == self.to.contains(':'))",message="give next hops of the same address family as the destination",fieldPath=".via"
 type NetworkRoute struct {
-	// To is the destination, such as 192.168.0.0/16. 0.0.0.0/0 and ::/0 are the default
+	// to is the destination, such as 192.168.0.0/16. 0.0.0.0/0 and ::/0 are the default
 	// routes.
 	// +required
 	To Prefix `json:"to"`
-	// Via are the next hops: addresses of hosts in the network. The gateway spreads the
+	// via lists the next hops: addresses of hosts in the network. The gateway spreads the
 	// flows over those that are alive.
 	// +kubebuilder:validation:MinItems=1
 	// +kubebuilder:validation:MaxItems=16

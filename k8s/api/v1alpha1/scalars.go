@@ -48,14 +48,13 @@ type Prefix string
 type NetworkName string
 
 // Segment is a number that groups the endpoints of a network for the isolation
-// rules. The default is 0.
+// rules. 0 means no segment.
 //
-// +kubebuilder:validation:Minimum=0
 // +kubebuilder:validation:Maximum=16777214
 type Segment int32
 
-// PortSecurity restricts the source addresses of a port's frames. In YAML
-// write "off" with quotes, else it is read as a boolean.
+// PortSecurity restricts the source addresses of a port's frames. In YAML,
+// write "off" with quotes.
 //
 // +kubebuilder:validation:Enum="off";"mac";"mac+ip"
 type PortSecurity string
@@ -81,10 +80,12 @@ type Rate string
 // Bandwidth limits the traffic of one endpoint. picot counts whole Ethernet frames,
 // and drops those that exceed a limit.
 type Bandwidth struct {
-	// Ingress limits what the workload receives, in bits per second, such as 100M.
+	// ingress limits what the workload receives, in bits per second from 1k to 1P, such as
+	// 100M or 2.5G. picot drops the frames beyond it.
 	// +optional
 	Ingress Rate `json:"ingress,omitempty"`
-	// Egress limits what the workload sends, in bits per second, such as 100M.
+	// egress limits what the workload sends, in bits per second from 1k to 1P, such as 100M or
+	// 2.5G. picot drops the frames beyond it.
 	// +optional
 	Egress Rate `json:"egress,omitempty"`
 }
@@ -106,13 +107,16 @@ const (
 
 // EndpointReference refers to a NetworkEndpoint by name and UID.
 type EndpointReference struct {
-	// Namespace of the NetworkEndpoint.
+	// namespace is the namespace of the NetworkEndpoint. For a host behind an external port it
+	// is picot.external.
 	// +kubebuilder:validation:MaxLength=63
+	// +required
 	Namespace string `json:"namespace"`
-	// Name of the NetworkEndpoint.
+	// name is the name of the NetworkEndpoint.
 	// +kubebuilder:validation:MaxLength=253
+	// +required
 	Name string `json:"name"`
-	// UID is the metadata.uid of the NetworkEndpoint. It tells the endpoint apart from a
+	// uid is the metadata.uid of the NetworkEndpoint. It tells the endpoint apart from a
 	// later one with the same name. Leave it empty when you write a binding by hand.
 	// +kubebuilder:validation:MaxLength=64
 	// +optional

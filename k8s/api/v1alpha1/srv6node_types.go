@@ -5,40 +5,43 @@ package v1alpha1
 import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 // SRv6Node describes how to reach a node in the underlay. It has the same name as
-// the Kubernetes Node.
+// the Kubernetes Node. picot creates it, unless an administrator has written one.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:resource:path=srv6nodes,scope=Cluster,shortName=srn,categories=picot
 // +kubebuilder:subresource:status
 // +kubebuilder:printcolumn:name="Locator",type=string,JSONPath=`.spec.locator`
 // +kubebuilder:printcolumn:name="Addresses",type=string,JSONPath=`.spec.addresses`
+// +kubebuilder:printcolumn:name="Underlay-MTU",type=integer,JSONPath=`.status.underlayMTU`
 // +kubebuilder:printcolumn:name="Accepted",type=string,JSONPath=`.status.conditions[?(@.type=="Accepted")].status`
 // +kubebuilder:printcolumn:name="Alive",type=string,JSONPath=`.status.conditions[?(@.type=="Alive")].status`
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
-// +kubebuilder:printcolumn:name="Next Hop",type=string,JSONPath=`.spec.nextHop`,priority=1
-// +kubebuilder:printcolumn:name="Via",type=string,JSONPath=`.spec.via`,priority=1
-// +kubebuilder:printcolumn:name="MTU",type=integer,JSONPath=`.status.underlayMTU`,priority=1
+// +kubebuilder:printcolumn:name="UDP",type=string,JSONPath=`.status.receives.udp`,priority=1
 type SRv6Node struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
 
+	// spec describes how other nodes reach the node. If picot created the object, change it
+	// with these annotations of the Node: picot.dev/locator, picot.dev/address,
+	// picot.dev/uplink and picot.dev/next-hop.
 	// +required
 	Spec SRv6NodeSpec `json:"spec"`
+	// status is the state of the node.
 	// +optional
 	Status SRv6NodeStatus `json:"status,omitempty"`
 }
 
 // SRv6NodeSpec describes how other nodes reach the node.
 type SRv6NodeSpec struct {
-	// Locator is the node's SRv6 prefix, 32 to 64 bits long. Only picot may use this
-	// prefix, and it must not overlap the locator of another node.
+	// locator is the node's SRv6 prefix: an IPv6 prefix of 32 to 64 bits. Only picot may use
+	// it, and it must not overlap the locator of another node.
 	// +kubebuilder:validation:MaxLength=43
 	// +kubebuilder:validation:XValidation:rule="isCIDR(self) && cidr(self) == cidr(self).masked() && cidr(self).ip().family() == 6 && cidr(self).prefixLength() >= 32 && cidr(self).prefixLength() <= 64",message="want an IPv6 prefix of 32 to 64 bits, host bits zero"
 	// +kubebuilder:validation:XValidation:rule="!isCIDR(self) || cidr(self).ip().isGlobalUnicast()",message="want a prefix that can be routed to one node: not unspecified, link-local or multicast"
 	// +required
 	Locator string `json:"locator"`
 
-	// Addresses lists the node's own addresses in the underlay, with the preferred
+	// addresses lists the node's own addresses in the underlay, with the preferred
 	// address first. Without an address, only native SRv6 can reach the node.
 	// +kubebuilder:validation:MaxItems=8
 	// +kubebuilder:validation:XValidation:rule="self.all(a, !isIP(a) || !ip(a).isLinkLocalUnicast())",message="want addresses that are not link-local; a link-local address belongs in nextHop"
@@ -46,21 +49,21 @@ type SRv6NodeSpec struct {
 	// +optional
 	Addresses []IPAddress `json:"addresses,omitempty"`
 
-	// Uplink overrides the agent's setting --uplink on this node. It is a list of
+	// uplink overrides the agent's setting --uplink on this node. It is a list of
 	// device names, name patterns or CIDRs, separated by commas.
 	// +kubebuilder:validation:MaxLength=253
 	// +optional
 	Uplink string `json:"uplink,omitempty"`
 
-	// NextHop is the underlay address through which the other nodes reach this node.
+	// nextHop is the underlay address through which the other nodes reach this node.
 	// It may be link-local. If it is set, each agent installs the route to the locator.
 	// Nodes on one link do not need it. Between other nodes, native SRv6 needs a route
 	// from a routing daemon or a static route.
 	// +optional
 	NextHop IPAddress `json:"nextHop,omitempty"`
 
-	// Via lists the SIDs that a packet visits, in this order, before it reaches the
-	// node (RFC 8986 section 5.1, H.Encaps.L2).
+	// via lists the SRv6 segment identifiers (IPv6 addresses) that a packet visits, in this
+	// order, before it reaches the node. By default packets go directly.
 	// +kubebuilder:validation:MaxItems=8
 	// +listType=atomic
 	// +optional
@@ -73,24 +76,28 @@ const ConditionAlive = "Alive"
 
 // SRv6NodeStatus is the state of the node.
 type SRv6NodeStatus struct {
-	// Conditions can have the types Alive and Accepted. The elected agent writes them.
+	// conditions describe the node's state. Accepted is false if the spec or an annotation of
+	// the Node is invalid, or if the locator overlaps addresses that are in use. Alive is
+	// false if the node's agent has stopped renewing its Lease. The elected agent writes them.
+	// +kubebuilder:validation:MaxItems=16
 	// +listType=map
 	// +listMapKey=type
 	// +optional
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 
-	// Locator is the locator in use: the last spec.locator that covered no address
+	// locator is the locator in use: the last spec.locator that covered no address
 	// of a node, pod or Service. The elected agent writes it.
 	// +kubebuilder:validation:MaxLength=43
 	// +optional
 	Locator string `json:"locator,omitempty"`
 
-	// UnderlayMTU is the smallest MTU of the node's uplinks in bytes.
+	// underlayMTU is the smallest MTU in bytes of the devices that lead to the other nodes.
+	// The node's agent writes it.
 	// +kubebuilder:validation:Minimum=0
 	// +optional
 	UnderlayMTU int32 `json:"underlayMTU,omitempty"`
 
-	// Receives lists the transports by which the node can receive packets. The
+	// receives lists the transports by which the node can receive packets. The
 	// node's agent writes it.
 	// +optional
 	Receives *Receives `json:"receives,omitempty"`
@@ -98,7 +105,7 @@ type SRv6NodeStatus struct {
 
 // Receives lists the transports by which a node can receive packets.
 type Receives struct {
-	// UDP lists the addresses and ports at which the node receives UDP packets, such
+	// udp lists the addresses and ports at which the node receives UDP packets, such
 	// as 192.0.2.1:4754, with the preferred address first.
 	// +kubebuilder:validation:MaxItems=8
 	// +kubebuilder:validation:items:MaxLength=53
@@ -106,17 +113,17 @@ type Receives struct {
 	// +optional
 	UDP []string `json:"udp,omitempty"`
 
-	// Native is true if the node has an uplink that is suitable for native SRv6.
+	// native is true if the node has an uplink that is suitable for native SRv6.
 	// +optional
 	Native bool `json:"native,omitempty"`
 
-	// LinkLocal is the IPv6 link-local address of the node's uplink. Nodes on the same
+	// linkLocal is the IPv6 link-local address of the node's uplink. Nodes on the same
 	// link use it as the next hop for native SRv6.
 	// +kubebuilder:validation:MaxLength=45
 	// +optional
 	LinkLocal string `json:"linkLocal,omitempty"`
 
-	// RotationStep is the step that the node has reached while the secret of the UDP
+	// rotationStep is the step that the node has reached while the secret of the UDP
 	// transport is rotated. In step 1 the node accepts the new secret, and in step 2
 	// it also sends the new secret. The field is absent at other times.
 	// +kubebuilder:validation:Minimum=0

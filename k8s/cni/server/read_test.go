@@ -54,7 +54,7 @@ const readyAfter = time.Second + 123*time.Microsecond
 // serverOn returns a Server whose Network red admits the Pod, and the link of its requests.
 func serverOn(t *testing.T, api *apisim.Server) (*Server, *apisim.Link) {
 	api.Put(podWithUID("first"), namespaceOfTeam("a"), &v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red"}, Spec: v1alpha1.NetworkSpec{
-		ID: 1, NamespaceSelector: &v1alpha1.NamespaceSelector{LabelSelector: metav1.LabelSelector{MatchLabels: map[string]string{"team": "a"}}}}})
+		ID: 1, NamespaceSelector: &v1alpha1.NamespaceSelector{MatchLabels: map[string]string{"team": "a"}}}})
 	link := api.Link()
 	c, err := client.New(link.Config())
 	testnet.Must(t, err)

@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package v1alpha1
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"sigs.k8s.io/yaml"
+)
+
+// field is the part of an OpenAPI schema that kubectl explain prints.
+type field struct {
+	Description string
+	Properties  map[string]field
+	Items       *field
+}
+
+func TestEveryFieldIsExplainedByItsJSONName(t *testing.T) {
+	files, _ := filepath.Glob("../../../deploy/crd/picot.dev_*.yaml")
+	if len(files) == 0 {
+		t.Fatal("no CRDs found")
+	}
+	for _, file := range files {
+		var crd struct {
+			Spec struct {
+				Names    struct{ Kind string }
+				Versions []struct {
+					Schema struct{ OpenAPIV3Schema field }
+				}
+			}
+		}
+		text, err := os.ReadFile(file)
+		if err == nil {
+			err = yaml.Unmarshal(text, &crd)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		root := crd.Spec.Versions[0].Schema.OpenAPIV3Schema
+		for _, name := range []string{"spec", "status"} {
+			checkExplained(t, crd.Spec.Names.Kind, name, root.Properties[name])
+		}
+	}
+}
+
+// checkExplained checks the description of a field, and those of the fields inside it.
+func checkExplained(t *testing.T, parent, name string, f field) {
+	path := parent + "." + name
+	if !strings.HasPrefix(f.Description, name+" ") || strings.Contains(f.Description, "+kubebuilder") {
+		t.Errorf("%s has the description %q: start its comment with %q, and run make generate", path, f.Description, name)
+	}
+	// Kubernetes describes the fields inside these two.
+	if name == "conditions" || name == "matchExpressions" {
+		return
+	}
+	if f.Items != nil {
+		f = *f.Items
+	}
+	for name, inner := range f.Properties {
+		checkExplained(t, path, name, inner)
+	}
+}
