@@ -46,7 +46,7 @@ func TestNodeLosesOnlyTheAPIServer(t *testing.T) {
 	addressIsKept := func() {
 		t.Helper()
 		allocator := ipam.New(l.api, "node2")
-		_, err = allocator.Allocate(testnet.Within(t, time.Minute), "red", types.NamespacedName{Namespace: "default", Name: "later"}, "", []netip.Addr{c.v4})
+		_, err := allocator.Allocate(testnet.Within(t, time.Minute), "red", types.NamespacedName{Namespace: "default", Name: "later"}, "", []netip.Addr{c.v4})
 		if !errors.Is(err, ipam.ErrTaken) {
 			t.Errorf("asking for the address of an existing endpoint: %v", err)
 		}
