@@ -29,4 +29,5 @@ spec:
         devices:
           interfaces: [{name: lan, binding: {name: managedtap}}]
       networks: [{name: lan, multus: {networkName: machines}}]
-      volumes: [{name: root, persistentVolumeClaim: {claimName: fedora}}] # holds a cloud image
+      # Create this claim with a cloud image. Live migration needs the access mode ReadWriteMany.
+      volumes: [{name: root, persistentVolumeClaim: {claimName: fedora}}]
