@@ -159,8 +159,8 @@ func (n *simNode) apply(k *kube, u update) {
 		return
 	}
 	states, ports := map[model.EndpointKey]reconcile.PortState{}, map[table.PortID]learning.Port{}
-	for key := range n.state.Endpoints {
-		if states[key] = (reconcile.PortState{Device: key.Name, Open: true}); key.Name == n.name {
+	for key, e := range n.state.Endpoints {
+		if states[key] = (reconcile.PortState{Device: e.Interface, Open: true}); key.Name == n.name {
 			ports[hostPort] = learning.Port{ID: hostPort, Endpoint: key, Up: true}
 		}
 	}
