@@ -251,11 +251,11 @@ func (e *Engine) newWorker(id int) (*worker, error) {
 		return nil, fmt.Errorf("worker %d: epoll: %w", id, err)
 	}
 	if w.wakefd, err = unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK); err != nil {
-		return nil, fmt.Errorf("worker %d: eventfd: %w", id, err)
+		return nil, errors.Join(fmt.Errorf("worker %d: eventfd: %w", id, err), unix.Close(w.epfd))
 	}
 	err = unix.EpollCtl(w.epfd, unix.EPOLL_CTL_ADD, w.wakefd, &unix.EpollEvent{Events: unix.EPOLLIN, Fd: wakeEvent})
 	if err != nil {
-		return nil, fmt.Errorf("worker %d: epoll: %w", id, err)
+		return nil, errors.Join(fmt.Errorf("worker %d: epoll: %w", id, err), unix.Close(w.epfd), unix.Close(w.wakefd))
 	}
 	return w, nil
 }
