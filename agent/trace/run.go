@@ -186,7 +186,7 @@ func (x *run) port(w *frameSpec) error {
 		x.note("%s has MTU %d: its workload should send no frame of this length, and a device or bridge may drop it before picot sees it; for a packet that offloads cut, trace one segment", p.Name, p.MTU)
 	}
 	if p.Down {
-		x.fault("%s of %s is down, so it sends no frames: check that the interface in the pod is up", p.Name, found.Endpoint)
+		x.fault("%s of %s is down, so it sends no frames: check that the pod or VM runs, and that its interface is up", p.Name, found.Endpoint)
 	}
 	x.checkPod(p, found.Endpoint, frame, true)
 	x.explainNoLease(p, found.Endpoint)

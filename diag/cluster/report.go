@@ -166,7 +166,7 @@ func (f *facts) addAgent(r *report, a answer, owners map[string]string) {
 	name := func(endpoint string) string { return cmp.Or(owners[endpoint], "NetworkEndpoint "+endpoint) }
 	for _, p := range s.Ports {
 		if !p.Up && p.Error == "" {
-			r.note(a.node, fmt.Sprintf("port %s of %s is down: check that the interface in the pod is up", p.Device, name(p.Endpoint)))
+			r.note(a.node, fmt.Sprintf("port %s of %s is down: check that the pod or VM runs, and that its interface is up", p.Device, name(p.Endpoint)))
 		}
 	}
 	for _, c := range s.LastMinute {

@@ -104,7 +104,7 @@ func (j *journey) result() []string {
 		return all
 	}
 	if len(drops) > 0 {
-		all = slices.Insert(all, 0, "picot would forward this packet, but real frames are dropped:")
+		all = slices.Insert(all, 0, "picot would forward this packet, but it has dropped other frames on this path:")
 	}
 	all = append(all, "picot would deliver it to "+j.receiver+", where picot's part ends")
 	const inside = "addresses, routes and firewall inside that pod"

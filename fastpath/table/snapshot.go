@@ -41,7 +41,7 @@ type prefix struct {
 }
 
 // Contains reports whether ip is in one of the network's prefixes. IPv6 link-local addresses also count if
-// the network's LinkLocal setting is true.
+// the network has an IPv6 prefix (LinkLocal).
 func (v *NetworkView) Contains(ip packet.IP) bool {
 	for i := range v.prefixes {
 		p := &v.prefixes[i]

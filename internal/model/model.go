@@ -58,8 +58,7 @@ type Network struct {
 	// MTU is the size of the largest IP packet that a workload may send: spec.mtu, or the default that the
 	// elected agent chose. If it is 0, as with manifests that set none, only the underlay limits the size.
 	MTU int
-	// LinkLocal is true if fe80::/10 belongs to the network. It is always false on a network without an IPv6
-	// prefix.
+	// LinkLocal is true if fe80::/10 belongs to the network, as it does to every network with an IPv6 prefix.
 	LinkLocal    bool
 	Gateway      Gateway
 	DHCP         DHCP
