@@ -1495,22 +1495,18 @@ spec:
                       static bindings.
                     type: boolean
                   limits:
-                    description: |-
-                      limits restricts how much picot learns from one endpoint. A limit that is unset defaults
-                      to the agent's setting.
+                    description: limits restricts how much picot learns from one endpoint.
                     properties:
                       addressesPerMAC:
-                        description: |-
-                          addressesPerMAC is the maximum number of learned IP addresses per MAC. It defaults to
-                          the agent's setting learn-addresses, normally 64.
+                        description: addressesPerMAC is the maximum number of learned
+                          IP addresses per MAC. It defaults to 64.
                         format: int32
                         maximum: 65535
                         minimum: 1
                         type: integer
                       macs:
-                        description: |-
-                          macs is the maximum number of learned MACs per endpoint. It defaults to the agent's
-                          setting learn-macs, normally 256.
+                        description: macs is the maximum number of learned MACs per
+                          endpoint. It defaults to 256.
                         format: int32
                         maximum: 65535
                         minimum: 1
@@ -1518,7 +1514,7 @@ spec:
                       observationsPerSecond:
                         description: |-
                           observationsPerSecond is the maximum number of frames per second per endpoint from which
-                          picot learns. It defaults to the agent's setting learn-observations, normally 1000.
+                          picot learns. It defaults to 1000.
                         format: int32
                         maximum: 1000000
                         minimum: 1

@@ -127,8 +127,8 @@ type Gateway struct {
 // Has reports whether ip is an address of the gateway.
 func (g *Gateway) Has(ip netip.Addr) bool { return slices.Contains(g.Addresses, ip) }
 
-// Learning holds a network's settings for learning hosts from traffic. A limit of 0 means that the agent's
-// setting applies.
+// Learning holds a network's settings for learning hosts from traffic. A limit of 0 means that the default
+// applies.
 type Learning struct {
 	Enabled         bool
 	MACs            int // maximum number of learned MACs per port

@@ -65,7 +65,7 @@ func (l *Config) Validate(bad func(setting, format string, args ...any)) {
 const outsideSlots, outsideRate = 8192, 2000
 
 // suppression returns the options with which a worker filters repeated observations on a port. rate is the
-// network's limit of observations per second, or 0 to use the agent's limit.
+// network's limit of observations per second, or 0 to use the default.
 func (l *Config) suppression(rate int) observe.SuppressorOptions {
 	o := observe.DefaultSuppressorOptions()
 	o.ReReport, o.ShortSlot = l.ReReport.Nanoseconds(), l.ShortSlot.Nanoseconds()

@@ -233,28 +233,25 @@ type Learning struct {
 	// +kubebuilder:default=true
 	// +optional
 	Enabled *bool `json:"enabled,omitempty"`
-	// limits restricts how much picot learns from one endpoint. A limit that is unset defaults
-	// to the agent's setting.
+	// limits restricts how much picot learns from one endpoint.
 	// +optional
 	Limits *LearningLimits `json:"limits,omitempty"`
 }
 
 // LearningLimits restricts how much picot learns from one port.
 type LearningLimits struct {
-	// macs is the maximum number of learned MACs per endpoint. It defaults to the agent's
-	// setting learn-macs, normally 256.
+	// macs is the maximum number of learned MACs per endpoint. It defaults to 256.
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=65535
 	// +optional
 	MACs int32 `json:"macs,omitempty"`
-	// addressesPerMAC is the maximum number of learned IP addresses per MAC. It defaults to
-	// the agent's setting learn-addresses, normally 64.
+	// addressesPerMAC is the maximum number of learned IP addresses per MAC. It defaults to 64.
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=65535
 	// +optional
 	AddressesPerMAC int32 `json:"addressesPerMAC,omitempty"`
 	// observationsPerSecond is the maximum number of frames per second per endpoint from which
-	// picot learns. It defaults to the agent's setting learn-observations, normally 1000.
+	// picot learns. It defaults to 1000.
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=1000000
 	// +optional
