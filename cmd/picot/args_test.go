@@ -24,6 +24,7 @@ func TestWrongArguments(t *testing.T) {
 		{"agent --icmp-error-rate 0 --log-level x", "--icmp-error-rate: 0: must be positive"},
 		{"agent --lease-interval 0s --log-level x", "--lease-interval: 0s: give at least"},
 		{"agent --learn-short 0s --log-level x", "--learn-short: 0s: must be positive"},
+		{"agent --learn-report 500ms --log-level x", "--learn-short: 1s: give at most --learn-report, which is 500ms"},
 		{"agent --learn-refresh-budget NaN --log-level x", "--learn-refresh-budget NaN: must be positive"},
 		{"agent --mark 0 --log-level x", "--mark: 0: must be positive"},
 		{"agent --sid-function 0 --log-level x", "--sid-function: 0: must be positive"},

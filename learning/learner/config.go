@@ -55,8 +55,8 @@ func (l *Config) Validate(bad func(setting, format string, args ...any)) {
 	}
 	if l.ShortSlot <= 0 {
 		bad("--learn-short", "%v: must be positive", l.ShortSlot)
-	} else if _, err := observe.NewSuppressor(l.suppression(0)); err != nil {
-		bad("--learn-short, --learn-report", "%v", err)
+	} else if l.ShortSlot > l.ReReport {
+		bad("--learn-short", "%v: give at most --learn-report, which is %v", l.ShortSlot, l.ReReport)
 	}
 }
 
