@@ -133,7 +133,8 @@ func (c *campaign) faults(p *witness) []fault {
 			_ = os.RemoveAll(filepath.Join(c.BPFFS(), n.Name, p.Device)) // the agent restores them meanwhile
 			return func() {}
 		}},
-		{"port driver changed", "API server", inNetwork(p.network).uncounted(2), func() func() {
+		// The agents reopen their ports one by one. So a flow pauses at each of its two ports, on the way there and back.
+		{"port driver changed", "API server", inNetwork(p.network).uncounted(4), func() func() {
 			c.writeNetwork(p.network, !c.hasOffloads(p.network))
 			return c.afterwards(func() { // without the wait, a slow agent could change the driver in the next quiet phase
 				c.wantDriver(p.network, !c.hasOffloads(p.network))
