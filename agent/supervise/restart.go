@@ -104,7 +104,9 @@ func restartCrashed(ctx context.Context, log *slog.Logger, run func(context.Cont
 			return err
 		}
 		pause := time.Duration(crashes-1) * time.Second
-		log.Error("the agent failed and is started again", "error", err, "crashes", crashes, "after", pause)
+		if !errors.Is(err, ErrPrinted) {
+			log.Error("the agent failed and is started again", "error", err, "crashes", crashes, "after", pause)
+		}
 		if !retry.Sleep(ctx, pause) {
 			return err
 		}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -46,6 +47,19 @@ func TestCrashedAgentIsStartedAgain(t *testing.T) {
 					t.Errorf("%d agents in %v, none for %v, then %v; want %d, none for %v, failure %v", runs, up, down, err, c.runs, c.down, c.fails)
 				}
 			})
+		})
+	}
+}
+
+// "kubectl picot status" shows the last line of the log as the cause, also between two starts.
+func TestAgentsOwnErrorStaysTheLastLine(t *testing.T) {
+	for failure, lines := range map[error]int{ErrPrinted: 0, errors.New("signal: killed"): maxCrashes} {
+		synctest.Test(t, func(t *testing.T) {
+			var log strings.Builder
+			err := restartCrashed(t.Context(), slog.New(slog.NewTextHandler(&log, nil)), func(context.Context) error { return failure })
+			if !errors.Is(err, failure) || strings.Count(log.String(), "\n") != lines {
+				t.Errorf("%v: returned %v, want %d lines in the log:\n%s", failure, err, lines, &log)
+			}
 		})
 	}
 }
