@@ -4,6 +4,7 @@ package trace
 
 import (
 	"encoding/binary"
+	"encoding/hex"
 	"fmt"
 	"strings"
 
@@ -76,6 +77,18 @@ func innerOf(b []byte, l *packet.Layout) ([]byte, bool) {
 		return nil, false
 	}
 	return b[l.L4:l.End()], true
+}
+
+// InnerHex returns the frame that the other node takes out of the SRv6 packet, or "" if o has no such packet.
+// It differs from the traced frame if the gateway has routed that.
+func (o *Out) InnerHex() string {
+	b, err := hex.DecodeString(o.Frame.Hex)
+	var l packet.Layout
+	if err != nil || !packet.Parse(b, &l) {
+		return ""
+	}
+	inner, _ := innerOf(b, &l)
+	return hex.EncodeToString(inner)
 }
 
 func describeUpper(b []byte, l *packet.Layout) string {

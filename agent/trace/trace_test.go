@@ -154,6 +154,28 @@ func TestMadeFramesAreWellFormed(t *testing.T) {
 	}
 }
 
+// The next node is asked about the frame that it gets, which the gateway may have addressed to a next hop.
+func TestInnerFrameIsTheOneThatIsSent(t *testing.T) {
+	n, routed := testNode(t), 0
+	for _, c := range cases() {
+		if c.verdict != "remote" {
+			continue
+		}
+		r, err := Run(n, c.request)
+		testnet.Must(t, err)
+		inner := r.Out.InnerHex()
+		if mac := strings.ReplaceAll(r.FDB.MAC, ":", ""); !strings.HasPrefix(inner, mac) || len(inner) != len(r.Frame.Hex) {
+			t.Errorf("%s: %s, want %d bytes to %s", c.name, inner, r.Frame.Length, mac)
+		}
+		if inner != r.Frame.Hex {
+			routed++
+		}
+	}
+	if routed == 0 {
+		t.Error("the gateway changed no frame")
+	}
+}
+
 func TestSizeIsTheIPPackets(t *testing.T) {
 	n := testNode(t)
 	for _, dst := range []string{"10.0.0.11", "fd00:10::b"} {

@@ -90,7 +90,8 @@ func (c *cluster) path(ctx context.Context, pod, target, network string) (from v
 			}
 		}
 	}
-	return from, "", fmt.Errorf("pods %s and %s have no network in common in which %s has an address", pod, target, target)
+	return from, "", fmt.Errorf("pods %s and %s have no network in common in which %s has an address: "+
+		"if a router joins their networks, give the address instead of the pod's name (kubectl get nep)", pod, target, target)
 }
 
 // endpointsOf returns the endpoints of a pod, given as NAME or NAMESPACE/NAME.
@@ -161,7 +162,7 @@ func (c *cluster) follow(ctx context.Context, from v1alpha1.NetworkEndpoint, to 
 		}
 	}
 	there, err := c.traceOn(ctx, r.Out.Node, "--in", uplink, "--from-node", from.Spec.NodeName, "--network", string(from.Spec.Network),
-		"--segment", fmt.Sprint(r.In.Segment), "--frame", r.Frame.Hex)
+		"--segment", fmt.Sprint(r.In.Segment), "--frame", r.Out.InnerHex())
 	if err != nil {
 		return results, err
 	}

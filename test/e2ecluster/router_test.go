@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -48,6 +49,7 @@ func TestRouter(t *testing.T) {
 		for _, m := range []member{first, twin, second} {
 			s.checkWayOut(t, m)
 		}
+		s.checkTraces(t, first)
 		s.checkEqualAddresses(t, first, twin)
 		s.checkFailover(t, first, second)
 	})
@@ -316,6 +318,22 @@ func echo(conn net.Conn) (source string, err error) {
 func hostOf(text string) string {
 	host, _, _ := net.SplitHostPort(text)
 	return host
+}
+
+// checkTraces traces packets to outside addresses until each of the two routers has been the next hop. One of them
+// is on another node than the pod.
+func (s *site) checkTraces(t *testing.T, m member) {
+	t.Helper()
+	delivered := regexp.MustCompile(`picot would deliver it to pod picot-routers/(\S+)`)
+	routers := map[string]bool{}
+	for host := 1; len(routers) < 2; host++ {
+		out := s.try(fmt.Sprintf("kubectl picot trace %s 198.51.100.%d", m.name, host))
+		router := delivered.FindStringSubmatch(out)
+		if router == nil || host > 32 {
+			t.Fatalf("trace %d, after those to the routers %v:\n%s", host, routers, out)
+		}
+		routers[router[1]] = true
+	}
 }
 
 // checkEqualAddresses checks that pods of different networks can have connections with the same addresses and ports at
