@@ -72,6 +72,13 @@ func newCampaign(t *testing.T) *campaign {
 	c.wantObjects()
 	c.wantTraffic()
 	for _, n := range c.members() {
+		// Native SRv6 may work before the agent has the Secret, and with it the UDP transport's nftables table.
+		c.eventually(20*time.Second, "the UDP transport of "+n.Name, func() error {
+			if !strings.Contains(c.sh(n, "nft list tables"), "picot-udp") {
+				return errors.New("its nftables table is missing")
+			}
+			return nil
+		})
 		c.kernel[n] = c.kernelOf(n)
 	}
 	return c
