@@ -140,8 +140,12 @@ func fieldValue(name, v string) string {
 	return v
 }
 
-// ctState sorts conntrack flags as the switch does: "+trk+est" becomes "+est+trk".
+// ctState sorts conntrack flags as the switch does: "+trk+est" becomes "+est+trk". A value in another form,
+// such as a number, stays as it is.
 func ctState(v string) string {
+	if !strings.HasPrefix(v, "+") && !strings.HasPrefix(v, "-") {
+		return v
+	}
 	var flags []string
 	start := 0
 	for i := 1; i <= len(v); i++ {
@@ -150,7 +154,7 @@ func ctState(v string) string {
 			start = i
 		}
 	}
-	slices.SortFunc(flags, func(a, b string) int { return strings.Compare(a[1:], b[1:]) })
+	slices.SortStableFunc(flags, func(a, b string) int { return strings.Compare(a[1:], b[1:]) })
 	return strings.Join(flags, "")
 }
 
