@@ -51,6 +51,7 @@ func TestBondFailsOverDuringAStream(t *testing.T) {
 			s.flows()
 			lost, pause := s.losses()
 			t.Logf("the stream paused for %v and lost %d requests", pause, lost)
+			s.stop() // the counters add up only on an idle node
 			p.carriesTCP()
 			p.bothUse(model.UDP, device)
 			p.account()

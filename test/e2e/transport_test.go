@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -99,12 +100,15 @@ func (p *pair) forwardRule(rule string) (remove func()) {
 type stream struct {
 	t   *testing.T
 	out lockedBuffer
+	// stop ends the stream before the test ends.
+	stop context.CancelFunc
 }
 
 func (p *pair) startStream() *stream {
 	p.t.Helper()
-	s := &stream{t: p.t}
-	cmd := p.a.Command(p.t.Context(), "ping", "-n", "-D", "-i", "0.01", p.b.IP4().String())
+	ctx, stop := context.WithCancel(p.t.Context())
+	s := &stream{t: p.t, stop: stop}
+	cmd := p.a.Command(ctx, "ping", "-n", "-D", "-i", "0.01", p.b.IP4().String())
 	cmd.Stdout = &s.out
 	p.must(cmd.Start())
 	p.t.Cleanup(func() { _ = cmd.Wait() })
