@@ -96,11 +96,10 @@ func (p *pair) forwardRule(rule string) (remove func()) {
 	return func() { p.on(p.Underlay(), "nft delete table inet test") }
 }
 
-// stream is a ping from pod a to pod b that sends 100 requests per second until the test ends.
+// stream is a ping from pod a to pod b that sends 100 requests per second, until stop is called or the test ends.
 type stream struct {
-	t   *testing.T
-	out lockedBuffer
-	// stop ends the stream before the test ends.
+	t    *testing.T
+	out  lockedBuffer
 	stop context.CancelFunc
 }
 
