@@ -57,6 +57,8 @@ func (l *Config) Validate(bad func(setting, format string, args ...any)) {
 		bad("--learn-short", "%v: must be positive", l.ShortSlot)
 	} else if l.ShortSlot > l.ReReport {
 		bad("--learn-short", "%v: give at most --learn-report, which is %v", l.ShortSlot, l.ReReport)
+	} else if _, err := observe.NewSuppressor(l.suppression(0)); err != nil {
+		bad("--learn-*", "%v", err)
 	}
 }
 
