@@ -133,7 +133,7 @@ func (c *campaign) faults(p *witness) []fault {
 			_ = os.RemoveAll(filepath.Join(c.BPFFS(), n.Name, p.Device)) // the agent restores them meanwhile
 			return func() {}
 		}},
-		// The agents reopen their ports one by one. So a flow pauses at each of its two ports, on the way there and back.
+		// The agents reopen their ports one by one. So each of the two changes interrupts a flow at both of its ports.
 		{"port driver changed", "API server", inNetwork(p.network).uncounted(4), func() func() {
 			c.writeNetwork(p.network, !c.hasOffloads(p.network))
 			return c.afterwards(func() { // without the wait, a slow agent could change the driver in the next quiet phase
