@@ -29,7 +29,11 @@ var (
 )
 
 // Ref identifies an API object by kind, namespace and name.
-type Ref struct{ Kind, Namespace, Name string }
+type Ref struct {
+	Kind      string `json:"kind"`
+	Namespace string `json:"namespace,omitempty"`
+	Name      string `json:"name"`
+}
 
 // String returns "Kind name" or "Kind namespace/name".
 func (r Ref) String() string {

@@ -4,7 +4,11 @@
 // and other tools read. Fields may be added, but never changed or removed.
 package status
 
-import "slices"
+import (
+	"slices"
+
+	"picot.dev/picot/internal/finding"
+)
 
 // Status is what "picot show" and the health endpoints print. Its JSON form is
 // stable: fields are only added.
@@ -12,6 +16,8 @@ type Status struct {
 	Node    string `json:"node"`
 	Locator string `json:"locator,omitempty"`
 	Ready   bool   `json:"ready"`
+	// Findings lists the node's faults and notes, the most severe first.
+	Findings finding.List `json:"findings,omitempty"`
 	// Waiting lists the reasons why the agent is not ready. Reasons that concern the OVN gateway begin with
 	// "gateway: ".
 	Waiting  []string `json:"waiting,omitempty"`

@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package finding defines how picot reports a fault to its operator.
+//
+// The package that owns a rule makes the rule's [Finding], and reports it for as long as the fault lasts.
+// Readiness, status, doctor, Events, alerts and the status page only filter and print findings. They decide
+// by code, object and severity, and never by the text.
+//
+// The files codes_*.go list the codes by their owner. Findings are plain values, which any goroutine may use.
+package finding
+
+import (
+	"cmp"
+	"slices"
+
+	"picot.dev/picot/internal/model"
+)
+
+// Code names the rule that a finding is about, such as "UplinkDown". It is also the reason of the finding's
+// Event and the label of its metric, so scripts may rely on it.
+type Code string
+
+// Severity says how much a finding matters.
+type Severity string
+
+const (
+	// Note is a fact that the operator should know. Nothing is broken.
+	Note Severity = "note"
+	// Problem means that something does not work. The program that reports it stays ready.
+	Problem Severity = "problem"
+	// Unready means that the program that reports it cannot do its job, and fails its readiness probe.
+	Unready Severity = "unready"
+)
+
+// AtLeast reports whether s is as severe as other, or more severe.
+func (s Severity) AtLeast(other Severity) bool { return s.rank() >= other.rank() }
+
+func (s Severity) rank() int { return slices.Index([]Severity{Note, Problem, Unready}, s) }
+
+// Finding describes one fault of one object. Code and Object together identify it.
+type Finding struct {
+	Code Code `json:"code"`
+	// Object is the API object, node or device that has the fault.
+	Object   model.Ref `json:"object"`
+	Severity Severity  `json:"severity"`
+	// Cause says what is wrong. It is printed after the object's name, and does not repeat that name.
+	Cause string `json:"cause"`
+	// Remedy is an instruction that clears the finding.
+	Remedy string `json:"remedy,omitempty"`
+}
+
+// Node returns the object of a finding about a whole node, or about the path to that node.
+func Node(name string) model.Ref { return model.Ref{Kind: "Node", Name: name} }
+
+// Device returns the object of a finding about a network device of the node that reports it.
+func Device(name string) model.Ref { return model.Ref{Kind: "Device", Name: name} }
+
+// String returns the finding as one line: "Kind name: cause: remedy".
+func (f Finding) String() string {
+	line := f.Object.String() + ": " + f.Cause
+	if f.Remedy != "" {
+		line += ": " + f.Remedy
+	}
+	return line
+}
+
+// Error returns the same line as String. A function can thus return a finding as its error, and a caller can
+// recover it with errors.As.
+func (f Finding) Error() string { return f.String() }
+
+// List is a set of findings. Its methods never change it.
+type List []Finding
+
+// AtLeast returns the findings that have the given severity or a higher one.
+func (l List) AtLeast(s Severity) List {
+	return l.filter(func(f Finding) bool { return f.Severity.AtLeast(s) })
+}
+
+// WithCode returns the findings that have one of the codes.
+func (l List) WithCode(codes ...Code) List {
+	return l.filter(func(f Finding) bool { return slices.Contains(codes, f.Code) })
+}
+
+// About returns the findings about the object.
+func (l List) About(object model.Ref) List {
+	return l.filter(func(f Finding) bool { return f.Object == object })
+}
+
+func (l List) filter(keep func(Finding) bool) (kept List) {
+	for _, f := range l {
+		if keep(f) {
+			kept = append(kept, f)
+		}
+	}
+	return kept
+}
+
+// Ready reports whether no finding has the severity Unready.
+func (l List) Ready() bool { return len(l.AtLeast(Unready)) == 0 }
+
+// Sorted returns the findings in the order in which to print them: the most severe first, then by object.
+// Equal findings appear once.
+func (l List) Sorted() List {
+	return slices.Compact(slices.SortedFunc(slices.Values(l), func(a, b Finding) int {
+		return cmp.Or(
+			cmp.Compare(b.Severity.rank(), a.Severity.rank()),
+			cmp.Compare(a.Object.String(), b.Object.String()),
+			cmp.Compare(a.Code, b.Code),
+			cmp.Compare(a.Cause, b.Cause),
+		)
+	}))
+}
+
+// Strings returns one line for each finding.
+func (l List) Strings() (lines []string) {
+	for _, f := range l {
+		lines = append(lines, f.String())
+	}
+	return lines
+}
