@@ -1,0 +1,88 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package tables
+
+import (
+	"net/netip"
+	"slices"
+
+	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/packet"
+)
+
+// Path is the way by which packets reach another node.
+type Path struct {
+	NextHops []table.NextHop // the next hops of the transport in use
+	PathMTU  int             // the MTU that a router reported for native next hops, or 0
+	UDP      netip.AddrPort  // the other node's address for the UDP transport
+}
+
+// Liveness holds the results of probing another node. The zero value means that nothing is known.
+type Liveness struct {
+	// Forwarding is true if the node answers probes although its Lease is stale.
+	Forwarding bool
+	// Unreachable is true while the node answers no probes.
+	Unreachable bool
+}
+
+// SetUplinks sets the device name of each uplink and the destination MAC that it accepts, by uplink number.
+func (t *Tables) SetUplinks(names []string, macs []packet.MAC) {
+	t.uplinks = names
+	t.dirty = t.builder.SetUplinks(macs) || t.dirty
+}
+
+// Uplinks returns the device name of each uplink, by uplink number.
+func (t *Tables) Uplinks() []string { return slices.Clone(t.uplinks) }
+
+// IsUplink reports whether the named device is an uplink.
+func (t *Tables) IsUplink(device string) bool { return slices.Contains(t.uplinks, device) }
+
+// SetPath records a new path to a node and programs it.
+func (t *Tables) SetPath(name string, p Path) {
+	t.paths[name] = p
+	t.setNode(name)
+}
+
+// DeletePath forgets the path to a node.
+func (t *Tables) DeletePath(name string) {
+	delete(t.paths, name)
+	t.setNode(name)
+}
+
+// Path returns the path to a node, or the zero value. The caller must not change its next hops.
+func (t *Tables) Path(name string) Path { return t.paths[name] }
+
+// SetLiveness records the results of probing a node, and programs them if they have changed.
+func (t *Tables) SetLiveness(name string, l Liveness) {
+	if _, known := t.state.Nodes[name]; known && l != t.liveness[name] {
+		t.liveness[name] = l
+		t.setNode(name)
+	}
+}
+
+// Alive reports whether the data path should answer ARP and ND requests for the addresses of a node.
+func (t *Tables) Alive(name string) bool {
+	return !t.state.Nodes[name].Dead || name == t.config.NodeName || t.liveness[name].Forwarding
+}
+
+// setNode programs a node from its SRv6Node, its path and its liveness.
+func (t *Tables) setNode(name string) {
+	n, ok := t.state.Nodes[name]
+	if !ok {
+		return
+	}
+	l, err := srv6.LocatorFrom(n.Locator)
+	if err != nil {
+		t.setFailure(nodeRef(name), err)
+		return
+	}
+	if name == t.config.NodeName {
+		t.builder.SetSelf(l, t.config.Function, t.config.HashKey)
+	}
+	p := t.paths[name]
+	t.setFailure(nodeRef(name), t.builder.SetNode(table.Node{
+		Name: name, Locator: l, NextHops: p.NextHops, PathMTU: p.PathMTU, UDP: p.UDP,
+		Alive: t.Alive(name), Unreachable: t.liveness[name].Unreachable,
+	}))
+}
