@@ -20,11 +20,11 @@ import (
 	"picot.dev/picot/k8s/bindings"
 	"picot.dev/picot/k8s/client"
 	cniserver "picot.dev/picot/k8s/cni/server"
+	"picot.dev/picot/k8s/controller"
 	"picot.dev/picot/k8s/events"
 	"picot.dev/picot/k8s/external"
 	"picot.dev/picot/k8s/ipam"
-	"picot.dev/picot/k8s/leader"
-	"picot.dev/picot/k8s/leader/lease"
+	"picot.dev/picot/k8s/lease"
 	"picot.dev/picot/k8s/resolve"
 	"picot.dev/picot/k8s/source"
 	"picot.dev/picot/k8s/writer"
@@ -48,10 +48,7 @@ type kube struct {
 	api     *client.Client
 	elector *lease.Elector
 	node    *lease.Node
-	// peers is the number of nodes that have an SRv6Node. The leader election uses it as the size of the
-	// cluster.
-	peers   atomic.Int64
-	leading leader.NodeOptions
+	leading controller.NodeOptions
 	down    sync.Map // names of the nodes that neither renew their Lease nor answer probes
 	// usage holds how full each IP address pool is. It is set only while this agent is the elected one.
 	usage    atomic.Pointer[[]ipam.Usage]
@@ -92,7 +89,7 @@ func connect(config *rest.Config, c *Config, took metrics.Timings, wall func() t
 	k := &kube{api: api, portStates: newPortStates(), underlay: &underlay{node: c.NodeName}, writes: newWrites(), log: c.Log, mayWrite: make(chan bool, 1)}
 	if k.elector, err = lease.New(lease.Options{
 		Config: config, Namespace: systemNamespace, Name: electionLease, Identity: c.NodeName, Times: c.Leases.election(),
-		Peers: func() int { return int(k.peers.Load()) }, Log: c.Log,
+		Log: c.Log,
 	}); err != nil {
 		return nil, err
 	}
@@ -102,12 +99,12 @@ func connect(config *rest.Config, c *Config, took metrics.Timings, wall func() t
 	}); err != nil {
 		return nil, err
 	}
-	locators, err := leader.ParseLocators(c.locatorPool())
+	locators, err := controller.ParseLocators(c.locatorPool())
 	if err != nil {
 		return nil, fmt.Errorf("--locator-pool: %w", err)
 	}
 	locators.Covers = (&ownAddresses{config: c}).covers
-	k.leading = leader.NodeOptions{Namespace: NodesNamespace, Self: c.NodeName, Times: c.Leases.times(), Locators: locators, Transport: c.Transport}
+	k.leading = controller.NodeOptions{Namespace: NodesNamespace, Self: c.NodeName, Times: c.Leases.times(), Locators: locators, Transport: c.Transport}
 	k.leading.MayForward = k.mayForward
 	k.events = events.New(api, c.NodeName, c.Log)
 	if err := k.connectBindings(c, took, wall); err != nil {
@@ -167,7 +164,6 @@ func (k *kube) run(ctx context.Context, send func(update)) {
 	group.Go(func() { k.ports.Run(ctx) })
 	opened := false
 	relists := uint64(0)
-	nodes := map[string]bool{}
 	// The map "here" holds the network of each endpoint on this node. It is needed only at startup, to tell
 	// when the bindings of all these networks have been listed.
 	here := map[model.EndpointKey]string{}
@@ -178,12 +174,6 @@ func (k *kube) run(ctx context.Context, send func(update)) {
 		case <-k.source.Changes():
 		}
 		delta, gates := k.source.Take()
-		for name, n := range delta.Nodes {
-			if delete(nodes, name); n != nil {
-				nodes[name] = true
-			}
-		}
-		k.peers.Store(int64(len(nodes)))
 		opening := false
 		if !opened {
 			opening = allListed(here, &delta, &gates)
@@ -279,8 +269,8 @@ func (k *kube) writeAll(ctx context.Context) {
 	group.Go(func() { k.writer.Run(ctx, k.static, k.underlay, k.learned) })
 	group.Go(func() {
 		k.elector.Run(ctx, func(term context.Context) {
-			secret := &leader.SecretOptions{Source: k.source, MayForward: k.mayForward}
-			if err := leader.Run(term, leader.Options{Client: k.api, Nodes: &k.leading, Secret: secret, Usage: k.setUsage, Warn: k.warn, Log: k.log}); err != nil {
+			secret := &controller.SecretOptions{Source: k.source, MayForward: k.mayForward}
+			if err := controller.Run(term, controller.Options{Client: k.api, Nodes: &k.leading, Secret: secret, Usage: k.setUsage, Warn: k.warn, Log: k.log}); err != nil {
 				k.log.Error("elected as leader, but cannot act", "error", err)
 			}
 		})

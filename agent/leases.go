@@ -5,8 +5,8 @@ package agent
 import (
 	"time"
 
-	"picot.dev/picot/k8s/leader/lease"
-	"picot.dev/picot/k8s/leader/reclaim"
+	"picot.dev/picot/k8s/controller/reclaim"
+	"picot.dev/picot/k8s/lease"
 )
 
 // Leases holds the timing of the nodes' Leases and of the leader election.

@@ -28,7 +28,7 @@ import (
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apisim"
-	"picot.dev/picot/k8s/leader/lease"
+	"picot.dev/picot/k8s/lease"
 	"picot.dev/picot/k8s/resolve"
 	"picot.dev/picot/learning"
 )

@@ -16,7 +16,7 @@ import (
 	"picot.dev/picot/agent/upgrade"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/internal/model"
-	"picot.dev/picot/k8s/leader"
+	"picot.dev/picot/k8s/controller"
 )
 
 // ErrConfig is wrapped by every error about an invalid setting.
@@ -72,7 +72,7 @@ func (c *Config) ValidateValues() error {
 	if !slices.Contains([]upgrade.Mode{upgrade.Auto, upgrade.Always, upgrade.Never}, c.Takeover) {
 		errs.add("--takeover", "%q: give auto, always or never", c.Takeover)
 	}
-	if _, err := leader.ParseLocators(c.locatorPool()); err != nil {
+	if _, err := controller.ParseLocators(c.locatorPool()); err != nil {
 		errs.add("--locator-pool", "%v", err)
 	} else if c.locatorPool() != "" && c.fromManifests() {
 		errs.add("--locator-pool", "needs the API server: with --manifests write the SRv6Nodes into the directory")

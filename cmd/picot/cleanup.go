@@ -13,7 +13,7 @@ import (
 	"picot.dev/picot/agent"
 	"picot.dev/picot/agent/settings"
 	"picot.dev/picot/k8s/client"
-	"picot.dev/picot/k8s/leader"
+	"picot.dev/picot/k8s/controller"
 )
 
 func cleanupCommand() *cobra.Command {
@@ -74,7 +74,7 @@ func cleanCluster(cmd *cobra.Command, c *agent.Config, cluster, dryRun bool, rep
 		return err
 	}
 	stays := false
-	err = leader.Uninstall(cmd.Context(), config, agent.NodesNamespace, dryRun, report, func(what string) {
+	err = controller.Uninstall(cmd.Context(), config, agent.NodesNamespace, dryRun, report, func(what string) {
 		stays = true
 		fmt.Fprintln(cmd.OutOrStdout(), "left", what)
 	})

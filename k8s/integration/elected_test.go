@@ -18,9 +18,9 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apitest"
 	"picot.dev/picot/k8s/client"
-	"picot.dev/picot/k8s/leader"
-	"picot.dev/picot/k8s/leader/lease"
-	"picot.dev/picot/k8s/leader/reclaim"
+	"picot.dev/picot/k8s/controller"
+	"picot.dev/picot/k8s/controller/reclaim"
+	"picot.dev/picot/k8s/lease"
 	"picot.dev/picot/k8s/source"
 )
 
@@ -53,8 +53,8 @@ func stand(t *testing.T, s *apitest.Server, node string, leaders *atomic.Int32, 
 				t.Error("two agents are elected")
 			}
 			names.Store(node, true)
-			_ = leader.Run(term, leader.Options{Client: cl, Rate: 1000, Secret: &leader.SecretOptions{Source: watch, MayForward: func(string) bool { return false }},
-				Nodes: &leader.NodeOptions{Namespace: "picot-nodes", Self: node, Times: optiontest.Override(reclaim.DefaultOptions(), reclaim.Options{Stale: stale})}})
+			_ = controller.Run(term, controller.Options{Client: cl, Rate: 1000, Secret: &controller.SecretOptions{Source: watch, MayForward: func(string) bool { return false }},
+				Nodes: &controller.NodeOptions{Namespace: "picot-nodes", Self: node, Times: optiontest.Override(reclaim.DefaultOptions(), reclaim.Options{Stale: stale})}})
 			names.Delete(node)
 			leaders.Add(-1)
 		})

@@ -20,8 +20,8 @@ import (
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/controller"
 	"picot.dev/picot/k8s/ipam"
-	"picot.dev/picot/k8s/leader"
 )
 
 var allocations = flag.Int("allocations", testnet.Size(120, 1000), "number of addresses of TestManyAllocationsAtOnce, a multiple of 8")
@@ -283,7 +283,7 @@ func (r *rig) neverClaimed(t *testing.T) {
 	term, end := context.WithCancel(ctx())
 	var done sync.WaitGroup
 	done.Go(func() {
-		_ = leader.Run(term, leader.Options{Client: agentClient(t, r.s, "node-a"), Reservation: 200 * time.Millisecond, Log: testLog(t)})
+		_ = controller.Run(term, controller.Options{Client: agentClient(t, r.s, "node-a"), Reservation: 200 * time.Millisecond, Log: testLog(t)})
 	})
 	defer func() {
 		end()

@@ -17,7 +17,7 @@ import (
 
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/apitest"
-	"picot.dev/picot/k8s/leader/lease"
+	"picot.dev/picot/k8s/lease"
 )
 
 // process is one process of a node that keeps the node's Lease.

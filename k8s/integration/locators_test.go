@@ -22,8 +22,8 @@ import (
 	"picot.dev/picot/internal/optiontest"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
-	"picot.dev/picot/k8s/leader"
-	"picot.dev/picot/k8s/leader/reclaim"
+	"picot.dev/picot/k8s/controller"
+	"picot.dev/picot/k8s/controller/reclaim"
 )
 
 // A locator that covers an address in use is refused with the reason, and the node keeps the one it had.
@@ -54,9 +54,9 @@ spec: {podCIDR: "fd00:244::/64", podCIDRs: ["fd00:244::/64"]}
 	defer done.Wait()
 	defer end()
 	done.Go(func() {
-		_ = leader.Run(term, leader.Options{Client: cl, Rate: 1000, Log: testLog(t), Nodes: &leader.NodeOptions{
+		_ = controller.Run(term, controller.Options{Client: cl, Rate: 1000, Log: testLog(t), Nodes: &controller.NodeOptions{
 			Namespace: "picot-nodes", Times: optiontest.Override(reclaim.DefaultOptions(), reclaim.Options{Stale: time.Second}),
-			Locators: leader.Locators{Pool: netip.MustParsePrefix("2001:db8:2::/48")}}})
+			Locators: controller.Locators{Pool: netip.MustParsePrefix("2001:db8:2::/48")}}})
 	})
 	// uses waits until a node uses the locator and is refused for this reason, or for "" is accepted.
 	uses := func(name, locator, reason string) {

@@ -22,9 +22,9 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apitest"
 	"picot.dev/picot/k8s/client"
-	"picot.dev/picot/k8s/leader"
-	"picot.dev/picot/k8s/leader/lease"
-	"picot.dev/picot/k8s/leader/reclaim"
+	"picot.dev/picot/k8s/controller"
+	"picot.dev/picot/k8s/controller/reclaim"
+	"picot.dev/picot/k8s/lease"
 )
 
 // stale is when a Lease of these tests is: many renewals, so that a starved
@@ -124,8 +124,8 @@ func (f *fleet) lead(times reclaim.Options) (stop func()) {
 	var done sync.WaitGroup
 	done.Go(func() {
 		e.Run(run, func(term context.Context) {
-			_ = leader.Run(term, leader.Options{Client: cl, Rate: 1000, Log: testLog(f.t),
-				Nodes: &leader.NodeOptions{Namespace: "picot-nodes", Self: f.names[0], Times: optiontest.Override(reclaim.DefaultOptions(), times)}})
+			_ = controller.Run(term, controller.Options{Client: cl, Rate: 1000, Log: testLog(f.t),
+				Nodes: &controller.NodeOptions{Namespace: "picot-nodes", Self: f.names[0], Times: optiontest.Override(reclaim.DefaultOptions(), times)}})
 		})
 	})
 	end := sync.OnceFunc(func() { cancel(); done.Wait() })

@@ -18,8 +18,8 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apitest"
 	"picot.dev/picot/k8s/client"
-	"picot.dev/picot/k8s/leader"
-	"picot.dev/picot/k8s/leader/reclaim"
+	"picot.dev/picot/k8s/controller"
+	"picot.dev/picot/k8s/controller/reclaim"
 )
 
 // nodeObject makes a Kubernetes Node.
@@ -90,9 +90,9 @@ func TestSRv6NodesAreMade(t *testing.T) {
 	term, end := context.WithCancel(ctx())
 	var done sync.WaitGroup
 	done.Go(func() {
-		_ = leader.Run(term, leader.Options{Client: cl, Rate: 1000, Log: testLog(t), Nodes: &leader.NodeOptions{
+		_ = controller.Run(term, controller.Options{Client: cl, Rate: 1000, Log: testLog(t), Nodes: &controller.NodeOptions{
 			Namespace: "picot-nodes", Times: optiontest.Override(reclaim.DefaultOptions(), reclaim.Options{Stale: time.Second}),
-			Locators: leader.Locators{Pool: pool}}})
+			Locators: controller.Locators{Pool: pool}}})
 	})
 	defer func() {
 		end()

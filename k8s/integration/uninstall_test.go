@@ -13,7 +13,7 @@ import (
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
-	"picot.dev/picot/k8s/leader"
+	"picot.dev/picot/k8s/controller"
 )
 
 // agentLease is the Lease of a node whose agent renewed it a while ago.
@@ -50,7 +50,7 @@ func TestUninstall(t *testing.T) {
 	s.Apply(t, agentLease("node-b", 0))
 
 	uninstall := func(dryRun bool) (removed, left []string, err error) {
-		err = leader.Uninstall(ctx(), s.Config(), "picot-nodes", dryRun,
+		err = controller.Uninstall(ctx(), s.Config(), "picot-nodes", dryRun,
 			func(what string) { removed = append(removed, what) }, func(what string) { left = append(left, what) })
 		return removed, left, err
 	}
@@ -62,7 +62,7 @@ func TestUninstall(t *testing.T) {
 			t.Errorf("%s: removed %q, left %q, want %q and %q", what, removed, left, wantRemoved, wantLeft)
 		}
 	}
-	if removed, _, err := uninstall(false); !errors.Is(err, leader.ErrAgentsRun) || !strings.Contains(err.Error(), "on node-b:") || len(removed) > 0 {
+	if removed, _, err := uninstall(false); !errors.Is(err, controller.ErrAgentsRun) || !strings.Contains(err.Error(), "on node-b:") || len(removed) > 0 {
 		t.Fatalf("while an agent runs: removed %q, error %v", removed, err)
 	}
 	s.Delete(t, "/apis/coordination.k8s.io/v1/namespaces/picot-nodes/leases/node-b")

@@ -11,7 +11,7 @@
 //  3. When the endpoint is deleted, its node deletes the Neighbor (k8s/bindings).
 //
 // If the endpoint is never created, [Allocator.Release] deletes the reservation, or the elected agent deletes
-// it after a minute (k8s/leader).
+// it after a minute (k8s/controller).
 //
 // The MAC and addresses of a VM outlive its pods. They are stored in a NetworkEndpoint without a node, and
 // allocated under that object's name. The endpoints of the VM's pods name it in spec.reservation, and their

@@ -38,7 +38,7 @@ var areas = []area{
 	{"walk", "fastpath/walk", ""},
 	{"table", "fastpath/table", "fastpath/walk"},
 	{"learning", "learning", ""},
-	{"reclaim", "k8s/leader/reclaim", ""},
+	{"reclaim", "k8s/controller/reclaim", ""},
 	{"resolve", "k8s/resolve", "k8s/source"},
 	{"source", "k8s/source", "k8s/bindings"},
 	{"writer", "k8s/writer", "k8s/bindings"},

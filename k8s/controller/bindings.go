@@ -1,0 +1,85 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package controller
+
+import (
+	"context"
+	"fmt"
+
+	"golang.org/x/time/rate"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/client"
+)
+
+// listedBinding has the fields of an FDBEntry or a Neighbor that cleanup needs.
+type listedBinding struct {
+	name, uid, version, node string
+	network                  v1alpha1.NetworkName
+	mac                      v1alpha1.MACAddress // the MAC of an FDBEntry, or the one that a Neighbor resolves to
+	ip                       v1alpha1.IPAddress  // empty for an FDBEntry
+	static                   bool
+	endpoint                 v1alpha1.EndpointReference
+	reservation              string
+}
+
+// unowned reports whether a static binding belongs to no existing endpoint: an operator wrote it, or it only
+// reserves its MAC or address.
+func (b *listedBinding) unowned() bool { return b.static && b.endpoint.UID == "" }
+
+// outside reports whether the binding belongs to a host behind an external port. It then outlives the node that
+// wrote it.
+func (b *listedBinding) outside() bool {
+	return !b.static && model.EndpointKey{Namespace: b.endpoint.Namespace}.IsExternal()
+}
+
+// deleteOutsideHosts deletes the bindings of the hosts behind a network's former external port.
+func deleteOutsideHosts(ctx context.Context, c *client.Client, network string) error {
+	limit := rate.NewLimiter(clearRate, clearRate)
+	ofNetwork := metav1.ListOptions{LabelSelector: v1alpha1.NetworkLabel + "=" + network}
+	for _, resource := range []string{v1alpha1.ResourceNeighbors, v1alpha1.ResourceFDBEntries} {
+		err := eachBinding(ctx, c, resource, ofNetwork, func(b listedBinding) error {
+			if !b.outside() {
+				return nil
+			}
+			if err := limit.Wait(ctx); err != nil {
+				return err
+			}
+			return client.IgnoreOutdated(c.Delete(ctx, client.Resource{Name: resource}, b.name, b.uid, b.version))
+		})
+		if err != nil {
+			return fmt.Errorf("delete the outside hosts of Network %s: %w", network, err)
+		}
+	}
+	return nil
+}
+
+// eachBinding lists the FDBEntries or Neighbors that match the list options o, and calls f for each one that
+// has a status.
+func eachBinding(ctx context.Context, c *client.Client, resource string, o metav1.ListOptions, f func(listedBinding) error) error {
+	visit := func(m *metav1.ObjectMeta, source v1alpha1.Source, e *v1alpha1.EndpointReference, b listedBinding) error {
+		b.name, b.uid, b.version, b.static = m.Name, string(m.UID), m.ResourceVersion, source == v1alpha1.SourceStatic
+		if e != nil {
+			b.endpoint = *e
+		}
+		return f(b)
+	}
+	if resource == v1alpha1.ResourceFDBEntries {
+		return client.Each(ctx, c.FDBEntries(), o, func(x *v1alpha1.FDBEntry) error {
+			if x.Status == nil {
+				return nil
+			}
+			return visit(&x.ObjectMeta, x.Spec.Source, x.Status.Endpoint,
+				listedBinding{node: x.Status.ManagingNode, network: x.Spec.Network, mac: x.Spec.MAC, reservation: x.Status.Reservation})
+		})
+	}
+	return client.Each(ctx, c.Neighbors(), o, func(x *v1alpha1.Neighbor) error {
+		if x.Status == nil {
+			return nil
+		}
+		return visit(&x.ObjectMeta, x.Spec.Source, x.Status.Endpoint,
+			listedBinding{node: x.Status.ManagingNode, network: x.Spec.Network, mac: x.Status.MAC, ip: x.Spec.IP, reservation: x.Status.Reservation})
+	})
+}

@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package controller
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"k8s.io/client-go/rest"
+
+	"picot.dev/picot/internal/optiontest"
+	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/controller/reclaim"
+)
+
+// refusing is an API server that refuses the first lists. One binding of a node that
+// has vanished is stored.
+type refusing struct {
+	mu    sync.Mutex
+	left  int // guarded by mu
+	lists int // guarded by mu
+}
+
+// seen returns how many lists it got.
+func (s *refusing) seen() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.lists
+}
+
+// RoundTrip implements http.RoundTripper.
+func (s *refusing) RoundTrip(r *http.Request) (*http.Response, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	code, body := http.StatusOK, `{"metadata":{},"items":[]}`
+	switch s.lists++; {
+	case s.left > 0:
+		s.left--
+		code, body = http.StatusForbidden, `{"kind":"Status","apiVersion":"v1","status":"Failure","reason":"Forbidden","code":403}`
+	case strings.HasSuffix(r.URL.Path, "/fdbentries"):
+		body = `{"metadata":{},"items":[{"metadata":{"name":"red.02-00-00-00-00-01"},"spec":{"network":"red","mac":"02:00:00:00:00:01","source":"learned"},"status":{"managingNode":"vanished"}}]}`
+	}
+	return &http.Response{StatusCode: code, Header: http.Header{"Content-Type": {"application/json"}},
+		Body: io.NopCloser(strings.NewReader(body)), Request: r}, nil
+}
+
+// TestFailedCensusIsRetried refuses the lists of a census for a while: the node that
+// only a binding names is found once they succeed, after few tries and never again.
+func TestFailedCensusIsRetried(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := &refusing{left: 8}
+		rc := &rest.Config{Host: "http://api", Transport: server}
+		cl, err := client.New(rc)
+		if err != nil {
+			t.Fatal(err)
+		}
+		n, err := newNodes(NodeOptions{Namespace: "picot-nodes", Times: optiontest.Override(reclaim.DefaultOptions(), reclaim.Options{Stale: 40 * time.Second})}, cl, 10, slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
+		}
+		n.watching = [numWatches]bool{true, true, true}
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go n.clearAll(ctx)
+		time.Sleep(30 * time.Second)
+		synctest.Wait()
+		if lists := server.seen(); lists > 6 {
+			t.Errorf("%d lists in 30 s: a failing census does not back off", lists)
+		}
+		time.Sleep(10 * time.Minute)
+		synctest.Wait()
+		n.mu.Lock()
+		found := n.found["vanished"]
+		n.mu.Unlock()
+		if !found {
+			t.Error("the node that only a binding names is not found")
+		}
+		if lists := server.seen(); lists != 8+3 {
+			t.Errorf("%d lists, want 8 refused and 3 of one census", lists)
+		}
+	})
+}

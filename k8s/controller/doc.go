@@ -1,0 +1,27 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package controller does the work of the elected agent, which makes the decisions that concern all nodes.
+//
+// For each Network it writes status.id, which is spec.id or an allocated ID, and the conditions Ready,
+// InUse, Overlap, MTUTooLarge, PoolFull and ExternalPort. If two Networks have the same ID, the Network that
+// already has it in its status keeps it, and otherwise the older Network. For a Network without spec.mtu it
+// chooses an MTU once, from the MTUs that the nodes have published.
+//
+// For each Kubernetes Node it creates an SRv6Node, with the Node's addresses and a locator as configured by
+// [Locators], and deletes it when the node is gone. It does not change the spec of an SRv6Node that an
+// operator wrote. It sets the condition Alive to false when a node's Lease is stale.
+//
+// After a node has died, it deletes the node's learned bindings, and the static bindings and finalizers of
+// its deleted endpoints. It deletes the Lease once the node is gone and has no endpoints left. Package
+// reclaim decides when. Every deletion has a precondition, so an object that changed in the meantime
+// survives. Bindings that an operator wrote are never deleted, and those of a VM stay reserved.
+//
+// It also deletes the addresses that k8s/ipam reserved for an endpoint that was not created within
+// [ipam.Unclaimed], and the reserved bindings of a VM whose reservation is deleted. It recreates the
+// missing bindings of a stopped VM.
+//
+// It fills the Secret of the UDP transport while that is empty, and rotates the secret on request.
+//
+// Call [Run] with the context of an election term (k8s/lease). No state is kept between terms. An
+// administrator calls [Uninstall] to clean up after all nodes when picot is removed from a cluster.
+package controller

@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package controller
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/apisim"
+	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/controller/reclaim"
+)
+
+// kubectl wait ignores a condition of an earlier generation, and trusts one of the current generation.
+func TestConditionsNameTheGenerationThatTheyDescribe(t *testing.T) {
+	apisim.Test(t, func(t *testing.T) {
+		server := apisim.New()
+		server.Put(&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "picot-nodes", Name: "n1"}},
+			&v1alpha1.SRv6Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}, Spec: v1alpha1.SRv6NodeSpec{Locator: "2001:db8:1::/64"}},
+			&v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red"},
+				Spec: v1alpha1.NetworkSpec{NamespaceSelector: &v1alpha1.NamespaceSelector{}, Prefixes: []v1alpha1.Prefix{"10.0.0.0/24"}}})
+		api, err := client.New(server.Link().Config())
+		testnet.Must(t, err)
+		term, resign := context.WithCancel(t.Context())
+		done := make(chan error)
+		go func() {
+			done <- Run(term, Options{Client: api, Nodes: &NodeOptions{Namespace: "picot-nodes", Times: reclaim.DefaultOptions()}})
+		}()
+		defer func() { resign(); testnet.Must(t, <-done) }()
+		network := func() *v1alpha1.Network { return apisim.All[*v1alpha1.Network](server)[0].DeepCopy() }
+		node := func() *v1alpha1.SRv6Node { return apisim.All[*v1alpha1.SRv6Node](server)[0].DeepCopy() }
+		want := func(list []metav1.Condition, kind string, generation int64) {
+			t.Helper()
+			if c := meta.FindStatusCondition(list, kind); c == nil || c.ObservedGeneration != generation {
+				t.Errorf("want %s of generation %d: %+v", kind, generation, list)
+			}
+		}
+		time.Sleep(5 * time.Second) // the time is simulated
+		red, n1 := network(), node()
+		want(n1.Status.Conditions, v1alpha1.ConditionAlive, 1)
+		red.Generation, red.Spec.Prefixes = 2, []v1alpha1.Prefix{"invalid"}
+		n1.Generation, n1.Spec.Uplink = 2, "eth1"
+		// A count that waits for its write must not get the generation of the invalid spec.
+		server.Put(&v1alpha1.Neighbor{ObjectMeta: metav1.ObjectMeta{Name: "red.10.0.0.5"},
+			Spec: v1alpha1.NeighborSpec{Network: "red", IP: "10.0.0.5", Source: v1alpha1.SourceStatic}})
+		time.Sleep(2 * poolRound)
+		server.Put(red, n1)
+		time.Sleep(2 * poolWriteEvery)
+		want(network().Status.Conditions, v1alpha1.ConditionReady, 2)
+		want(network().Status.Conditions, v1alpha1.ConditionPoolFull, 1)
+		want(node().Status.Conditions, v1alpha1.ConditionAccepted, 2)
+		want(node().Status.Conditions, v1alpha1.ConditionAlive, 2)
+	})
+}

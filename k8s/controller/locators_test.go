@@ -1,0 +1,126 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package controller
+
+import (
+	"encoding/json"
+	"log/slog"
+	"net/netip"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/resolve"
+	"picot.dev/picot/k8s/writer"
+)
+
+func prefix(s string) netip.Prefix {
+	if s == "" {
+		return netip.Prefix{}
+	}
+	return netip.MustParsePrefix(s)
+}
+
+// TestLocatorOfANode holds where a locator comes from, and what it gives way to.
+func TestLocatorOfANode(t *testing.T) {
+	pool, podCIDR := Locators{Pool: prefix("2001:db8:1::/63")}, Locators{PodCIDR: true} // the pool has two
+	of := func(locator string, managed bool, created int64) srv6Node {
+		return srv6Node{nodeSpec: nodeSpec{managed: managed, locator: prefix(locator), age: resolve.Age{Created: created}}}
+	}
+	for name, c := range map[string]struct {
+		o       Locators
+		node    corev1.Node
+		others  map[string]srv6Node // SRv6Nodes, that of node n too
+		want    string              // "": no write
+		problem bool
+	}{
+		"none asked for":                         {},
+		"annotated":                              {node: node("2001:db8:5::/64", ""), want: "2001:db8:5::/64"},
+		"annotated, wrong":                       {node: node("10.0.0.0/24", ""), problem: true},
+		"annotated, taken":                       {node: node("2001:db8:5::/64", ""), others: map[string]srv6Node{"m": of("2001:db8:5::/56", false, 1)}, problem: true},
+		"annotated, wrong, gets one of the pool": {o: pool, node: node("fe80::/64", ""), others: map[string]srv6Node{"m": of("2001:db8:1::/64", true, 1)}, want: "2001:db8:1:1::/64", problem: true},
+		"annotated with its pod CIDR":            {node: node("2001:db8:7:10::/64", "2001:db8:7:10::/60"), problem: true},
+		"the pool covers a router": {o: Locators{Pool: pool.Pool, Covers: func(l netip.Prefix) string {
+			return map[netip.Prefix]string{prefix("2001:db8:1::/64"): "a router"}[l]
+		}}, others: map[string]srv6Node{"m": of("2001:db8:1:1::/64", true, 1)}, problem: true},
+		"annotated later":                {o: pool, node: node("2001:db8:5::/64", ""), others: map[string]srv6Node{"n": of("2001:db8:1::/64", true, 1)}, want: "2001:db8:5::/64"},
+		"last of the pool":               {o: pool, others: map[string]srv6Node{"m": of("2001:db8:1::/64", true, 1)}, want: "2001:db8:1:1::/64"},
+		"pool is full":                   {o: pool, others: map[string]srv6Node{"m": of("2001:db8:1::/48", false, 1)}, problem: true},
+		"keeps its own":                  {o: pool, others: map[string]srv6Node{"n": of("2001:db8:9::/64", true, 1)}},
+		"written by hand":                {o: pool, node: node("2001:db8:5::/64", ""), others: map[string]srv6Node{"n": of("2001:db8:9::/64", false, 1)}},
+		"older one has it":               {o: pool, others: map[string]srv6Node{"n": of("2001:db8:1::/64", true, 2), "m": of("2001:db8:1::/64", false, 1)}, want: "2001:db8:1:1::/64"},
+		"younger one wants it":           {o: pool, others: map[string]srv6Node{"n": of("2001:db8:1::/64", true, 1), "m": of("2001:db8:1::/64", false, 2)}},
+		"end of the pod CIDR":            {o: podCIDR, node: node("", "2001:db8:7:10::/60"), want: "2001:db8:7:1f::/64"},
+		"pod CIDR of no more":            {o: podCIDR, node: node("", "2001:db8:7:10::/64"), problem: true},
+		"no IPv6 pod CIDR":               {o: podCIDR, node: node("", "10.0.0.0/24"), problem: true},
+		"annotated alongside a pod CIDR": {o: podCIDR, node: node("2001:db8:5::/64", "10.0.0.0/24"), want: "2001:db8:5::/64"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newAllocator(c.o, slog.New(slog.DiscardHandler))
+			c.node.Name = "n"
+			p.setHost(&c.node, false)
+			op := p.decide("n", c.others)
+			if got := written(t, op); got != c.want {
+				t.Errorf("%v of locator %q, want %q", op.Verb, got, c.want)
+			}
+			if (p.logged["n"] != "") != c.problem {
+				t.Errorf("problem %q", p.logged["n"])
+			}
+		})
+	}
+}
+
+func node(locator, podCIDR string) corev1.Node {
+	n := corev1.Node{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{v1alpha1.LocatorAnnotation: locator}}}
+	if podCIDR != "" {
+		n.Spec.PodCIDRs = []string{podCIDR}
+	}
+	return n
+}
+
+// written returns the locator that a write stores.
+func written(t *testing.T, op writer.Op) string {
+	t.Helper()
+	switch op.Verb {
+	case writer.Create:
+		return op.Object.(*v1alpha1.SRv6Node).Spec.Locator
+	case writer.Patch:
+		return patched(t, op.Patch)
+	}
+	return ""
+}
+
+// TestLocatorsInFlightAreTaken: two Nodes whose SRv6Nodes are not seen yet get different
+// locators, and each the same one when it is decided again.
+func TestLocatorsInFlightAreTaken(t *testing.T) {
+	p := newAllocator(Locators{Pool: prefix("2001:db8:1::/62")}, slog.New(slog.DiscardHandler))
+	got := map[string]string{}
+	for range 2 {
+		for _, name := range []string{"a", "b", "c", "d"} {
+			p.setHost(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}, false)
+			l := written(t, p.decide(name, nil))
+			if l == "" || got[name] != "" && got[name] != l {
+				t.Errorf("%s gets %q, before %q", name, l, got[name])
+			}
+			got[name] = l
+		}
+	}
+	seen := map[string]bool{}
+	for _, l := range got {
+		seen[l] = true
+	}
+	if len(seen) != 4 {
+		t.Errorf("locators %v", got)
+	}
+}
+
+func patched(t *testing.T, raw []byte) string {
+	t.Helper()
+	var o v1alpha1.SRv6Node
+	if err := json.Unmarshal(raw, &o); err != nil {
+		t.Fatal(err)
+	}
+	return o.Spec.Locator
+}

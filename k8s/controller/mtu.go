@@ -1,0 +1,119 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package controller
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/source"
+)
+
+// This file chooses the default MTU of Networks, and finds the nodes that cannot carry a Network's MTU.
+
+// waitForMTUs is how long after its election the agent waits for all nodes to publish their underlay MTU.
+// Without this wait, the agent that starts first in a new cluster would fix the MTU of the Networks from its
+// own node alone. The wait has an end, because picot may never run on some nodes.
+const waitForMTUs = time.Minute
+
+// mtuSummary describes which packet sizes the nodes of the cluster can carry.
+type mtuSummary struct {
+	known      bool   // false while the lists of Nodes and SRv6Nodes are incomplete
+	defaultMTU int    // the MTU for a Network that has none yet; 0 while it is too early to choose one
+	narrowest  string // the name of the node that carries the shortest packets; empty if no node has published an MTU
+	maxPacket  int    // the size in bytes of the largest IP packet that the node "narrowest" carries
+}
+
+// summarizeMTUs computes the summary of the given nodes. If wait is true, it chooses no default MTU until
+// every node has published its underlay MTU. Otherwise one such node is enough.
+func summarizeMTUs(all []*model.Node, t model.Transport, wait bool) mtuSummary {
+	s, published := mtuSummary{known: true}, 0
+	for _, n := range all {
+		if n.UnderlayMTU == 0 {
+			continue
+		}
+		published++
+		if size := n.MaxPacket(); published == 1 || cmp.Or(cmp.Compare(size, s.maxPacket), cmp.Compare(n.Name, s.narrowest)) < 0 {
+			s.narrowest, s.maxPacket = n.Name, size
+		}
+	}
+	if published > 0 && (!wait || published == len(all)) {
+		s.defaultMTU = min(max(model.DefaultMTU(slices.Values(all), t), 1), math.MaxUint16)
+	}
+	return s
+}
+
+// mtuSummary summarizes the SRv6Nodes, and the Nodes that are about to get one. Hold n.mu.
+func (n *nodes) mtuSummary() mtuSummary {
+	if !n.listed() {
+		return mtuSummary{}
+	}
+	all := make([]*model.Node, 0, len(n.stored))
+	for _, x := range n.stored {
+		all = append(all, x.parsed)
+	}
+	for _, name := range n.allocator.missing(n.stored) {
+		all = append(all, &model.Node{Name: name})
+	}
+	return summarizeMTUs(all, n.o.Transport, time.Since(n.elected) < waitForMTUs)
+}
+
+// mtus passes the latest mtuSummary from the goroutine that checks the nodes to the goroutines that write the
+// status of Networks.
+type mtus struct {
+	changed func() // called when the summary has changed; it must not block
+
+	mu      sync.Mutex
+	summary mtuSummary
+}
+
+func (m *mtus) set(s mtuSummary) {
+	m.mu.Lock()
+	old := m.summary
+	m.summary = s
+	m.mu.Unlock()
+	if s != old {
+		m.changed()
+	}
+}
+
+func (m *mtus) get() mtuSummary {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.summary
+}
+
+// setMTU sets the fields mtu and defaultMTU in next, the new status of the Network x. A default MTU that is
+// already in the status stays there, unless the Network has a spec.mtu.
+func (s mtuSummary) setMTU(x *source.NetworkObject, next *v1alpha1.NetworkStatus) {
+	if x.SpecMTU != 0 {
+		next.MTU, next.DefaultMTU = x.SpecMTU, 0
+		return
+	}
+	next.MTU = 0
+	if chosen := cmp.Or(int(next.DefaultMTU), s.defaultMTU); chosen != 0 {
+		network := model.Network{Prefixes: x.Prefixes}
+		next.MTU = int32(max(chosen, network.MinMTU()))
+	}
+	next.DefaultMTU = next.MTU
+}
+
+// tooLarge returns the condition MTUTooLarge for a Network with the given MTU. The message of the condition
+// is empty if every node can carry that MTU.
+func (s mtuSummary) tooLarge(mtu int32) metav1.Condition {
+	c := metav1.Condition{Type: v1alpha1.ConditionMTUTooLarge, Status: metav1.ConditionTrue, Reason: "UnderlayMTU"}
+	if s.narrowest != "" && int(mtu) > s.maxPacket {
+		c.Message = fmt.Sprintf("the MTU is %d, but not every transport of node %s carries packets of more than %d bytes: "+
+			"raise the MTU of that node's underlay by %d, or lower spec.mtu to %d and recreate the pods",
+			mtu, s.narrowest, s.maxPacket, int(mtu)-s.maxPacket, s.maxPacket)
+	}
+	return c
+}

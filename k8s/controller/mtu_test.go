@@ -1,0 +1,115 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package controller
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/apisim"
+	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/controller/reclaim"
+	"picot.dev/picot/k8s/resolve"
+)
+
+func TestDefaultMTUFitsEveryTransport(t *testing.T) {
+	udp4 := &model.Receives{UDP: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:4754")}}
+	for name, c := range map[string]struct {
+		nodes           []*model.Node
+		transport       model.Transport
+		wait            bool
+		want, maxPacket int
+	}{
+		"IPv4 nodes leave room for IPv6 nodes": {[]*model.Node{{UnderlayMTU: 1500, Receives: udp4}}, model.Auto, true, 1386, 1406},
+		"no UDP address is published yet":      {[]*model.Node{{UnderlayMTU: 1500, Receives: &model.Receives{Native: true}}}, model.Auto, true, 1386, 1446},
+		"native only":                          {[]*model.Node{{UnderlayMTU: 1500}}, model.Native, true, 1446, 1446},
+		"another node uses UDP":                {[]*model.Node{{UnderlayMTU: 1500}, {UnderlayMTU: 9000, Receives: udp4}}, model.Native, true, 1386, 1446},
+		"a segment list":                       {[]*model.Node{{UnderlayMTU: 1500, Via: make([]netip.Addr, 3)}}, model.Auto, true, 1374, 1374},
+		"the smallest node decides":            {[]*model.Node{{UnderlayMTU: 9000}, {UnderlayMTU: 1460, Receives: udp4}}, model.UDP, true, 1346, 1366},
+		"only a jumbo node has published":      {[]*model.Node{{UnderlayMTU: 9000}, {}}, model.Auto, true, 0, 8946},
+		"a node never publishes":               {[]*model.Node{{UnderlayMTU: 9000}, {}}, model.Auto, false, 1386, 8946},
+		"no node has published":                {[]*model.Node{{}}, model.Auto, false, 0, 0},
+	} {
+		if s := summarizeMTUs(c.nodes, c.transport, c.wait); s.defaultMTU != c.want || s.maxPacket != c.maxPacket {
+			t.Errorf("%s: got %+v, want the default %d and packets of %d", name, s, c.want, c.maxPacket)
+		}
+	}
+}
+
+func TestDefaultMTUIsChosenOnce(t *testing.T) {
+	apisim.Test(t, func(t *testing.T) {
+		server := apisim.New()
+		server.Put(&v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red"},
+			Spec: v1alpha1.NetworkSpec{NamespaceSelector: &v1alpha1.NamespaceSelector{}, Prefixes: []v1alpha1.Prefix{"fd00:10::/64"}}})
+		api, err := client.New(server.Link().Config())
+		if err != nil {
+			t.Fatal(err)
+		}
+		var warnings atomic.Int32
+		elect := func() (resign func()) {
+			term, cancel := context.WithCancel(t.Context())
+			var wg sync.WaitGroup
+			wg.Go(func() {
+				if err := Run(term, Options{Client: api, Warn: func(model.Ref, string, string, string) { warnings.Add(1) },
+					Nodes: &NodeOptions{Namespace: "picot-nodes", Times: reclaim.DefaultOptions(), Transport: model.Auto}}); err != nil {
+					t.Error(err)
+				}
+			})
+			return func() { cancel(); wg.Wait() }
+		}
+		publish := func(node int, mtu int32) {
+			server.Put(&v1alpha1.SRv6Node{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("n", node)},
+				Spec: v1alpha1.SRv6NodeSpec{Locator: fmt.Sprintf("2001:db8:%d::/64", node)}, Status: v1alpha1.SRv6NodeStatus{UnderlayMTU: mtu}})
+		}
+		red := func() *v1alpha1.Network { return apisim.All[*v1alpha1.Network](server)[0].DeepCopy() }
+		edit := func(change func(*v1alpha1.Network)) {
+			n := red()
+			change(n)
+			server.Put(n)
+		}
+		want := func(when string, mtu int, tooLarge bool) {
+			t.Helper()
+			time.Sleep(5 * time.Second) // the time is simulated
+			n := red()
+			parsed, _ := resolve.ParseNetwork(n)
+			if int(n.Status.MTU) != mtu || parsed.MTU != mtu || meta.IsStatusConditionTrue(n.Status.Conditions, v1alpha1.ConditionMTUTooLarge) != tooLarge {
+				t.Errorf("%s: the agents use %d and the status is %+v; want the MTU %d and MTUTooLarge %t", when, parsed.MTU, n.Status, mtu, tooLarge)
+			}
+		}
+		publish(1, 9000)
+		publish(2, 0)
+		resign := elect()
+		want("while a node has not published", 0, false)
+		publish(2, 4000)
+		want("after all nodes have published", 3886, false)
+		publish(3, 1500)
+		want("after a smaller node has joined", 3886, true)
+		resign()
+		defer elect()()
+		want("after another election", 3886, true)
+		if got := warnings.Load(); got != 1 {
+			t.Errorf("%d Events, want 1", got)
+		}
+		edit(func(n *v1alpha1.Network) { n.Status.DefaultMTU = 0 })
+		want("after the default was removed", 1386, false)
+		edit(func(n *v1alpha1.Network) { n.Spec.MTU = 1400 })
+		want("with spec.mtu", 1400, false)
+		publish(3, 1300)
+		publish(4, 0)
+		want("with spec.mtu, after a node's MTU was lowered", 1400, true)
+		edit(func(n *v1alpha1.Network) { n.Spec.MTU = 0 })
+		want("after spec.mtu was removed, while a new node has not published", 0, false)
+		time.Sleep(waitForMTUs)
+		want("after the wait, on an underlay that is too small for IPv6", 1280, true)
+	})
+}

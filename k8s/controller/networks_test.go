@@ -1,0 +1,54 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package controller
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/apisim"
+	"picot.dev/picot/k8s/client"
+)
+
+// Networks that were created while no agent was elected have no status.id, so their age would decide.
+func TestInvalidNetworkDoesNotTakeTheIDOfAValidOne(t *testing.T) {
+	apisim.Test(t, func(t *testing.T) {
+		network := func(name string, id int32, age time.Duration, gateway v1alpha1.IPAddress) *v1alpha1.Network {
+			return &v1alpha1.Network{
+				ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(name), CreationTimestamp: metav1.NewTime(time.Now().Add(-age))},
+				Spec: v1alpha1.NetworkSpec{NamespaceSelector: &v1alpha1.NamespaceSelector{}, ID: id, Prefixes: []v1alpha1.Prefix{"10.0.0.0/24"},
+					Gateway: &v1alpha1.Gateway{Addresses: []v1alpha1.IPAddress{gateway}, MAC: "02:00:00:00:00:01"}}}
+		}
+		server := apisim.New()
+		server.Put(network("invalid", 5, time.Hour, "10.9.0.1"), network("valid", 5, time.Minute, "10.0.0.1"), network("alone", 6, time.Hour, "10.9.0.1"))
+		api, err := client.New(server.Link().Config())
+		if err != nil {
+			t.Fatal(err)
+		}
+		term, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		if err := Run(term, Options{Client: api}); err != nil {
+			t.Fatal(err)
+		}
+		want := map[string]int32{"invalid": 0, "valid": 5, "alone": 6}
+		for _, n := range apisim.All[*v1alpha1.Network](server) {
+			if n.Status.ID != want[n.Name] {
+				t.Errorf("Network %s has status.id %d, want %d", n.Name, n.Status.ID, want[n.Name])
+			}
+		}
+	})
+}
+
+func TestOnlyATakenIDHasTheReasonDuplicateID(t *testing.T) {
+	for field, want := range map[string]string{"spec.id": "DuplicateID", "spec.gateway.addresses": "Invalid"} {
+		if got := validity([]model.Problem{{Field: field, Is: model.ErrDuplicate}}).Reason; got != want {
+			t.Errorf("a duplicate in %s has the reason %s, want %s", field, got, want)
+		}
+	}
+}

@@ -1,0 +1,367 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package controller
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/controller/reclaim"
+	"picot.dev/picot/k8s/resolve"
+	"picot.dev/picot/k8s/source"
+	"picot.dev/picot/k8s/writer"
+)
+
+// NodeOptions configures how the elected agent manages SRv6Nodes and detects dead nodes.
+type NodeOptions struct {
+	Namespace string // namespace of the nodes' Leases
+	// Self is the name of the elected agent's own node. This agent renews that node's Lease, so if the watch
+	// of Leases shows no such renewals, the watch is considered broken. An empty name turns this check off.
+	Self  string
+	Times reclaim.Options
+	// MayForward reports whether a node may still be forwarding, judging by the elected agent's probes. If it
+	// is nil, only the Leases decide.
+	MayForward func(node string) bool
+	// Locators configures the locators of new SRv6Nodes. With the zero value, only annotated Nodes get an
+	// SRv6Node.
+	Locators Locators
+	// Transport is the elected agent's own setting. Unless it is model.Native, the default MTU of Networks
+	// allows for the UDP transport, even if no node has published a UDP address yet.
+	Transport model.Transport
+}
+
+// These constants are array indexes for the watches of Nodes, Leases and SRv6Nodes; numWatches is their
+// count.
+const (
+	nodeObjects = iota
+	nodeLeases
+	srv6Nodes
+	numWatches
+)
+
+// taint is the key of the taint that marks a Kubernetes Node as shut down.
+const taint = corev1.TaintNodeOutOfService
+
+// nodes manages the SRv6Nodes and decides which nodes are alive. The informers of Nodes, Leases and SRv6Nodes
+// record changes in this struct, and its method run evaluates them periodically.
+type nodes struct {
+	o        NodeOptions
+	log      *slog.Logger
+	client   *client.Client
+	writer   *writer.Writer[string]
+	detector *reclaim.Detector // decides which nodes are dead; only the goroutine of nodes.run uses it
+	ranges   *clusterRanges    // collects the Nodes' addresses and pod CIDRs, to find Networks that overlap them
+	mtus     *mtus             // receives the summary of the nodes' MTUs after each check
+	elected  time.Time         // when this agent's term began
+
+	mu            sync.Mutex
+	watching      [numWatches]bool  // for Nodes, Leases and SRv6Nodes, whether the watch worked at the latest check
+	exists        map[string]bool   // has an entry for each Node object; the value is true if the Node is out of service
+	allocator     *allocator        // decides the specs of SRv6Nodes
+	lease         map[string]string // the resourceVersion of each node's Lease
+	stored        map[string]srv6Node
+	found         map[string]bool // names of the nodes that a binding or an endpoint refers to
+	dirty         map[string]bool
+	ownLeaseSeen  int64 // monotonic time at which the watch last showed a renewal of this node's Lease
+	hasNodeObject bool  // true if a Node object exists for the elected agent's own node
+	verdicts      map[string]reclaim.Verdict
+}
+
+// srv6Node is the cached state of an SRv6Node.
+type srv6Node struct {
+	version    model.Version
+	generation int64
+	conditions []metav1.Condition
+	nodeSpec
+	parsed   *model.Node
+	problems []model.Problem
+}
+
+func newNodes(o NodeOptions, c *client.Client, rate float64, log *slog.Logger) (*nodes, error) {
+	n := &nodes{o: o, log: log, client: c, exists: map[string]bool{}, lease: map[string]string{}, stored: map[string]srv6Node{},
+		found: map[string]bool{}, dirty: map[string]bool{}, verdicts: map[string]reclaim.Verdict{}, allocator: newAllocator(o.Locators, log)}
+	n.elected = time.Now()
+	if o.MayForward != nil {
+		n.o.Times.MayForward = func(name string) bool {
+			// Other nodes cannot send packets to a node without an SRv6Node, so such a node does not count as
+			// forwarding. It is safe to read n.stored here, because nodes.check holds n.mu while the detector
+			// calls this function.
+			_, probed := n.stored[name]
+			return probed && o.MayForward(name)
+		}
+	}
+	n.writer = writer.New[string](writer.Options{API: c, Rate: rate, Burst: 100, Workers: 4, Log: log})
+	var err error
+	n.detector, err = reclaim.New(n.o.Times)
+	return n, err
+}
+
+// run maintains the SRv6Nodes, detects dead nodes and deletes their objects, until ctx ends.
+func (n *nodes) run(ctx context.Context) {
+	n.allocator.services = n.ranges.serviceIn
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { n.writer.Run(ctx, n) })
+	wg.Go(func() { n.clearAll(ctx) })
+	objects := client.NewInformer(n.client.Core().Nodes(), client.InformerOptions[*corev1.Node]{
+		Trim: trimNode, Changed: n.setNode, Synced: func() { n.ranges.markRead(&n.ranges.nodesRead) }, Log: n.log})
+	leases := client.NewInformer(n.client.Leases(n.o.Namespace), client.InformerOptions[*coordinationv1.Lease]{
+		Trim: func(*coordinationv1.Lease) *coordinationv1.Lease { return &coordinationv1.Lease{} }, Changed: n.setLease, Log: n.log})
+	stored := client.NewInformer(n.client.SRv6Nodes(), client.InformerOptions[*v1alpha1.SRv6Node]{
+		Trim: trimSRv6Node, Changed: n.setSRv6Node, Log: n.log})
+	wg.Go(func() { objects.Run(ctx) })
+	wg.Go(func() { leases.Run(ctx) })
+	wg.Go(func() {
+		// Read the Service address ranges before watching the SRv6Nodes, so that no locator that overlaps a
+		// Service range is accepted. An error is ignored here, because followServices retries and logs it.
+		_ = n.ranges.readServices(ctx, n.client)
+		stored.Run(ctx)
+	})
+	tick := time.NewTicker(n.checkInterval())
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			n.check([numWatches]bool{objects.Watching(), leases.Watching(), stored.Watching()})
+		}
+	}
+}
+
+// mono returns the nanoseconds since this agent was elected.
+func (n *nodes) mono() int64 { return int64(time.Since(n.elected)) }
+
+// checkInterval returns the time between two checks of the nodes.
+func (n *nodes) checkInterval() time.Duration {
+	return min(max(n.o.Times.Stale/20, 5*time.Millisecond), time.Second)
+}
+
+// trimNode keeps the fields of a Node that the elected agent reads.
+func trimNode(o *corev1.Node) *corev1.Node {
+	out := &corev1.Node{Spec: corev1.NodeSpec{PodCIDRs: o.Spec.PodCIDRs, Taints: o.Spec.Taints}, Status: corev1.NodeStatus{Addresses: o.Status.Addresses}}
+	out.Status.NodeInfo.KubeletVersion = o.Status.NodeInfo.KubeletVersion
+	for _, key := range []string{v1alpha1.LocatorAnnotation, v1alpha1.AddressAnnotation, v1alpha1.UplinkAnnotation, v1alpha1.NextHopAnnotation} {
+		if value, ok := o.Annotations[key]; ok {
+			metav1.SetMetaDataAnnotation(&out.ObjectMeta, key, value)
+		}
+	}
+	return out
+}
+
+// trimSRv6Node drops the managed fields, which are the largest part of an SRv6Node.
+func trimSRv6Node(o *v1alpha1.SRv6Node) *v1alpha1.SRv6Node {
+	out := *o
+	out.ManagedFields = nil
+	return &out
+}
+
+func (n *nodes) setNode(o *corev1.Node, gone bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.allocator.setHost(o, gone) {
+		n.writer.Enqueue(o.Name, writer.Static)
+	}
+	if gone {
+		delete(n.exists, o.Name)
+		n.ranges.setNode(o.Name, nil)
+	} else {
+		n.ranges.setNode(o.Name, o)
+		n.exists[o.Name] = slices.ContainsFunc(o.Spec.Taints, func(t corev1.Taint) bool { return t.Key == taint })
+	}
+	n.dirty[o.Name] = true
+}
+
+func (n *nodes) setLease(o *coordinationv1.Lease, gone bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if o.Name == n.o.Self && n.lease[o.Name] != o.ResourceVersion {
+		n.ownLeaseSeen = n.mono()
+	}
+	if gone {
+		delete(n.lease, o.Name)
+	} else {
+		if n.lease[o.Name] == "" {
+			// The node has got a Lease, so queue its SRv6Node for a write of the Alive condition.
+			n.writer.Enqueue(o.Name, writer.Static)
+		}
+		n.lease[o.Name] = o.ResourceVersion
+	}
+	n.dirty[o.Name] = true
+}
+
+func (n *nodes) setSRv6Node(o *v1alpha1.SRv6Node, gone bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if gone {
+		delete(n.stored, o.Name)
+	} else {
+		parsed, problems := resolve.ParseNode(o)
+		n.stored[o.Name] = srv6Node{client.VersionOf(o), o.Generation, o.Status.DeepCopy().Conditions, specOf(o), &parsed, problems}
+	}
+	n.dirty[o.Name] = true
+	n.writer.Enqueue(o.Name, writer.Static)
+}
+
+// check decides again which nodes are dead, from the latest changes of Nodes, Leases and SRv6Nodes, and
+// queues the SRv6Nodes that may need a write.
+func (n *nodes) check(watching [numWatches]bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.watching != watching {
+		n.log.Debug("watches of Nodes, Leases and SRv6Nodes", "complete", watching)
+	}
+	wasListed := n.listed()
+	n.watching = watching
+	now := n.mono()
+	if n.listed() {
+		if !wasListed {
+			// Decide wrote no spec while a list was incomplete, so any SRv6Node may be out of date.
+			for name := range n.stored {
+				n.writer.Enqueue(name, writer.Static)
+			}
+		}
+		for _, name := range n.allocator.due(n.stored) {
+			n.writer.Enqueue(name, writer.Static)
+		}
+	}
+	n.mtus.set(n.mtuSummary())
+	healthy := n.watching == [numWatches]bool{true, true, true}
+	if healthy && n.o.Self != "" && time.Duration(now-n.ownLeaseSeen) > n.o.Times.Stale/2 {
+		// This agent renews its own node's Lease. If the watch of Leases has not shown these renewals for a
+		// while, the watch must be broken.
+		healthy = false
+	}
+	n.detector.Watching(healthy, now)
+	if _, has := n.exists[n.o.Self]; has != n.hasNodeObject {
+		n.hasNodeObject = has
+		n.allDirty()
+	}
+	for name := range n.dirty {
+		delete(n.dirty, name)
+		n.observe(name, now)
+	}
+	verdicts := n.detector.Verdicts(now)
+	next := make(map[string]reclaim.Verdict, len(verdicts))
+	for _, v := range verdicts {
+		next[v.Node] = v
+		if old, ok := n.verdicts[v.Node]; !ok || old.Alive != v.Alive || old.Delete != v.Delete {
+			n.writer.Enqueue(v.Node, writer.Static)
+			if ok || !v.Alive {
+				n.log.Info("node state changed", "node", v.Node, "alive", v.Alive, "bindingsToDelete", v.Delete.String(), "reason", v.Why)
+			}
+		}
+	}
+	n.verdicts = next
+}
+
+// listed reports whether the caches of Nodes and SRv6Nodes were complete at the latest check.
+func (n *nodes) listed() bool { return n.watching[nodeObjects] && n.watching[srv6Nodes] }
+
+func (n *nodes) allDirty() {
+	for name := range n.stored {
+		n.dirty[name] = true
+	}
+	for name := range n.lease {
+		n.dirty[name] = true
+	}
+	for name := range n.found {
+		n.dirty[name] = true
+	}
+}
+
+// observe passes the state of one node to the detector of dead nodes. It ignores a node that has no Lease,
+// SRv6Node or binding, because picot does not run there.
+func (n *nodes) observe(name string, now int64) {
+	x, has := n.stored[name]
+	lease := n.lease[name]
+	if !has && lease == "" && !n.found[name] {
+		n.detector.Forget(name)
+		return
+	}
+	out, exists := n.exists[name]
+	if !n.hasNodeObject && n.o.Self != "" {
+		// The node that runs this agent has no Node object, so this cluster does not use Node objects at all.
+		// A missing Node object therefore does not mean that a node was removed.
+		exists = true
+	}
+	alive := !meta.IsStatusConditionFalse(x.conditions, v1alpha1.ConditionAlive)
+	had := meta.FindStatusCondition(x.conditions, v1alpha1.ConditionAlive) != nil
+	n.detector.Set(reclaim.Node{Name: name, Exists: exists, OutOfService: out, Lease: lease, HadLease: had}, alive, now)
+}
+
+// verdict returns the latest decision on whether a node is alive and which of its objects may be deleted. It
+// returns the zero Verdict while a watch is broken.
+func (n *nodes) verdict(name string) reclaim.Verdict {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.verdicts[name]
+}
+
+// Decide implements writer.Decider. It returns a write of the SRv6Node's spec if that is out of date, and
+// otherwise a write of its status if that has changed.
+func (n *nodes) Decide(name string) writer.Op {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	listed := n.listed()
+	if listed {
+		if op := n.allocator.decide(name, n.stored); op.Verb != writer.None {
+			return op
+		}
+	}
+	x, ok := n.stored[name]
+	if !ok {
+		return writer.Op{}
+	}
+	conditions, changed := slices.Clone(x.conditions), false
+	status := map[string]any{}
+	if listed {
+		locator, c := n.allocator.accept(name, n.stored)
+		changed = meta.SetStatusCondition(&conditions, c) || locator != x.accepted
+		if locator.IsValid() {
+			status["locator"] = locator.String()
+		}
+	}
+	// A new message alone is not worth a write, which every node would receive.
+	if c, decided := n.alive(name); decided {
+		if old := meta.FindStatusCondition(conditions, c.Type); old == nil || old.Status != c.Status || old.ObservedGeneration != c.ObservedGeneration {
+			changed = meta.SetStatusCondition(&conditions, c)
+		}
+	}
+	if !changed {
+		return writer.Op{}
+	}
+	status["conditions"] = conditions
+	return writer.Op{Verb: writer.Patch, Resource: client.Resource{Name: v1alpha1.ResourceSRv6Nodes}, Name: name, Subresource: "status",
+		Patch: client.MergePatch(x.version, map[string]any{"status": status}), Object: &v1alpha1.SRv6Node{}}
+}
+
+// alive returns the Alive condition of a node. The result decided is false while the node's state is unknown.
+func (n *nodes) alive(name string) (c metav1.Condition, decided bool) {
+	v, decided := n.verdicts[name]
+	c = metav1.Condition{Type: v1alpha1.ConditionAlive, Status: metav1.ConditionTrue, Reason: "LeaseRenewed", Message: v.Why,
+		ObservedGeneration: n.stored[name].generation}
+	if !v.Alive {
+		c.Status, c.Reason = metav1.ConditionFalse, "LeaseStale"
+	}
+	return c, decided && (!v.Alive || n.lease[name] != "")
+}
+
+// Shows implements writer.Decider.
+func (n *nodes) Shows(name string, r writer.Result) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	x, ok := n.stored[name]
+	return !ok || x.version.UID != r.UID || source.NotOlder(x.version.ResourceVersion, r.ResourceVersion)
+}

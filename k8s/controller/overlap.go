@@ -1,0 +1,152 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package controller
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/retry"
+	"picot.dev/picot/k8s/client"
+)
+
+// clusterRanges holds the addresses of the cluster's nodes, pods and Services. A Network should not overlap
+// them: a pod routes the Network's prefixes to picot, so it could no longer reach these addresses.
+type clusterRanges struct {
+	// The function changed is called with the address ranges of Nodes or Services that were added or removed.
+	// It must not block.
+	changed func([]netip.Prefix)
+
+	mu       sync.Mutex
+	nodes    map[string][]clusterRange
+	services []clusterRange
+	// nodesRead and servicesRead become true once the Nodes and the ServiceCIDRs have been listed. Until then
+	// a Network may overlap addresses that are not known yet.
+	nodesRead, servicesRead bool
+}
+
+type clusterRange struct {
+	prefix netip.Prefix
+	name   string // describes the range in messages, such as "the pod range 10.244.1.0/24 of Node a"
+}
+
+// setNode stores the addresses and pod CIDRs of a Node. A nil Node removes them.
+func (r *clusterRanges) setNode(name string, o *corev1.Node) {
+	var list []clusterRange
+	if o != nil {
+		for _, x := range o.Status.Addresses {
+			if a, err := netip.ParseAddr(x.Address); err == nil {
+				list = append(list, clusterRange{netip.PrefixFrom(a, a.BitLen()), fmt.Sprintf("the address %s of Node %s", a, name)})
+			}
+		}
+		list = appendRanges(list, o.Spec.PodCIDRs, "the pod range %s of Node "+name)
+	}
+	r.mu.Lock()
+	old := r.nodes[name]
+	if r.nodes[name] = list; o == nil {
+		delete(r.nodes, name)
+	}
+	r.mu.Unlock()
+	r.report(old, list)
+}
+
+func appendRanges(list []clusterRange, cidrs []string, format string) []clusterRange {
+	for _, text := range cidrs {
+		if p, err := netip.ParsePrefix(text); err == nil {
+			list = append(list, clusterRange{p, fmt.Sprintf(format, p)})
+		}
+	}
+	return list
+}
+
+func (r *clusterRanges) report(old, now []clusterRange) {
+	if slices.Equal(old, now) {
+		return
+	}
+	var prefixes []netip.Prefix
+	for _, x := range slices.Concat(old, now) {
+		prefixes = append(prefixes, x.prefix)
+	}
+	r.changed(prefixes)
+}
+
+// markRead records that the Nodes or the ServiceCIDRs have been listed. Its argument points to r.nodesRead or
+// r.servicesRead. The first call for each kind causes a new check of all Networks for overlaps with the
+// cluster's addresses.
+func (r *clusterRanges) markRead(read *bool) {
+	r.mu.Lock()
+	was := *read
+	*read = true
+	r.mu.Unlock()
+	if !was {
+		r.changed([]netip.Prefix{netip.PrefixFrom(netip.IPv4Unspecified(), 0), netip.PrefixFrom(netip.IPv6Unspecified(), 0)})
+	}
+}
+
+// servicesEvery is the interval between two lists of the ServiceCIDRs, which rarely change.
+const servicesEvery = time.Minute
+
+// followServices lists the ServiceCIDRs periodically until ctx ends. Kubernetes before 1.33 does not have
+// that resource.
+func (r *clusterRanges) followServices(ctx context.Context, api *client.Client, log *slog.Logger) {
+	for {
+		if err := r.readServices(ctx, api); err != nil && !apierrors.IsNotFound(err) && ctx.Err() == nil {
+			log.Warn("list ServiceCIDRs failed: overlaps of Networks with them are not reported", "error", err)
+		}
+		r.markRead(&r.servicesRead)
+		if !retry.Sleep(ctx, servicesEvery) {
+			return
+		}
+	}
+}
+
+func (r *clusterRanges) readServices(ctx context.Context, api *client.Client) error {
+	answer, err := api.ServiceCIDRs().List(ctx, metav1.ListOptions{TimeoutSeconds: new(int64(servicesEvery.Seconds()))})
+	if err != nil {
+		return err
+	}
+	var list []clusterRange
+	for _, item := range answer.Items {
+		list = appendRanges(list, item.Spec.CIDRs, "the service range %s")
+	}
+	r.mu.Lock()
+	old := r.services
+	r.services = list
+	r.mu.Unlock()
+	r.report(old, list)
+	return nil
+}
+
+// overlap returns a message if one of the prefixes overlaps the addresses of the cluster's nodes, pods or
+// Services, and otherwise "". If there are several overlaps, every call reports the same one. The result ok
+// is false until the Nodes and the ServiceCIDRs have been listed.
+func (r *clusterRanges) overlap(prefixes []netip.Prefix) (message string, ok bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var prefix netip.Prefix
+	var first string
+	check := func(list []clusterRange) {
+		for _, x := range list {
+			if i := slices.IndexFunc(prefixes, x.prefix.Overlaps); i >= 0 && (first == "" || x.name < first) {
+				prefix, first = prefixes[i], x.name
+			}
+		}
+	}
+	check(r.services)
+	for _, list := range r.nodes {
+		check(list)
+	}
+	if first != "" {
+		message = fmt.Sprintf("%s overlaps %s, which pods of this network may no longer reach by eth0: choose another prefix", prefix, first)
+	}
+	return message, r.nodesRead && r.servicesRead
+}

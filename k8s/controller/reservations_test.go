@@ -1,0 +1,47 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package controller
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"testing"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/apisim"
+	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/ipam"
+	"picot.dev/picot/k8s/source"
+)
+
+// Uninstalling picot deletes the bindings of stopped VMs. After a new installation, pods could take them.
+func TestElectedAgentRestoresReservationsAtOnce(t *testing.T) {
+	apisim.Test(t, func(t *testing.T) {
+		server, log := apisim.New(), slog.New(slog.DiscardHandler)
+		server.Put(
+			&v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red"}, Spec: v1alpha1.NetworkSpec{
+				NamespaceSelector: &v1alpha1.NamespaceSelector{}, ID: 1, Prefixes: []v1alpha1.Prefix{"10.0.0.0/24"}}},
+			&v1alpha1.NetworkEndpoint{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "vm.db.red"}, Spec: v1alpha1.NetworkEndpointSpec{
+				Network: "red", ReservedFor: "VirtualMachine/db", MAC: "02:00:00:00:00:01", Addresses: []v1alpha1.IPAddress{"10.0.0.1"}}})
+		api, err := client.New(server.Link().Config())
+		testnet.Must(t, err)
+		r := &reservations{client: api, users: newUsers(api, log, func(string) {}, func() {}), node: "n1", after: ipam.Unclaimed, log: log}
+		r.networks = source.NewNetworks(source.NetworksOptions{Client: api, Log: log, Changed: func([]string) {}})
+		term, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		var group sync.WaitGroup
+		group.Go(func() { r.run(term) })
+		time.Sleep(time.Second) // the first check ends before the endpoints are listed
+		group.Go(func() { r.networks.Run(term) })
+		group.Go(func() { r.users.endpoints.Run(term) })
+		group.Wait()
+		if macs, addresses := apisim.All[*v1alpha1.FDBEntry](server), apisim.All[*v1alpha1.Neighbor](server); len(macs) != 1 || len(addresses) != 1 {
+			t.Errorf("%d MACs and %d addresses are reserved, want one of each", len(macs), len(addresses))
+		}
+	})
+}

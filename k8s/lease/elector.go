@@ -1,0 +1,92 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	"k8s.io/client-go/rest"
+
+	"picot.dev/picot/internal/retry"
+	"picot.dev/picot/k8s/client"
+)
+
+// Options configures an [Elector].
+type Options struct {
+	Config    *rest.Config
+	Namespace string
+	Name      string // name of the election's Lease
+	Identity  string // names this process as the Lease's holder; no other process may use it
+	Times     Times
+	Log       *slog.Logger // if Log is nil, nothing is logged
+}
+
+// Elector takes part in a leader election for one process. Create it with [New].
+type Elector struct {
+	o    Options
+	lock lock
+}
+
+// New returns an Elector that does nothing until Run.
+func New(o Options) (*Elector, error) {
+	if o.Config == nil || o.Namespace == "" || o.Name == "" || o.Identity == "" {
+		return nil, errors.New("election: give a configuration, the Lease's namespace and name, and an identity")
+	}
+	if err := o.Times.validate(); err != nil {
+		return nil, err
+	}
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
+	api, err := client.New(o.Config)
+	if err != nil {
+		return nil, err
+	}
+	return &Elector{o: o, lock: lock{api: api, namespace: o.Namespace, name: o.Name, id: o.Identity, duration: o.Times.Duration, now: time.Now}}, nil
+}
+
+// Run takes part in the election until ctx ends. Each time this process is elected, Run calls lead with a
+// context that is cancelled when the term ends. lead must then return; Run releases the Lease only
+// afterwards. Run must not be called concurrently.
+func (e *Elector) Run(ctx context.Context, lead func(ctx context.Context)) {
+	for ok := true; ok; ok = retry.Sleep(ctx, e.o.Times.Retry) {
+		if until, err := e.try(ctx); err == nil && time.Now().Before(until) {
+			e.o.Log.Info("elected", "lease", e.o.Name)
+			e.hold(ctx, until, lead)
+			e.o.Log.Info("no longer elected", "lease", e.o.Name)
+			e.lock.release()
+		}
+	}
+}
+
+// try makes one attempt to acquire or renew the Lease, and returns until when this process may then lead.
+// That time counts from before the request, because the answer can arrive long after the write.
+func (e *Elector) try(ctx context.Context) (until time.Time, err error) {
+	until = time.Now().Add(e.o.Times.Renew)
+	ctx, cancel := context.WithTimeout(ctx, e.o.Times.requestTimeout())
+	defer cancel()
+	return until, e.lock.try(ctx, false)
+}
+
+// hold runs lead and renews the Lease. It cancels lead and waits for it when ctx ends, when another process
+// has taken the Lease, or when no renewal has succeeded in time.
+func (e *Elector) hold(ctx context.Context, until time.Time, lead func(ctx context.Context)) {
+	var work sync.WaitGroup
+	defer work.Wait()
+	term, end := context.WithCancel(ctx)
+	defer end()
+	expiry := time.AfterFunc(time.Until(until), end)
+	defer expiry.Stop()
+	work.Go(func() { lead(term) })
+	for retry.Sleep(term, e.o.Times.Retry) {
+		switch until, err := e.try(term); {
+		case err == nil:
+			expiry.Reset(time.Until(until))
+		case errors.Is(err, errHeld):
+			return
+		}
+	}
+}

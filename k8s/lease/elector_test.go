@@ -1,0 +1,194 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"path"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/rest"
+
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/k8s/apisim"
+)
+
+// server is one Lease behind a transport that may answer late.
+type server struct {
+	late func(agent string) time.Duration // nil: at once
+
+	mu      sync.Mutex
+	version int
+	lease   *coordinationv1.Lease
+}
+
+// of returns the configuration of one agent.
+func (s *server) of(agent string) *rest.Config {
+	return &rest.Config{Host: "http://lease", Transport: from{s, agent}, ContentConfig: rest.ContentConfig{ContentType: "application/json"}}
+}
+
+type from struct {
+	*server
+	agent string
+}
+
+// RoundTrip implements http.RoundTripper: what is written is stored at once, and the
+// answer may come after the caller gave up.
+func (f from) RoundTrip(r *http.Request) (*http.Response, error) {
+	code, body := f.serve(r)
+	if f.late != nil {
+		select {
+		case <-r.Context().Done():
+			return nil, r.Context().Err()
+		case <-time.After(f.late(f.agent)):
+		}
+	}
+	return &http.Response{StatusCode: code, Header: http.Header{"Content-Type": {"application/json"}},
+		Body: io.NopCloser(bytes.NewReader(body)), Request: r}, nil
+}
+
+func (f from) serve(r *http.Request) (int, []byte) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if r.Method != http.MethodGet {
+		var l coordinationv1.Lease
+		if err := json.NewDecoder(r.Body).Decode(&l); err != nil {
+			return status(http.StatusBadRequest, metav1.StatusReason(err.Error()))
+		}
+		if f.lease != nil && l.ResourceVersion != f.lease.ResourceVersion {
+			return status(http.StatusConflict, metav1.StatusReasonConflict)
+		}
+		f.version++
+		l.ResourceVersion = fmt.Sprint(f.version)
+		f.lease = &l
+	}
+	if f.lease == nil {
+		return status(http.StatusNotFound, metav1.StatusReasonNotFound)
+	}
+	l := *f.lease
+	l.TypeMeta = metav1.TypeMeta{APIVersion: "coordination.k8s.io/v1", Kind: "Lease"}
+	l.Name = path.Base(r.URL.Path)
+	body, _ := json.Marshal(&l)
+	return http.StatusOK, body
+}
+
+func status(code int, reason metav1.StatusReason) (int, []byte) {
+	body, _ := json.Marshal(&metav1.Status{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Status"},
+		Status: metav1.StatusFailure, Code: int32(code), Reason: reason})
+	return code, body
+}
+
+// run starts agents that stand for election until the end of the bubble's test.
+func (s *server) run(t *testing.T, count int, lead func(agent string, ctx context.Context)) (stop func()) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(context.Background())
+	var all sync.WaitGroup
+	for i := range count {
+		agent := fmt.Sprintf("node-%d", i)
+		e, err := New(Options{Config: s.of(agent), Namespace: "n", Name: "l", Identity: agent, Times: DefaultTimes()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		all.Go(func() { e.Run(ctx, func(term context.Context) { lead(agent, term) }) })
+	}
+	return func() { cancel(); all.Wait() }
+}
+
+// TestNeverTwoLeaders has every answer come late for hours, some after the deadline of
+// the request, and cuts off the leader again and again: there are never two.
+func TestNeverTwoLeaders(t *testing.T) {
+	apisim.Test(t, func(t *testing.T) {
+		var slow sync.Map // agents that hear nothing in time
+		s := &server{late: func(agent string) time.Duration {
+			if _, ok := slow.Load(agent); ok {
+				return time.Minute
+			}
+			switch rand.N(8) {
+			case 0: // an agent may be elected by this answer when its term is over
+				return rand.N(time.Minute)
+			case 1, 2:
+				return rand.N(5 * time.Second)
+			}
+			return 0
+		}}
+		var leaders, terms atomic.Int32
+		var leader atomic.Value
+		stop := s.run(t, 5, func(agent string, term context.Context) {
+			if leaders.Add(1) > 1 {
+				t.Errorf("%s leads and so does %v", agent, leader.Load())
+			}
+			leader.Store(agent)
+			terms.Add(1)
+			<-term.Done()
+			leaders.Add(-1)
+		})
+		hours := testnet.Size(2, 24)
+		for range hours * 6 {
+			time.Sleep(10 * time.Minute)
+			slow.Clear()
+			if agent := leader.Load(); agent != nil {
+				slow.Store(agent, true) // what it writes arrives, and it never knows
+			}
+		}
+		stop()
+		if n := int(terms.Load()); n <= hours {
+			t.Errorf("%d terms in %d hours: no agent takes over", n, hours)
+		}
+		t.Logf("%d terms", terms.Load())
+	})
+}
+
+func TestNodeGetsItsLeaseFromAServerThatIsSlowerThanItsInterval(t *testing.T) {
+	apisim.Test(t, func(t *testing.T) {
+		s := &server{late: func(string) time.Duration { return time.Second }}
+		n, err := NewNode(NodeOptions{Config: s.of("a"), Namespace: "n", Node: "a", Instance: "1", Every: 250 * time.Millisecond, Duration: 3 * time.Second})
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		holds := false
+		if n.Run(ctx, false, func(context.Context) { holds = true }); !holds {
+			t.Error("the agent did not get its Lease within a minute")
+		}
+	})
+}
+
+// TestTakeOver measures how long no agent leads after a leader is cut off.
+func TestTakeOver(t *testing.T) {
+	for _, count := range []int{2, 3} {
+		t.Run(fmt.Sprint(count), func(t *testing.T) {
+			apisim.Test(t, func(t *testing.T) {
+				var cut sync.Map
+				s := &server{late: func(agent string) time.Duration {
+					if _, ok := cut.Load(agent); ok {
+						return time.Hour
+					}
+					return 0
+				}}
+				led := make(chan string, 10)
+				stop := s.run(t, count, func(agent string, term context.Context) { led <- agent; <-term.Done() })
+				cut.Store(<-led, true)
+				began := time.Now()
+				<-led
+				if took := time.Since(began); took > DefaultTimes().Duration+3*DefaultTimes().Retry {
+					t.Errorf("no agent led for %v", took)
+				} else {
+					t.Logf("no agent led for %v", took)
+				}
+				stop()
+			})
+		})
+	}
+}
