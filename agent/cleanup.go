@@ -96,7 +96,7 @@ func Cleanup(c Config, dryRun bool, report func(string)) error {
 	if !dryRun {
 		// Remove the agent's directories. Errors are ignored, because a directory that is a mount point or is
 		// not empty should stay.
-		_ = os.Remove(c.BPFFS)
+		_ = os.Remove(xdp.LocalPath(c.BPFFS))
 		_ = os.Remove(c.RunDir)
 		_ = os.Remove(c.StateDir)
 	}

@@ -3408,7 +3408,7 @@ spec:
           name: state
         - mountPath: /run/picot
           name: run
-        - mountPath: /sys/fs/bpf
+        - mountPath: /host/sys/fs/bpf
           mountPropagation: HostToContainer
           name: bpffs
         - mountPath: /host/proc/sys/net

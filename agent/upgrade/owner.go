@@ -41,7 +41,9 @@ const (
 
 // PinDir returns the directory of this node's pins. Each node name has its own, so several agents can share a
 // machine and a bpffs.
-func (c Config) PinDir() string { return filepath.Join(c.BPFFS, xdp.DirName(c.NodeName)) }
+func (c Config) PinDir() string {
+	return filepath.Join(xdp.LocalPath(c.BPFFS), xdp.DirName(c.NodeName))
+}
 
 // SocketPath returns the path of the socket at which a new agent contacts the running one.
 func (c Config) SocketPath() string { return filepath.Join(c.RunDir, "takeover.sock") }

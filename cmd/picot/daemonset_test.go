@@ -22,3 +22,14 @@ func TestAgentContainerNeedsNoConfigMap(t *testing.T) {
 		}
 	}
 }
+
+// The default AppArmor profiles of container runtimes forbid writing below /sys and /proc, also in a volume.
+// test/e2e/apparmor.sh runs the containers under containerd's profile.
+func TestNoVolumeIsMountedWhereAppArmorForbidsWrites(t *testing.T) {
+	for _, file := range []string{"install.yaml", "uninstall/uninstall.yaml", "gateway/kustomization.yaml"} {
+		body, err := os.ReadFile("../../deploy/" + file)
+		if mount := regexp.MustCompile(`mountPath: /(sys|proc)\b.*`).Find(body); err != nil || mount != nil {
+			t.Errorf("deploy/%s: %s, %v", file, mount, err)
+		}
+	}
+}

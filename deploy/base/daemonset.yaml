@@ -84,7 +84,8 @@ spec:
         - {name: settings, mountPath: /var/lib/picot-pod}
         - {name: state, mountPath: /var/lib/picot}
         - {name: run, mountPath: /run/picot}
-        - {name: bpffs, mountPath: /sys/fs/bpf, mountPropagation: HostToContainer}
+        # The runtime's default AppArmor profile forbids writing below /sys.
+        - {name: bpffs, mountPath: /host/sys/fs/bpf, mountPropagation: HostToContainer}
         - {name: sysctls, mountPath: /host/proc/sys/net}
         - {name: tmp, mountPath: /tmp}
       volumes:

@@ -96,7 +96,7 @@ spec:
         volumeMounts:
         - {name: run, mountPath: /host/run}
         - {name: state, mountPath: /host/var/lib}
-        - {name: bpffs, mountPath: /sys/fs/bpf, mountPropagation: HostToContainer}
+        - {name: bpffs, mountPath: /host/sys/fs/bpf, mountPropagation: HostToContainer}
         - {name: sysctls, mountPath: /host/proc/sys/net}
       containers:
       # A DaemonSet's pods may not end, so this one waits when all is done.

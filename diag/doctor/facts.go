@@ -80,7 +80,7 @@ const (
 var ErrElsewhere = errors.New("an agent with another run directory is running")
 
 // PinDir returns the directory of the node's BPF pins.
-func (c *Config) PinDir() string { return c.BPFFS + "/" + xdp.DirName(c.Node) }
+func (c *Config) PinDir() string { return xdp.LocalPath(c.BPFFS) + "/" + xdp.DirName(c.Node) }
 
 // Facts holds everything that [Read] found, including the errors that it met.
 type Facts struct {

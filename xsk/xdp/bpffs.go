@@ -15,6 +15,19 @@ import (
 // to sysfs, which does not allow creating subdirectories.
 const systemBPFFS = "/sys/fs/bpf"
 
+// podRoot is the directory below which picot's pods mount the node's bpffs. They cannot use its usual path,
+// because the default AppArmor profiles of container runtimes forbid writing below /sys.
+const podRoot = "/host"
+
+// LocalPath returns the path at which this process reaches a directory of the node's bpffs. That is dir
+// itself, except in picot's pods. Settings thus name the same directory inside and outside a pod.
+func LocalPath(dir string) string {
+	if mounted, _ := inBPFFS(podRoot + systemBPFFS); mounted && strings.HasPrefix(dir+"/", systemBPFFS+"/") {
+		return podRoot + dir
+	}
+	return dir
+}
+
 // EnsureBPFFS creates dir and mounts a bpffs on it, unless dir is in one already. For a dir below /sys/fs/bpf
 // it mounts on /sys/fs/bpf. Several processes may call it at once.
 //
@@ -24,7 +37,7 @@ const systemBPFFS = "/sys/fs/bpf"
 // mount the bpffs beforehand, outside of it and not below /sys. A container gets the host's bpffs as a
 // volume.
 func EnsureBPFFS(dir string) error {
-	dir, err := filepath.Abs(dir)
+	dir, err := filepath.Abs(LocalPath(dir))
 	if err != nil {
 		return fmt.Errorf("bpffs %s: %w", dir, err)
 	}

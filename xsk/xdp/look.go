@@ -17,7 +17,7 @@ import (
 // true if dir, or its nearest existing parent, is in a bpffs. LookBPFFS returns an error if the directory is
 // not writable. It returns [ErrMountNamespace] if a bpffs must be mounted and this process may not mount one.
 func LookBPFFS(dir string) (mounted bool, err error) {
-	if dir, err = filepath.Abs(dir); err != nil {
+	if dir, err = filepath.Abs(LocalPath(dir)); err != nil {
 		return false, fmt.Errorf("bpffs %s: %w", dir, err)
 	}
 	// Find the path to check: the requested directory, or its nearest existing parent if the directory does
