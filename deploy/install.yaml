@@ -3423,6 +3423,12 @@ spec:
         - --watch
         - --conf-dir=/etc/cni/net.d
         - --chain=true
+        - --bin-dir=/opt/cni/bin
+        env:
+        - name: NODE_NAME
+          valueFrom:
+            fieldRef:
+              fieldPath: spec.nodeName
         image: picot.dev/picot:dev
         name: install-cni
         readinessProbe:
@@ -3447,6 +3453,12 @@ spec:
           name: cni-bin
         - mountPath: /etc/cni/net.d
           name: cni-conf
+        - mountPath: /run/containerd
+          mountPropagation: HostToContainer
+          name: containerd
+          readOnly: true
+        - mountPath: /var/lib/picot-pod
+          name: settings
       priorityClassName: system-node-critical
       serviceAccountName: picot-agent
       tolerations:
@@ -3460,6 +3472,10 @@ spec:
           path: /etc/cni/net.d
           type: Directory
         name: cni-conf
+      - hostPath:
+          path: /run/containerd
+          type: DirectoryOrCreate
+        name: containerd
       - configMap:
           name: picot
           optional: true

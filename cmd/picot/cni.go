@@ -3,7 +3,9 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
+	"os"
 
 	"github.com/spf13/cobra"
 
@@ -12,7 +14,9 @@ import (
 
 // cniCommand returns the commands that install, check and remove the CNI plugin.
 func cniCommand() *cobra.Command {
-	var n install.Node
+	n := install.Node{Report: install.PodReport}
+	hostname, _ := os.Hostname() // the name only appears in findings
+	n.Name = cmp.Or(os.Getenv("NODE_NAME"), hostname)
 	binary, chain, watch := "", true, false
 	cmd := &cobra.Command{Use: "cni", Short: "Install the CNI plugin on this node, or remove it", Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
 	cmd.PersistentFlags().StringVar(&n.BinDir, "bin-dir", "/opt/cni/bin", "directory of the node's CNI plugins")
@@ -28,10 +32,11 @@ func cniCommand() *cobra.Command {
 	}
 	put.Flags().BoolVar(&watch, "watch", false, "keep running: follow the cluster's configuration, and restore removed files")
 	put.Flags().StringVar(&binary, "binary", "/picot-cni", "the plugin to copy")
+	put.Flags().StringVar(&n.Containerd, "containerd", "/run/containerd/containerd.sock", "the `SOCKET` at which to ask containerd whether it uses these directories")
 	put.Flags().BoolVar(&chain, "chain", true, "write a configuration too; false removes it, for nodes where Multus runs the plugin")
 	check := &cobra.Command{
 		Use: "check", Short: "Fail unless the container runtime can run the plugin", Args: cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error { return install.Check(n.BinDir) },
+		RunE: func(*cobra.Command, []string) error { return n.Check() },
 	}
 	wait := false
 	remove := &cobra.Command{

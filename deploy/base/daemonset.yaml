@@ -26,7 +26,10 @@ spec:
       - name: install-cni
         image: picot.dev/picot:dev
         restartPolicy: Always
-        args: [cni, install, --watch, --conf-dir=/etc/cni/net.d, --chain=true]
+        args: [cni, install, --watch, --conf-dir=/etc/cni/net.d, --chain=true, --bin-dir=/opt/cni/bin]
+        env:
+        - name: NODE_NAME
+          valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
         readinessProbe:
           exec: {command: [/picot, cni, check]}
           periodSeconds: 5
@@ -37,8 +40,11 @@ spec:
           seccompProfile: {type: RuntimeDefault}
           capabilities: {drop: [ALL]}
         volumeMounts:
+        # Both CNI directories must have the same paths as on the node.
         - {name: cni-bin, mountPath: /opt/cni/bin}
-        - {name: cni-conf, mountPath: /etc/cni/net.d} # as on the node: the plugin uses this path, too
+        - {name: cni-conf, mountPath: /etc/cni/net.d}
+        - {name: containerd, mountPath: /run/containerd, readOnly: true, mountPropagation: HostToContainer}
+        - {name: settings, mountPath: /var/lib/picot-pod} # the agent reads this container's findings here
       containers:
       - name: agent
         image: picot.dev/picot:dev
@@ -93,6 +99,9 @@ spec:
         hostPath: {path: /opt/cni/bin, type: DirectoryOrCreate}
       - name: cni-conf
         hostPath: {path: /etc/cni/net.d, type: Directory}
+      # install-cni asks containerd where it looks for plugins. A plugin in the wrong directory would stop all pods.
+      - name: containerd
+        hostPath: {path: /run/containerd, type: DirectoryOrCreate}
       - name: config # without the ConfigMap the agent starts with the settings that last worked
         configMap: {name: picot, optional: true}
       - name: settings # outlives restarts and reboots, but not the pod

@@ -113,7 +113,9 @@ func TestCNIPluginUpdatesItsCopyOfTheConfiguration(t *testing.T) {
 		}
 		return "", err
 	}
-	testnet.Must(t, original("uninstalled", "10.88.1.0/24"), n.Install(filepath.Join(pluginDir, "picot"), true))
+	first := filepath.Join(n.BinDir, "uninstalled")
+	testnet.Must(t, os.WriteFile(first, nil, 0o600), original("uninstalled", "10.88.1.0/24"))
+	testnet.Must(t, n.Install(filepath.Join(pluginDir, "picot"), true), os.Remove(first))
 	for i, prefix := range []string{"10.88.2.", "10.88.3."} {
 		testnet.Must(t, original("ptp", prefix+"0/24"))
 		if address, err := start(fmt.Sprint("p", i)); err != nil || !strings.HasPrefix(address, prefix) {

@@ -30,8 +30,9 @@ it, and this template applies the values to them.
       {{- $_ := set $agent "args" (append $agent.args "--metrics-addr=:9415") }}
     {{- end }}
 
-    {{- $_ := set $installer "args" (list "cni" "install" "--watch" (print "--conf-dir=" $v.cni.confDir) (print "--chain=" (not $v.cni.multus))) }}
+    {{- $_ := set $installer "args" (list "cni" "install" "--watch" (print "--conf-dir=" $v.cni.confDir) (print "--chain=" (not $v.cni.multus)) (print "--bin-dir=" $v.cni.binDir)) }}
     {{- range $installer.volumeMounts }}
+      {{- if eq .name "cni-bin" }}{{ $_ := set . "mountPath" $v.cni.binDir }}{{ end }}
       {{- if eq .name "cni-conf" }}{{ $_ := set . "mountPath" $v.cni.confDir }}{{ end }}
     {{- end }}
     {{- range $pod.volumes }}

@@ -8,5 +8,7 @@ patches:
   patch: |
     - {op: replace, path: /spec/template/spec/initContainers/0/args/3, value: --conf-dir=/var/lib/rancher/k3s/agent/etc/cni/net.d}
     - {op: replace, path: /spec/template/spec/initContainers/0/volumeMounts/1/mountPath, value: /var/lib/rancher/k3s/agent/etc/cni/net.d}
+    - {op: replace, path: /spec/template/spec/initContainers/0/args/5, value: --bin-dir=/var/lib/rancher/k3s/data/cni}
+    - {op: replace, path: /spec/template/spec/initContainers/0/volumeMounts/0/mountPath, value: /var/lib/rancher/k3s/data/cni}
 components:
 - nodes

@@ -13,12 +13,9 @@ import (
 	"reflect"
 	"slices"
 
+	"picot.dev/picot/internal/finding"
 	cniapi "picot.dev/picot/k8s/cni/api"
 )
-
-// errUnreadable means that the cluster's CNI configuration cannot be read, perhaps because it is half
-// written. picot then does not change its own copy of that configuration.
-var errUnreadable = errors.New("cannot read the cluster's CNI configuration")
 
 // chain is a CNI configuration list: the cluster's own, or picot's copy with picot as the last plugin.
 type chain struct {
@@ -32,8 +29,8 @@ type chain struct {
 func (n Node) sync() (change string, err error) {
 	want, err := n.desiredChain()
 	switch {
-	case errors.Is(err, errUnreadable):
-		return "", err
+	case hasCode(err, finding.CNIPrimaryUnreadable):
+		return "", err // the original may be half written, so the copy stays
 	case want == nil:
 		change, failed := n.removeConfig()
 		return change, errors.Join(err, failed)
@@ -63,7 +60,7 @@ func (n Node) desiredChain() (*chain, error) {
 	// read them.
 	entries, err := os.ReadDir(n.ConfDir)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", errUnreadable, err)
+		return nil, n.fault(finding.CNIPrimaryUnreadable, "cannot list the CNI configurations: "+err.Error(), "let root read that directory")
 	}
 	var hidden error
 	for _, e := range entries {
@@ -72,7 +69,9 @@ func (n Node) desiredChain() (*chain, error) {
 		}
 		path := filepath.Join(n.ConfDir, e.Name())
 		if e.Name() < Config {
-			hidden = fmt.Errorf("%s comes before %s, so runtimes do not run picot: rename it, or with Multus use --chain=false", path, Config)
+			hidden = n.fault(finding.CNIConfigurationHidden,
+				fmt.Sprintf("%s comes before %s, so the container runtime does not run picot", path, Config),
+				"rename it, or with Multus set the chart's cni.multus or use the overlay multus")
 			continue
 		}
 		if _, err := os.Stat(n.config()); hidden != nil && err != nil {
@@ -80,20 +79,20 @@ func (n Node) desiredChain() (*chain, error) {
 		}
 		c, err := readChain(path)
 		if err != nil {
-			return nil, fmt.Errorf("%w %s: %w", errUnreadable, path, err)
+			return nil, n.fault(finding.CNIPrimaryUnreadable, fmt.Sprintf("cannot read %s: %v", path, err), "repair or remove that file")
 		}
 		if slices.ContainsFunc(c.plugins, isPicot) {
 			return nil, hidden
 		}
-		if err := c.addPicot(); err != nil {
-			return nil, fmt.Errorf("add picot to %s: %w", path, err)
+		if err := n.addPicot(c, path); err != nil {
+			return nil, err
 		}
 		return c, hidden
 	}
 	if hidden != nil {
 		return nil, hidden
 	}
-	return nil, fmt.Errorf("no CNI configuration in %s: install the cluster's own CNI plugin first", n.ConfDir)
+	return nil, n.fault(finding.CNIPrimaryMissing, "no CNI configuration in "+n.ConfDir, "install the cluster's own CNI plugin first")
 }
 
 // readChain reads a CNI configuration file. It converts the configuration of a single plugin to a list.
@@ -127,9 +126,9 @@ func readChain(path string) (*chain, error) {
 // addPicot appends picot to the plugins of a CNI configuration. It also removes the CNI versions that picot
 // does not support from the configuration, because no pod could start if the container runtime chose such a
 // version.
-func (c *chain) addPicot() error {
+func (n Node) addPicot(c *chain, path string) error {
 	if len(c.plugins) == 0 {
-		return errors.New("it has neither plugins nor a type: repair it")
+		return n.fault(finding.CNIPrimaryUnsupported, path+" has neither plugins nor a type", "repair or remove that file")
 	}
 	offered, _ := c.fields["cniVersions"].([]any)
 	offered = append(offered, c.fields["cniVersion"])
@@ -140,7 +139,8 @@ func (c *chain) addPicot() error {
 		}
 	}
 	if len(common) == 0 {
-		return fmt.Errorf("it has the CNI version %v: use one of %v, or upgrade picot", offered, cniapi.Versions())
+		return n.fault(finding.CNIPrimaryUnsupported,
+			fmt.Sprintf("%s has the CNI version %v", path, offered), fmt.Sprintf("use one of %v, or upgrade picot", cniapi.Versions()))
 	}
 	if len(offered) > 1 {
 		c.fields["cniVersions"] = common
@@ -162,7 +162,11 @@ func (c *chain) matchesFile(path string) bool {
 		len(got.plugins) >= n && reflect.DeepEqual(got.plugins[:n], c.plugins) && !slices.ContainsFunc(got.plugins[n:], isPicot)
 }
 
-func isPicot(plugin any) bool {
+func isPicot(plugin any) bool { return pluginType(plugin) == Binary }
+
+// pluginType returns the file name of a plugin in a CNI configuration.
+func pluginType(plugin any) string {
 	fields, _ := plugin.(map[string]any)
-	return fields["type"] == Binary
+	name, _ := fields["type"].(string)
+	return name
 }

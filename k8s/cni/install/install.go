@@ -2,7 +2,8 @@
 
 // Package install maintains picot's CNI files on a node: the plugin's binary, and a copy of the cluster's
 // network configuration with picot as the last plugin (chain.go). It never changes the cluster's own files.
-// It replaces each file by a rename, so a container runtime never reads a partial file.
+// It replaces each file by a rename, so a container runtime never reads a partial file. It writes the
+// configuration only if the runtime will find the binary (directories.go).
 //
 // [Node.Watch] keeps the files up to date while picot is installed. The plugin calls [Refresh], so that the
 // copy follows the original even when no pod of picot runs any more.
@@ -20,6 +21,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/internal/finding"
 )
 
 const (
@@ -42,28 +45,54 @@ const (
 	reloadTime = 3 * time.Second
 )
 
-// Node names the directories in which a node's container runtime looks for CNI files.
+// Node says where a node's CNI files belong. A container must mount the directories at the paths that they
+// have on the node.
 type Node struct {
-	BinDir  string // BinDir is the directory of CNI binaries, such as /opt/cni/bin.
-	ConfDir string // ConfDir is the directory of CNI configurations, such as /etc/cni/net.d.
+	Name       string // Name is the node's name in findings.
+	BinDir     string // BinDir is the directory of CNI binaries, such as /opt/cni/bin.
+	ConfDir    string // ConfDir is the directory of CNI configurations, such as /etc/cni/net.d.
+	Containerd string // Containerd is the path of containerd's socket, which need not exist.
+	Report     string // Report is the file for the findings of [Node.Watch], or empty.
+}
+
+// installer holds the state between two attempts to install a node's files.
+type installer struct {
+	Node
+	binary  string
+	chain   bool
+	runtime containerd
+	copied  bool // true once the node has the binary of this build
+	log     func(string)
+}
+
+func (n Node) installer(binary string, chain bool, log func(string)) *installer {
+	return &installer{Node: n, binary: binary, chain: chain, runtime: containerd{socket: n.Containerd}, log: log}
 }
 
 // Install copies the plugin's binary to the node. If chain is true, it also writes the CNI configuration that
 // runs picot after the cluster's own plugin. Otherwise it removes such a configuration of an earlier
 // installation.
 func (n Node) Install(binary string, chain bool) error {
-	if err := n.copyBinary(binary); err != nil {
-		return err
-	}
-	_, err := n.configure(chain)
-	return err
+	return n.installer(binary, chain, func(string) {}).repair(context.Background())
 }
 
 // Watch installs the CNI files and repairs them until ctx ends, and then leaves them in place. Only one
-// process watches a node at a time, so during an upgrade the new process waits for the old one to end. Watch
-// calls report for each change and each new error.
-func (n Node) Watch(ctx context.Context, binary string, chain bool, report func(string)) error {
-	lock, err := n.lock(ctx, report)
+// process changes a node's files at a time, so during an upgrade the new process only checks them until the
+// old one ends. Watch keeps its findings in n.Report, and calls log for each change and each new finding.
+func (n Node) Watch(ctx context.Context, binary string, chain bool, log func(string)) error {
+	i := n.installer(binary, chain, log)
+	logged, written := "", ""
+	report := func(outcome error) {
+		text := fmt.Sprint(outcome)
+		if outcome != nil && text != logged {
+			log(text)
+		}
+		logged = text
+		if text != written && n.writeReport(outcome) == nil {
+			written = text
+		}
+	}
+	lock, err := n.lock(ctx, log, func() { report(i.check(ctx)) })
 	if err != nil {
 		if ctx.Err() != nil {
 			return nil
@@ -71,31 +100,8 @@ func (n Node) Watch(ctx context.Context, binary string, chain bool, report func(
 		return err
 	}
 	defer lock.Close()
-	copied, last := false, ""
 	for {
-		var err error
-		if !copied || n.checkBinary() != nil {
-			err = n.copyBinary(binary)
-			if copied = err == nil; copied {
-				report("wrote " + filepath.Join(n.BinDir, Binary))
-			}
-		}
-		if n.checkBinary() == nil {
-			change, failed := n.configure(chain)
-			if err = errors.Join(err, failed); change != "" {
-				report(change)
-			}
-		} else {
-			// picot's binary is missing, so remove picot's CNI configuration too. A configuration that names
-			// a missing plugin would keep all pods from starting.
-			err = errors.Join(err, remove(n.config()))
-		}
-		if err == nil {
-			last = ""
-		} else if err.Error() != last {
-			last = err.Error()
-			report(last)
-		}
+		report(i.repair(ctx))
 		select {
 		case <-ctx.Done():
 			return nil
@@ -104,19 +110,84 @@ func (n Node) Watch(ctx context.Context, binary string, chain bool, report func(
 	}
 }
 
-// Check returns an error if the plugin is missing from binDir, or if picot is installed to run after the
-// cluster's own plugin but the container runtime would not run it.
-func Check(binDir string) error {
-	n, chained := installedIn(binDir)
+// repair writes the files that are missing or out of date.
+func (i *installer) repair(ctx context.Context) (err error) {
+	if i.chain {
+		if err := i.checkDirectories(ctx, &i.runtime); err != nil {
+			return errors.Join(err, i.withdraw())
+		}
+	}
+	if !i.copied || i.checkBinary() != nil {
+		err = i.copyBinary(i.binary)
+		if i.copied = err == nil; i.copied {
+			i.log("wrote " + filepath.Join(i.BinDir, Binary))
+		}
+	}
+	if i.checkBinary() != nil {
+		// picot's binary is missing, so remove picot's CNI configuration too. A configuration that names
+		// a missing plugin would keep all pods from starting.
+		return errors.Join(err, remove(i.config()))
+	}
+	change, failed := i.configure(i.chain)
+	if change != "" {
+		i.log(change)
+	}
+	return errors.Join(err, failed)
+}
+
+// withdraw removes an installation from directories that the runtime no longer uses. It leaves the files of
+// an installation with other directories alone, because those may be the right ones.
+func (i *installer) withdraw() error {
+	if installed, _ := installedIn(i.BinDir); installed.ConfDir != filepath.Clean(i.ConfDir) {
+		return nil
+	}
+	if err := remove(i.config()); err != nil {
+		return err
+	}
+	i.log("removed " + i.config())
+	return remove(i.link())
+}
+
+// check is like repair, but changes nothing.
+func (i *installer) check(ctx context.Context) error {
+	if i.chain {
+		if err := i.checkDirectories(ctx, &i.runtime); err != nil {
+			return err
+		}
+	}
+	return i.checkFiles()
+}
+
+// Check returns an error if the container runtime would not run the plugin. That is the finding in the report
+// of [Node.Watch]. Without a report, Check looks at the files itself.
+func (n Node) Check() error {
+	switch list, err := ReadReport(n.Report); {
+	case errors.Is(err, fs.ErrNotExist):
+		return n.checkFiles()
+	case !list.Ready():
+		return list[0]
+	default:
+		return err
+	}
+}
+
+// checkFiles returns an error if the plugin is missing, or if picot is installed to run after the cluster's
+// own plugin but its configuration does not say so.
+func (n Node) checkFiles() error {
+	installed, chained := installedIn(n.BinDir)
 	if err := n.checkBinary(); err != nil || !chained {
 		return err
 	}
+	n.ConfDir = installed.ConfDir
 	want, err := n.desiredChain()
 	if err == nil && want != nil && !want.matchesFile(n.config()) {
-		return fmt.Errorf("%s is missing or out of date: read the log of the container install-cni", n.config())
+		return n.fault(finding.CNINotInstalled, n.config()+" is missing or out of date", restartInstaller)
 	}
 	return err
 }
+
+// restartInstaller is the remedy if another process should have written a file.
+const restartInstaller = "delete the node's oldest pod of picot-agent, or run picot cni install"
 
 // Refresh updates or removes picot's copy of the CNI configuration if the cluster's original configuration
 // has changed. It returns a description of what it did. If the copy does not exist, Refresh does not create
@@ -136,7 +207,7 @@ func Refresh(binDir string) (change string) {
 // order. The container runtime then uses the cluster's own configuration again. Uninstall calls report for
 // each step.
 func (n Node) Uninstall(ctx context.Context, report func(string)) error {
-	switch lock, err := n.lock(ctx, report); {
+	switch lock, err := n.lock(ctx, report, func() {}); {
 	case err == nil:
 		defer lock.Close()
 	case !errors.Is(err, fs.ErrNotExist):
@@ -168,8 +239,8 @@ func installedIn(binDir string) (n Node, chained bool) {
 }
 
 // lock waits until no other process maintains the node's CNI files, and locks their directory. Close the
-// returned file to release the lock.
-func (n Node) lock(ctx context.Context, report func(string)) (*os.File, error) {
+// returned file to release the lock. lock calls waiting after each attempt that fails.
+func (n Node) lock(ctx context.Context, report func(string), waiting func()) (*os.File, error) {
 	dir, err := os.Open(n.BinDir)
 	if err != nil {
 		return nil, fmt.Errorf("open the directory of CNI plugins: %w", err)
@@ -185,6 +256,7 @@ func (n Node) lock(ctx context.Context, report func(string)) (*os.File, error) {
 		if first {
 			report("waiting for the pod of picot-agent that maintains the CNI files of this node to end")
 		}
+		waiting()
 		select {
 		case <-ctx.Done():
 			return nil, errors.Join(ctx.Err(), dir.Close())
@@ -224,7 +296,7 @@ func (n Node) removeConfig() (change string, err error) {
 func (n Node) checkBinary() error {
 	path := filepath.Join(n.BinDir, Binary)
 	if info, err := os.Stat(path); err != nil || info.Size() == 0 || info.Mode()&0o100 == 0 {
-		return fmt.Errorf("the CNI plugin %s is missing or cannot be executed: read the log of the container install-cni", path)
+		return n.fault(finding.CNINotInstalled, "the CNI plugin "+path+" is missing or cannot be executed", restartInstaller)
 	}
 	return nil
 }

@@ -17,6 +17,7 @@ const primaryList = `{"cniVersion": "1.0.0", "name": "primary", "plugins": [{"ty
 func node(t *testing.T, files map[string]string) Node {
 	t.Helper()
 	n := Node{BinDir: t.TempDir(), ConfDir: t.TempDir()}
+	write(t, filepath.Join(n.BinDir, "bridge"), "the cluster's plugin")
 	for name, text := range files {
 		write(t, filepath.Join(n.ConfDir, name), text)
 	}
@@ -114,7 +115,7 @@ func uninstallLeavesNothing(t *testing.T) {
 			t.Errorf("removed %v, %v; want %d files", removed, err, want)
 		}
 	}
-	for dir, want := range map[string]int{n.BinDir: 0, n.ConfDir: 1} {
+	for dir, want := range map[string]int{n.BinDir: 1, n.ConfDir: 1} {
 		if files, err := os.ReadDir(dir); err != nil || len(files) != want {
 			t.Errorf("%s has %v, %v; want %d files", dir, files, err, want)
 		}

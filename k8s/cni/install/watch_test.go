@@ -89,7 +89,7 @@ func TestCopyFollowsTheOriginal(t *testing.T) {
 					if got := describe(n); got != c.want {
 						t.Errorf("chain %q, want %q", got, c.want)
 					}
-					if err := Check(n.BinDir); (err == nil) != (c.problem == "") || err != nil && !strings.Contains(err.Error(), c.problem) {
+					if err := n.Check(); (err == nil) != (c.problem == "") || err != nil && !strings.Contains(err.Error(), c.problem) {
 						t.Errorf("Check: %v, want %q", err, c.problem)
 					}
 					if change := Refresh(n.BinDir); change != "" {
@@ -102,7 +102,7 @@ func TestCopyFollowsTheOriginal(t *testing.T) {
 }
 
 func TestCopyKeepsModeNumbersAndSupportedVersions(t *testing.T) {
-	const original = `{"cniVersion": "9.0.0", "cniVersions": ["1.0.0", "9.0.0"], "name": "n", "plugins": [{"type": "bandwidth", "rate": 9007199254740993}]}`
+	const original = `{"cniVersion": "9.0.0", "cniVersions": ["1.0.0", "9.0.0"], "name": "n", "plugins": [{"type": "bridge"}, {"type": "bandwidth", "rate": 9007199254740993}]}`
 	n := node(t, map[string]string{"10-n.conflist": original})
 	path := filepath.Join(n.ConfDir, "10-n.conflist")
 	testnet.Must(t, os.Chmod(path, 0o600), n.Install(plugin(t), true))
@@ -147,7 +147,7 @@ func TestRemovedFilesAreRestored(t *testing.T) {
 			synctest.Wait()
 			testnet.Must(t, c.do())
 			time.Sleep(time.Second)
-			if got, err := describe(n), Check(n.BinDir); got != "primary: bridge portmap picot"+c.more || err != nil {
+			if got, err := describe(n), n.Check(); got != "primary: bridge portmap picot"+c.more || err != nil {
 				t.Errorf("step %d: chain %q, %v", i, got, err)
 			}
 		}

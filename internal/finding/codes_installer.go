@@ -1,0 +1,23 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package finding
+
+// The container install-cni reports these codes.
+const (
+	// CNIDirectoryWrong means that the container runtime looks for CNI files in another directory than the one
+	// that picot was given. picot then installs nothing, so that other pods keep starting.
+	CNIDirectoryWrong Code = "CNIDirectoryWrong"
+	// CNIDirectoryUnknown means that containerd does not answer the question where it looks for CNI files.
+	CNIDirectoryUnknown Code = "CNIDirectoryUnknown"
+	// CNIPrimaryMissing means that the node has no CNI configuration to which picot could add itself.
+	CNIPrimaryMissing Code = "CNIPrimaryMissing"
+	// CNIPrimaryUnreadable means that the cluster's own CNI configuration cannot be read or decoded.
+	CNIPrimaryUnreadable Code = "CNIPrimaryUnreadable"
+	// CNIPrimaryUnsupported means that the cluster's own CNI configuration has no plugin, or no CNI version
+	// that picot supports.
+	CNIPrimaryUnsupported Code = "CNIPrimaryUnsupported"
+	// CNIConfigurationHidden means that the container runtime prefers another CNI configuration to picot's.
+	CNIConfigurationHidden Code = "CNIConfigurationHidden"
+	// CNINotInstalled means that picot's CNI plugin or its configuration is missing, or cannot be written.
+	CNINotInstalled Code = "CNINotInstalled"
+)

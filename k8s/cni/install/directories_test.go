@@ -1,0 +1,127 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package install
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/lab/testnet"
+)
+
+func field(number protowire.Number, value []byte) []byte {
+	return protowire.AppendBytes(protowire.AppendTag(nil, number, protowire.BytesType), value)
+}
+
+func statusResponse(dirs runtimeDirs) []byte {
+	text, _ := json.Marshal(dirs)
+	return field(statusInfoField, append(field(1, []byte("cniconfig")), field(2, text)...))
+}
+
+// serveRuntime answers as containerd does, and returns its socket. TestRuntimeWithAnotherDirectory in
+// test/e2ecluster asks the real one.
+func serveRuntime(t *testing.T, grpcStatus string, hasPods bool, dirs runtimeDirs) string {
+	dir, err := os.MkdirTemp("", "cri") // the path of t.TempDir is too long for a socket
+	testnet.Must(t, err)
+	listener, err := net.Listen("unix", filepath.Join(dir, "sock"))
+	testnet.Must(t, err)
+	server := &http.Server{Protocols: new(http.Protocols), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var message []byte
+		if strings.HasSuffix(r.URL.Path, "/Status") {
+			message = statusResponse(dirs)
+		} else if hasPods {
+			message = field(1, nil)
+		}
+		w.Header().Set(http.TrailerPrefix+"Grpc-Status", grpcStatus)
+		_, _ = w.Write(append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(message))), message...))
+	})}
+	server.Protocols.SetUnencryptedHTTP2(true)
+	go func() { _ = server.Serve(listener) }()
+	t.Cleanup(func() { testnet.Must(t, server.Close(), os.RemoveAll(dir)) })
+	return listener.Addr().String()
+}
+
+func TestConfigurationExistsOnlyIfTheRuntimeFindsThePlugin(t *testing.T) {
+	const grpcUnavailable = "14"
+	for name, c := range map[string]struct {
+		grpcStatus                   string // empty: no containerd
+		bin, conf                    string // containerd's answer; OURS stands for the installer's directory
+		installed, noPods, noPrimary bool
+		want                         finding.Code
+		names                        string
+	}{
+		"the same directories":     {grpcStatus: grpcOK, bin: "OURS/", conf: "OURS"},
+		"one of several":           {grpcStatus: grpcOK, bin: "/usr/lib/cni OURS", conf: "OURS", noPrimary: true},
+		"Debian's directory":       {grpcStatus: grpcOK, bin: "/usr/lib/cni", conf: "OURS", want: finding.CNIDirectoryWrong, names: "cni.binDir to /usr/lib/cni"},
+		"changed later":            {grpcStatus: grpcOK, bin: "/usr/lib/cni", conf: "OURS", installed: true, want: finding.CNIDirectoryWrong},
+		"other configurations":     {grpcStatus: grpcOK, bin: "OURS", conf: "/etc/other", want: finding.CNIDirectoryWrong, names: "cni.confDir to /etc/other"},
+		"no answer":                {grpcStatus: grpcUnavailable, want: finding.CNIDirectoryUnknown},
+		"no answer, but installed": {grpcStatus: grpcUnavailable, installed: true},
+		"not the kubelet's":        {grpcStatus: grpcOK, bin: "/usr/lib/cni", noPods: true},
+		"without its CRI plugin":   {grpcStatus: grpcUnimplemented},
+		"another runtime":          {},
+		"an empty directory":       {noPrimary: true, want: finding.CNIDirectoryWrong, names: `"bridge"`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := node(t, map[string]string{"10-primary.conflist": primaryList})
+			if c.installed {
+				testnet.Must(t, n.Install(plugin(t), true))
+			}
+			if c.noPrimary {
+				testnet.Must(t, os.Remove(filepath.Join(n.BinDir, "bridge")))
+			}
+			if c.grpcStatus != "" {
+				n.Containerd = serveRuntime(t, c.grpcStatus, !c.noPods, runtimeDirs{
+					Bin: strings.Fields(strings.ReplaceAll(c.bin, "OURS", n.BinDir)), Conf: strings.ReplaceAll(c.conf, "OURS", n.ConfDir),
+				})
+			}
+			err := n.Install(plugin(t), true)
+			if c.want == "" {
+				testnet.Must(t, err)
+			} else if !hasCode(err, c.want) || !strings.Contains(err.Error(), c.names) {
+				t.Errorf("got %v, want %s with %q", err, c.want, c.names)
+			}
+			if got := describe(n); (got == "none") != (c.want != "") {
+				t.Errorf("the runtime has the chain %q", got)
+			}
+		})
+	}
+}
+
+// A rollout with a typo in the directory leaves the working installation alone. Its finding ends with the cause.
+func TestWrongDirectoryIsReportedAndHarmless(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		right := node(t, map[string]string{"10-primary.conflist": primaryList})
+		testnet.Must(t, right.Install(plugin(t), true))
+		wrong := Node{Name: "node1", BinDir: t.TempDir(), ConfDir: right.ConfDir, Report: filepath.Join(t.TempDir(), "report")}
+		watch(t, wrong, plugin(t), true)
+		list, err := ReadReport(wrong.Report)
+		testnet.Must(t, err, right.Check())
+		if len(list.About(finding.Node("node1"))) != 1 || !hasCode(wrong.Check(), finding.CNIDirectoryWrong) {
+			t.Errorf("findings %v, Check: %v", list, wrong.Check())
+		}
+		write(t, filepath.Join(wrong.BinDir, "bridge"), "the cluster's plugin")
+		time.Sleep(time.Second)
+		testnet.Must(t, wrong.Check())
+	})
+}
+
+func FuzzStatusResponse(f *testing.F) {
+	f.Add(statusResponse(runtimeDirs{Bin: []string{"/usr/lib/cni"}, Conf: "/etc/cni/net.d"}))
+	f.Fuzz(func(t *testing.T, status []byte) {
+		if dirs := parseStatus(status); dirs != nil && len(dirs.Bin) == 0 {
+			t.Error("an answer without a directory")
+		}
+	})
+}

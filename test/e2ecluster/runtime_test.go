@@ -1,0 +1,42 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ecluster
+
+import (
+	"fmt"
+	"testing"
+)
+
+// Debian's containerd looks for plugins in /usr/lib/cni, even if /opt/cni/bin has them too. Plain pods then never
+// notice picot, status names the directory, and its remedy makes picot work.
+func TestRuntimeWithAnotherDirectory(t *testing.T) {
+	c := startOn(t, "dual-stack")
+	restartContainerd := func(node, binDir string) {
+		c.on(t, node, fmt.Sprintf(`sed -i "s|bin_dir = .*|bin_dir = \"%s\"|" /etc/containerd/config.toml
+			old=$(cat %[2]s); kill $old
+			timeout 60 sh -c "while grep -qx $old %[2]s || ! ctr version; do sleep 0.2; done"`, binDir, c.dir()+"/"+node+"/containerd.pid"))
+	}
+	plainPodsWorkAndStatusNames := func(binDir string) {
+		t.Helper()
+		c.run(t, `timeout 180 bash -c 'until kubectl picot status 2>&1 | grep "cni.binDir to `+binDir+`"; do sleep 1; done'
+			kubectl -n picot-system wait --for=condition=Ready=false pod -l app.kubernetes.io/name=picot-agent --field-selector spec.nodeName=node1 --timeout=1m
+			kubectl run plain --image=busybox:1.35 --overrides='{"spec": {"nodeName": "node1", "terminationGracePeriodSeconds": 1}}' -- sleep 600
+			kubectl wait --for=condition=Ready pod/plain --timeout=2m
+			kubectl delete pod plain --timeout=2m`)
+	}
+	for _, node := range nodes {
+		// The nodes share this machine's /usr, so each gets a copy of the directory.
+		c.on(t, node, "cp -a /usr/lib/cni /var/lib/cni-plugins && mount --bind /var/lib/cni-plugins /usr/lib/cni")
+		restartContainerd(node, "/usr/lib/cni")
+	}
+	c.run(t, "kubectl apply -f deploy/install.yaml")
+	plainPodsWorkAndStatusNames("/usr/lib/cni")
+
+	c.run(t, `sed 's|/opt/cni/bin|/usr/lib/cni|' deploy/install.yaml | kubectl apply -f -
+		kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m`)
+	readGuide(t).follow(t, c, "First networks, first pods")
+
+	// The directory can also change while picot is installed.
+	restartContainerd("node1", "/opt/cni/bin")
+	plainPodsWorkAndStatusNames("/opt/cni/bin")
+}
