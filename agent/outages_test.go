@@ -15,6 +15,7 @@ import (
 	"picot.dev/picot/agent/linkmon"
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/k8s/resolve"
@@ -63,7 +64,7 @@ func (w *world) told() map[string][]string {
 	all := map[string][]string{}
 	w.ask(func() {
 		s := w.agent.status()
-		all["status"] = slices.Concat(s.Waiting, s.Problems)
+		all["status"] = s.Findings.AtLeast(finding.Problem).Strings()
 	})
 	_, body := w.probe("/readyz")
 	var readyz struct{ Waiting, Problems []string }

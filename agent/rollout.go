@@ -14,6 +14,7 @@ import (
 	"picot.dev/picot/agent/upgrade"
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 )
 
@@ -71,7 +72,7 @@ func (a *Agent) compareWithOld(ctx context.Context) error {
 // result of the previous call, or nil in the first call. After the first call, only endpoints that are also
 // in "last" are returned.
 func (a *Agent) stillLost(old *status.Status, last []string) []string {
-	if slices.ContainsFunc(old.Waiting, func(s string) bool { return strings.HasPrefix(s, partDesired) }) {
+	if slices.ContainsFunc(old.Findings.Only(finding.Unready), func(f finding.Finding) bool { return strings.HasPrefix(f.Cause, partDesired) }) {
 		// The old agent's desired state is out of date, so it may have ports for endpoints that no longer
 		// exist. Do not report these endpoints as missing in this agent.
 		return nil

@@ -9,22 +9,23 @@ import (
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 )
 
 // status returns the agent's status, except for the information about address learning. Only the event loop
 // may call it.
 func (a *Agent) status() status.Status {
 	s := a.node.Status()
-	s.Applies, s.Problems, s.Held = a.applies, a.allProblems(), a.held.text()
-	s.Waiting = a.waiting()
-	s.Ready = len(s.Waiting) == 0
+	s.Applies, s.Held = a.applies, a.held.text()
+	problems := a.allProblems()
 	if a.kube != nil {
 		s.API = a.kube.status()
-		s.Problems = append(s.Problems, a.kube.fullPools()...)
+		problems = append(problems, a.kube.fullPools()...)
 	}
 	pods := a.podReport()
-	s.PodsMissingInterfaces, s.Problems = pods.Missing, append(s.Problems, pods.Problems...)
-	slices.Sort(s.Problems)
+	s.PodsMissingInterfaces, problems = pods.Missing, append(problems, pods.Problems...)
+	s.Findings = slices.Concat(s.Findings, finding.Unconverted(s.Node, finding.Unready, a.waiting()...), finding.Unconverted(s.Node, finding.Problem, problems...)).Sorted()
+	s.Ready = s.Findings.Ready()
 	return s
 }
 
@@ -35,8 +36,7 @@ func addGatewayHealth(s *status.Status, h *control.GatewayHealth) {
 		return
 	}
 	s.GatewayReady = &h.Ready
-	s.Waiting = append(s.Waiting, h.Waiting...)
-	s.Problems = append(s.Problems, h.Problems...)
+	s.Findings = append(s.Findings, finding.Unconverted(s.Node, finding.Problem, slices.Concat(h.Waiting, h.Problems)...)...)
 }
 
 // allProblems returns the event loop's problems that do not make the agent unready, sorted.

@@ -15,6 +15,7 @@ import (
 	"picot.dev/picot/agent/linkmon"
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 )
 
@@ -108,8 +109,8 @@ func (s *site) wantUplink(device, idle string) {
 
 func (s *site) wantHealthy() {
 	s.t.Helper()
-	if st := s.status(); len(st.Waiting)+len(st.Problems) > 0 {
-		s.t.Errorf("the agent waits for %q and has the problems %q", st.Waiting, st.Problems)
+	if st := s.status(); len(st.Findings.AtLeast(finding.Problem)) > 0 {
+		s.t.Errorf("the agent reports %q", st.Findings)
 	}
 }
 
@@ -335,8 +336,8 @@ func TestWrongOverrideChangesNothing(t *testing.T) {
 				s.edit("node1", func(n *model.Node) { n.Uplink = value })
 				s.pass(2 * moveAfter)
 				s.wantUplink(uplinkName, "")
-				if st := s.status(); !st.Ready || len(st.Problems) != 1 || !strings.Contains(st.Problems[0], want) {
-					t.Errorf("the agent waits for %q and has the problems %q, want only the problem %q", st.Waiting, st.Problems, want)
+				if st := s.status(); !st.Ready || len(st.Findings.Only(finding.Problem)) != 1 || !strings.Contains(st.Findings.Only(finding.Problem).Strings()[0], want) {
+					t.Errorf("the agent reports %q, want only the problem %q", st.Findings, want)
 				}
 				s.edit("node1", func(n *model.Node) { n.Uplink = "" })
 				s.wantHealthy()
@@ -441,7 +442,7 @@ func TestMistypedAddressIsReported(t *testing.T) {
 			reported bool
 		}{{"192.0.2.11", true}, {"192.0.2.1", false}} {
 			s.edit("node1", func(n *model.Node) { n.Addresses = parseAddrs(step.address) })
-			problems := strings.Join(s.status().Problems, "\n")
+			problems := strings.Join(s.status().Findings.Only(finding.Problem).Strings(), "\n")
 			if strings.Contains(problems, "no device of this node has the address "+step.address) != step.reported {
 				t.Errorf("with the address %s the problems are %q", step.address, problems)
 			}

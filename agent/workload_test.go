@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"picot.dev/picot/agent/reconcile"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 )
 
@@ -42,7 +43,7 @@ func TestDeviceTheNodeUsesIsNotTouched(t *testing.T) {
 func (w *world) problem(text string, want bool) {
 	w.t.Helper()
 	w.ask(func() {
-		problems := w.agent.status().Problems
+		problems := w.agent.status().Findings.Only(finding.Problem).Strings()
 		if got := slices.ContainsFunc(problems, func(p string) bool { return strings.Contains(p, text) }); got != want {
 			w.t.Errorf("%q in the problems: %v; they are %q", text, got, problems)
 		}

@@ -8,7 +8,6 @@ package metrics
 
 import (
 	"context"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 )
 
 //go:generate go test -run TestMetricsDocument -update
@@ -181,10 +181,10 @@ func (m *collector) Collect(ch chan<- prometheus.Metric) {
 	gauge(m.portsUsed, float64(s.PortsUsed))
 	gauge(m.portsMax, float64(s.MaxPorts))
 	gauge(m.podsMissing, float64(s.PodsMissingInterfaces))
-	gauge(m.problems, float64(len(s.Problems)))
-	for i, text := range slices.Concat(s.Waiting, s.Problems) {
+	gauge(m.problems, float64(len(s.Findings.Only(finding.Problem))))
+	for i, text := range s.Findings.AtLeast(finding.Problem).Strings() {
 		if i < maxProblems {
-			gauge(m.problem, 1, text, strconv.FormatBool(i >= len(s.Waiting)))
+			gauge(m.problem, 1, text, strconv.FormatBool(i >= len(s.Findings.Only(finding.Unready))))
 		}
 	}
 	m.api.collect(s.API, counter, gauge)

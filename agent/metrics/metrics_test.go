@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 )
 
 // The metrics must report a user's mistake, so the mistake must not fail the scrape.
@@ -17,8 +18,8 @@ func TestMistakesDoNotFailTheScrape(t *testing.T) {
 	for name, s := range map[string]status.Status{
 		"an endpoint names the uplink": {Uplinks: []status.Uplink{up}, Ports: []status.Port{{Device: "eth0", Error: "it is an uplink"}}},
 		"a pattern twice, one device":  {Uplinks: []status.Uplink{up, {Device: "eth*"}, {Device: "eth*"}}},
-		"the same problem twice":       {Uplinks: []status.Uplink{up}, Waiting: []string{"no device", "no device"}},
-		"a text that is not UTF-8":     {Uplinks: []status.Uplink{up}, Problems: []string{"file \xe4.yaml"}},
+		"the same problem twice":       {Uplinks: []status.Uplink{up}, Findings: finding.List{{Severity: finding.Unready, Cause: "no device"}, {Severity: finding.Unready, Cause: "no device"}}},
+		"a text that is not UTF-8":     {Uplinks: []status.Uplink{up}, Findings: finding.List{{Severity: finding.Problem, Cause: "file \xe4.yaml"}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := prometheus.NewRegistry()

@@ -14,6 +14,7 @@ import (
 
 	"picot.dev/picot/diag/show"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 )
 
 func showCommand() *cobra.Command {
@@ -64,7 +65,7 @@ func checkStatus(body []byte) error {
 		return fmt.Errorf("decode the agent's status: %w", err)
 	case !s.Ready:
 		return errors.New("the agent is not ready")
-	case len(s.Waiting)+len(s.Problems) > 0: // a ready agent lists the reasons of an unready OVN gateway in Waiting
+	case len(s.Findings.AtLeast(finding.Problem)) > 0:
 		return errors.New("the agent is ready, but reports problems")
 	}
 	return nil

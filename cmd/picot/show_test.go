@@ -15,6 +15,7 @@ import (
 
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 )
 
 // answering returns the run directory of an agent that answers everything by what f returns.
@@ -77,9 +78,9 @@ func TestStatusFailsUnlessTheAgentIsHealthy(t *testing.T) {
 		fails   bool
 	}{
 		"healthy":           {status.Status{Node: "node1", Ready: true}, "node1", false},
-		"not ready":         {status.Status{Waiting: []string{"a reason"}}, "a reason", true},
-		"problem":           {status.Status{Ready: true, Problems: []string{"a problem"}}, "a problem", true},
-		"gateway not ready": {status.Status{Ready: true, Waiting: []string{"a database"}}, "a database", true},
+		"not ready":         {status.Status{Findings: finding.List{{Severity: finding.Unready, Cause: "a reason"}}}, "a reason", true},
+		"problem":           {status.Status{Ready: true, Findings: finding.List{{Severity: finding.Problem, Cause: "a problem"}}}, "a problem", true},
+		"gateway not ready": {status.Status{Ready: true, Findings: finding.List{{Severity: finding.Unready, Cause: "a database"}}}, "a database", true},
 	} {
 		runDir := answering(t, func() any { return c.status })
 		for line, fails := range map[string]bool{"status": c.fails, "status -o json": c.fails, "show status": false, "show status -o json": false} {

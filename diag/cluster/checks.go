@@ -20,6 +20,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
@@ -205,7 +206,7 @@ func (t *connectivity) knownFaults(ctx context.Context, tested *cluster) (checks
 			continue
 		}
 		if !s.Ready {
-			fail("", "it is not ready", strings.Join(s.Waiting, "; "))
+			fail("", "it is not ready", strings.Join(s.Findings.Only(finding.Unready).Strings(), "; "))
 		}
 		for _, n := range s.Nodes {
 			if s.Ready && n.Error != "" && slices.Contains(t.nodes, n.Node) {
@@ -222,7 +223,7 @@ func (t *connectivity) onNode(ctx context.Context, node string) string {
 	if err != nil {
 		return fmt.Sprintf("agent on %s: %v", node, err)
 	}
-	if all := slices.Concat(s.Waiting, s.Problems); len(all) > 0 {
+	if all := s.Findings.AtLeast(finding.Problem).Strings(); len(all) > 0 {
 		return fmt.Sprintf("agent on %s: %s", node, strings.Join(all, "; "))
 	}
 	return ""

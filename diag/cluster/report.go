@@ -17,6 +17,7 @@ import (
 
 	"picot.dev/picot/agent/trace"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
@@ -28,8 +29,8 @@ type report struct {
 	Nodes     []nodeReport `json:"nodes"`
 	Networks  count        `json:"networks"`
 	Endpoints count        `json:"networkEndpoints"`
-	Problems  []finding    `json:"problems"`
-	Notes     []finding    `json:"notes"`           // findings that do not count as problems, because they may be intended or be a tenant's fault
+	Problems  []remark     `json:"problems"`
+	Notes     []remark     `json:"notes"`           // findings that do not count as problems, because they may be intended or be a tenant's fault
 	Drops     []drop       `json:"dropsLastMinute"` // the frame drops of the last minute, with the highest counts first
 }
 
@@ -52,7 +53,7 @@ type count struct {
 	Ready int `json:"ready"`
 }
 
-type finding struct {
+type remark struct {
 	Node    string `json:"node,omitempty"`
 	Message string `json:"message"`
 }
@@ -106,7 +107,7 @@ func readReport(ctx context.Context, o *options) (*report, error) {
 }
 
 func (f *facts) report() *report {
-	r := &report{Problems: []finding{}, Notes: []finding{}, Drops: []drop{}}
+	r := &report{Problems: []remark{}, Notes: []remark{}, Drops: []drop{}}
 	owners := map[string]string{}
 	for _, e := range f.endpoints {
 		owners[e.Namespace+"/"+e.Name] = ownerOf(&e)
@@ -137,8 +138,8 @@ func (f *facts) report() *report {
 	return r
 }
 
-func (r *report) problem(node, text string) { r.Problems = append(r.Problems, finding{node, text}) }
-func (r *report) note(node, text string)    { r.Notes = append(r.Notes, finding{node, text}) }
+func (r *report) problem(node, text string) { r.Problems = append(r.Problems, remark{node, text}) }
+func (r *report) note(node, text string)    { r.Notes = append(r.Notes, remark{node, text}) }
 
 // addAgent adds a node and its agent's findings to the report. owners maps each endpoint to a description of
 // its pod.
@@ -152,12 +153,12 @@ func (f *facts) addAgent(r *report, a answer, owners map[string]string) {
 			n.Error = "the Node is not Ready: " + n.Error
 		}
 		r.problem(a.node, n.Error)
-	} else if !s.Ready && len(s.Waiting) == 0 {
+	} else if !s.Ready && len(s.Findings.Only(finding.Unready)) == 0 {
 		r.problem(a.node, "the agent is not ready")
 	}
 	r.addPeers(&n, s.Nodes)
 	r.Nodes = append(r.Nodes, n)
-	for _, text := range slices.Concat(s.Waiting, s.Problems) {
+	for _, text := range s.Findings.AtLeast(finding.Problem).Strings() {
 		r.problem(a.node, text)
 	}
 	if s.Held != "" {

@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
@@ -53,7 +54,9 @@ func TestStatusNamesTheCause(t *testing.T) {
 		{"a VM has a reservation", func(f *facts, _ *status.Status) {
 			f.endpoints = append(f.endpoints, v1alpha1.NetworkEndpoint{Spec: v1alpha1.NetworkEndpointSpec{ReservedFor: "VirtualMachine/db"}})
 		}, true, `NetworkEndpoints: 1, 1 ready\n$`},
-		{"agent not ready", func(_ *facts, s *status.Status) { s.Ready, s.Waiting = false, []string{"no uplink is up"} }, false, "node1: no uplink is up"},
+		{"agent not ready", func(_ *facts, s *status.Status) {
+			s.Ready, s.Findings = false, finding.List{{Severity: finding.Unready, Cause: "no uplink is up"}}
+		}, false, "node1: no uplink is up"},
 		{"transports", func(_ *facts, s *status.Status) {
 			s.Nodes = []status.Node{{Node: "node2", Alive: true, Transport: "udp", TransportReason: "bond0 is a bond"}, {Node: "node3", Alive: true, Transport: "native"}}
 		}, true, `2/2 +0 +1 native, 1 udp\n.*node1: packets to node2 travel in UDP: bond0 is a bond`},
@@ -61,7 +64,9 @@ func TestStatusNamesTheCause(t *testing.T) {
 			f.networks = []v1alpha1.Network{{ObjectMeta: metav1.ObjectMeta{Name: "red"}, Status: v1alpha1.NetworkStatus{Conditions: []metav1.Condition{
 				{Type: v1alpha1.ConditionReady, Status: metav1.ConditionTrue}, {Type: v1alpha1.ConditionMTUTooLarge, Status: metav1.ConditionTrue, Message: "the MTU is 9000"}}}}}
 		}, true, "notes:\n  Network red: the MTU is 9000"},
-		{"any problem of an agent", func(_ *facts, s *status.Status) { s.Problems = []string{"something new"} }, false, "node1: something new"},
+		{"any problem of an agent", func(_ *facts, s *status.Status) {
+			s.Findings = finding.List{{Severity: finding.Problem, Cause: "something new"}}
+		}, false, "node1: something new"},
 		{"agent crashes", func(f *facts, _ *status.Status) {
 			f.agentPods[1], f.lastLog = pod("b", "node2", corev1.PodRunning, "CrashLoopBackOff"), map[string]string{"b": "picot: no device eht0"}
 		}, false, "node2: container agent of pod b waits: CrashLoopBackOff; its log ends with: picot: no device eht0"},
@@ -121,7 +126,7 @@ func TestStatusNamesTheCause(t *testing.T) {
 }
 
 func TestProblemOfManyNodesIsPrintedOnce(t *testing.T) {
-	got := lines([]finding{{"a", "same"}, {"b", "same"}, {"b", "own"}, {"c", "same"}, {"d", "same"}, {"", "object"}})
+	got := lines([]remark{{"a", "same"}, {"b", "same"}, {"b", "own"}, {"c", "same"}, {"d", "same"}, {"", "object"}})
 	if want := "a and 3 more nodes: same|b: own|object"; strings.Join(got, "|") != want {
 		t.Errorf("%q, want %q", got, want)
 	}

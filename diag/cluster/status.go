@@ -105,7 +105,7 @@ func (r *report) print(out io.Writer) error {
 
 // lines formats the problems or notes of a status report as text. A message that many nodes report becomes a
 // single line.
-func lines(findings []finding) (all []string) {
+func lines(findings []remark) (all []string) {
 	const many = 4
 	count := map[string]int{}
 	for _, f := range findings {

@@ -17,6 +17,7 @@ import (
 
 	"picot.dev/picot/agent/checkpoint"
 	"picot.dev/picot/agent/manifests"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -219,11 +220,11 @@ func TestDoctorAgreesWithAnAgentThatReadsManifests(t *testing.T) {
 			config, agent := &Config{Node: "node1", Manifests: t.TempDir()}, &Agent{}
 			_, errs := inManifests(t, config.Manifests, c)
 			for _, e := range errs {
-				agent.Status.Problems = append(agent.Status.Problems, e.Error())
+				agent.Status.Findings = append(agent.Status.Findings, finding.Finding{Severity: finding.Problem, Cause: e.Error()})
 			}
 			w := readDesired(t.Context(), config, agent)
 			if len(errs) != 1 || !slices.EqualFunc(w.Problems, errs, func(p ObjectProblem, e manifests.Error) bool { return p.Object == e.Object && p.Holder == e.Holder }) {
-				t.Errorf("doctor reports %q, the agent %q", w.texts(), agent.Status.Problems)
+				t.Errorf("doctor reports %q, the agent %q", w.texts(), agent.Status.Findings.Only(finding.Problem).Strings())
 			}
 		})
 	}

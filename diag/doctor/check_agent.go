@@ -5,6 +5,8 @@ package doctor
 import (
 	"cmp"
 	"strings"
+
+	"picot.dev/picot/internal/finding"
 )
 
 func agentChecks(c *Config, f *Facts) []Check {
@@ -36,14 +38,14 @@ func agentChecks(c *Config, f *Facts) []Check {
 	}
 	s := &g.Status
 	if !s.Ready {
-		out = append(out, a.fail("ready", "fix what it waits for; picot show status shows progress", "not ready, waits for: %s", cmp.Or(strings.Join(s.Waiting, "; "), "unknown")))
+		out = append(out, a.fail("ready", "fix what it waits for; picot show status shows progress", "not ready, waits for: %s", cmp.Or(strings.Join(s.Findings.Only(finding.Unready).Strings(), "; "), "unknown")))
 	} else {
 		out = append(out, a.ok("ready", "ready, %d ports, %d uplinks, %d nodes", len(s.Ports), len(s.Uplinks), len(s.Nodes)))
 	}
 	if s.GatewayReady != nil && !*s.GatewayReady {
 		out = append(out, a.fail("gateway", "run picot show gateway to see which database or bridge is missing", "the OVN gateway is not ready"))
 	}
-	for _, p := range s.Problems {
+	for _, p := range s.Findings.Only(finding.Problem).Strings() {
 		out = append(out, a.warn("problem", "follow the text; picot show status shows whether the problem is gone", "%s", p))
 	}
 	for _, h := range g.Health {

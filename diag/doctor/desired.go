@@ -31,7 +31,11 @@ const parallelGets = 16
 func readDesired(ctx context.Context, c *Config, agent *Agent) *Desired {
 	switch {
 	case c.Manifests != "":
-		state, errs := manifests.Load(c.Manifests, agent.Status.Problems...)
+		var reported []string
+		for _, f := range agent.Status.Findings {
+			reported = append(reported, f.Cause)
+		}
+		state, errs := manifests.Load(c.Manifests, reported...)
 		w := &Desired{State: state.State}
 		for _, e := range errs {
 			w.add(e.Error(), e.Problem)

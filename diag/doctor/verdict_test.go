@@ -18,6 +18,7 @@ import (
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/xsk/xdp"
 )
@@ -286,11 +287,13 @@ func TestEachFaultTurnsItsCheck(t *testing.T) {
 		}, Fail, "locator node1/own", "the agent uses 2001:db8:0:9::/64", "--manifests"},
 		{"no own unreachable", func(_ *Config, f *Facts) { f.Routing.Routes = f.Routing.Routes[:2] }, Fail, "locator /guard", "unreachable 2001:db8:0:1::/64 in table 28777", "--refresh"},
 		{"not ready", func(_ *Config, f *Facts) {
-			f.Agent.Status.Ready, f.Agent.Status.Waiting = false, []string{"uplink up0"}
+			f.Agent.Status.Ready, f.Agent.Status.Findings = false, finding.List{{Severity: finding.Unready, Cause: "uplink up0"}}
 		}, Fail, "agent /ready", "uplink up0", "picot show status"},
 		{"another build", func(_ *Config, f *Facts) { f.Agent.SameBuild = false }, Warn, "agent /build", "another build: v1", "takes over"},
 		{"another node", func(_ *Config, f *Facts) { f.Agent.Status.Node = "node7" }, Fail, "agent /node", "node7", "--node-name"},
-		{"a problem", func(_ *Config, f *Facts) { f.Agent.Status.Problems = []string{"a collision"} }, Warn, "agent /problem", "a collision", "picot show status"},
+		{"a problem", func(_ *Config, f *Facts) {
+			f.Agent.Status.Findings = finding.List{{Severity: finding.Problem, Cause: "a collision"}}
+		}, Warn, "agent /problem", "a collision", "picot show status"},
 		{"a part hangs", func(_ *Config, f *Facts) { f.Agent.Health[0].Live, f.Agent.Health[0].Age = false, time.Minute }, Fail, "agent loop/health", "not responded for 1m0s", "restart"},
 		{"a part complains", func(_ *Config, f *Facts) {
 			f.Agent.Health[0].Ready, f.Agent.Health[0].Problems = false, []string{"broken"}

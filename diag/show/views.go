@@ -233,10 +233,7 @@ func printStatus(w io.Writer, s status.Status) {
 	if s.Held != "" {
 		fmt.Fprintf(w, "held\t%s\n", s.Held)
 	}
-	for _, x := range s.Waiting {
-		fmt.Fprintf(w, "waits for\t%s\n", x)
-	}
-	for _, x := range s.Problems {
-		fmt.Fprintf(w, "problem\t%s\n", x)
+	for _, f := range s.Findings {
+		fmt.Fprintf(w, "%s\t%s\n", f.Severity, f)
 	}
 }

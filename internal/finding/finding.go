@@ -76,6 +76,11 @@ func (l List) AtLeast(s Severity) List {
 	return l.filter(func(f Finding) bool { return f.Severity.AtLeast(s) })
 }
 
+// Only returns the findings that have exactly the given severity.
+func (l List) Only(s Severity) List {
+	return l.filter(func(f Finding) bool { return f.Severity == s })
+}
+
 // WithCode returns the findings that have one of the codes.
 func (l List) WithCode(codes ...Code) List {
 	return l.filter(func(f Finding) bool { return slices.Contains(codes, f.Code) })

@@ -16,6 +16,7 @@ import (
 
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/netns"
 )
 
@@ -258,7 +259,7 @@ func (a *Agent) WaitReady(ctx context.Context, ports int) error {
 
 func ready(s status.Status, ports int) error {
 	if !s.Ready {
-		return fmt.Errorf("not ready: %s", strings.Join(s.Waiting, "; "))
+		return fmt.Errorf("not ready: %s", strings.Join(s.Findings.Only(finding.Unready).Strings(), "; "))
 	}
 	for _, u := range s.Uplinks {
 		if u.Idle == "" && (u.Queues == 0 || !u.Up) {

@@ -258,7 +258,7 @@ func TestForeignProgramOnWorkloadDevice(t *testing.T) {
 	s.repaired(s.n1, "foreign XDP program")
 	s.at(s.n1, "ready again", func(st status.Status) error {
 		if !st.Ready {
-			return fmt.Errorf("%v", st.Waiting)
+			return fmt.Errorf("%v", st.Findings)
 		}
 		return nil
 	})

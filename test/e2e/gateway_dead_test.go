@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 )
@@ -44,7 +45,7 @@ func TestDeadDatabasesNeverStopL2(t *testing.T) {
 					if !st.Ready || st.GatewayReady == nil || *st.GatewayReady {
 						return fmt.Errorf("ready %t, gateway %v", st.Ready, st.GatewayReady)
 					}
-					if text := strings.Join(append(st.Problems, st.Waiting...), "\n"); !strings.Contains(text, want) {
+					if text := strings.Join(st.Findings.AtLeast(finding.Problem).Strings(), "\n"); !strings.Contains(text, want) {
 						return fmt.Errorf("no %q in %q", want, text)
 					}
 					return nil

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 )
@@ -164,7 +165,7 @@ func TestPinThatCannotBeMadeAgainIsClosedAtTheEnd(t *testing.T) {
 	place := filepath.Join(s.pinDir(s.n1), s.a1.Device, "link")
 	s.must(os.Rename(filepath.Join(theirs, "link"), place))
 	s.at(s.n1, "the pin is named", func(st status.Status) error {
-		if text := strings.Join(st.Waiting, "\n"); !strings.Contains(text, s.a1.Device) || !strings.Contains(text, "the pin belongs to another existing device") {
+		if text := strings.Join(st.Findings.Only(finding.Unready).Strings(), "\n"); !strings.Contains(text, s.a1.Device) || !strings.Contains(text, "the pin belongs to another existing device") {
 			return fmt.Errorf("waiting: %s", text)
 		}
 		return nil

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 )
@@ -17,8 +18,8 @@ import (
 func (s *site) reports(n *lab.Node, text string) status.Status {
 	s.t.Helper()
 	got, err := n.WaitStatus(testnet.Within(s.t, patience), func(x status.Status) error {
-		if !slices.ContainsFunc(x.Problems, func(p string) bool { return strings.Contains(p, text) }) {
-			return fmt.Errorf("problems %q, want %q", x.Problems, text)
+		if !slices.ContainsFunc(x.Findings.Only(finding.Problem).Strings(), func(p string) bool { return strings.Contains(p, text) }) {
+			return fmt.Errorf("problems %q, want %q", x.Findings.Only(finding.Problem).Strings(), text)
 		}
 		return nil
 	})
@@ -63,7 +64,7 @@ func TestLocatorDoesNotCoverTheHosts(t *testing.T) {
 	// A next hop that is not on the link.
 	write("third", "2001:db8:0:3::/64", "2001:db8:dead::1")
 	if got := s.reports(s.n1, "spec.nextHop 2001:db8:dead::1 is not on a link of this node"); !got.Ready {
-		t.Errorf("not ready: %q", got.Waiting)
+		t.Errorf("not ready: %q", got.Findings)
 	}
 
 	// Addresses that appear later, in the node's own locator and in another one.

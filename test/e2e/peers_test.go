@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab/testnet"
 )
 
@@ -29,9 +30,9 @@ func TestProbesNameWhatIsBetweenTheNodes(t *testing.T) {
 	problem := func(want string) status.Node {
 		t.Helper()
 		s, err := d.n1.WaitStatus(testnet.Within(t, 2*time.Minute), func(s status.Status) error {
-			text := strings.Join(s.Problems, "\n")
+			text := strings.Join(s.Findings.Only(finding.Problem).Strings(), "\n")
 			if n := s.Nodes[0]; n.Answered == 0 || (n.Error == "") != (want == "") || !strings.Contains(n.Error, want) || (text == "") != (want == "") || !strings.Contains(text, want) {
-				return fmt.Errorf("want %q: %+v, problems %q", want, n, s.Problems)
+				return fmt.Errorf("want %q: %+v, problems %q", want, n, s.Findings)
 			}
 			return nil
 		})

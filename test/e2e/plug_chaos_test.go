@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 )
@@ -74,8 +75,8 @@ func TestChaosSettles(t *testing.T) {
 			if st.Frames.Total != totals[n] {
 				return fmt.Errorf("%d frames, the first life had %d", st.Frames.Total, totals[n])
 			}
-			if len(st.Problems) > 0 {
-				return fmt.Errorf("problems: %v", st.Problems)
+			if len(st.Findings.Only(finding.Problem)) > 0 {
+				return fmt.Errorf("problems: %v", st.Findings)
 			}
 			return nil
 		})

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 )
@@ -145,12 +146,12 @@ func TestTooNarrowForIPv6IsACondition(t *testing.T) {
 		}
 	}
 	_, err := d.n1.WaitStatus(testnet.Within(t, 40*time.Second), func(s status.Status) error {
-		for _, p := range s.Problems {
+		for _, p := range s.Findings.Only(finding.Problem).Strings() {
 			if strings.Contains(p, "underlay MTU 1320") && strings.Contains(p, "1334") {
 				return nil
 			}
 		}
-		return fmt.Errorf("problems: %q", s.Problems)
+		return fmt.Errorf("problems: %q", s.Findings)
 	})
 	testnet.Must(t, err)
 	c := startCapture(t, d.a.Netns(), lab.PodDevice)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 )
@@ -145,7 +146,7 @@ func TestRoutesCarryTrafficOutOfTheNetwork(t *testing.T) {
 	// A wrong route leaves the others in effect. Then one next hop goes, and the other gets all flows.
 	testnet.Must(t, d.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, routesSpec+"- {to: 0.0.0.0/0, via: [10.9.0.1]}"))
 	_, err := d.n1.WaitStatus(testnet.Within(t, patience), func(s status.Status) error {
-		if all := strings.Join(s.Problems, "\n"); !strings.Contains(all, "spec.routes[7].via[0]: 10.9.0.1 is outside") {
+		if all := strings.Join(s.Findings.Only(finding.Problem).Strings(), "\n"); !strings.Contains(all, "spec.routes[7].via[0]: 10.9.0.1 is outside") {
 			return fmt.Errorf("the problems are: %s", all)
 		}
 		return nil

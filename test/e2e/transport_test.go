@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
@@ -62,8 +63,8 @@ func (p *pair) setMTU(mtu int) {
 func (p *pair) uses(n *lab.Node, transport model.Transport, reason string) {
 	p.t.Helper()
 	s, err := n.WaitStatus(testnet.Within(p.t, patience), func(s status.Status) error {
-		if len(s.Nodes) != 1 || !s.Ready || len(s.Problems) > 0 {
-			return fmt.Errorf("nodes %+v, waiting for %q, problems %q", s.Nodes, s.Waiting, s.Problems)
+		if len(s.Nodes) != 1 || !s.Ready || len(s.Findings.Only(finding.Problem)) > 0 {
+			return fmt.Errorf("nodes %+v, findings %q", s.Nodes, s.Findings)
 		}
 		if peer := s.Nodes[0]; peer.Transport != string(transport) || !strings.Contains(peer.TransportReason, reason) {
 			return fmt.Errorf("want transport %s because of %q: %+v", transport, reason, peer)

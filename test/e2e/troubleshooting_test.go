@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"os"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 )
@@ -78,7 +78,7 @@ func TestTroubleshootingPage(t *testing.T) {
 	reports := func(problem string) {
 		t.Helper()
 		_, err := d.n1.WaitStatus(testnet.Within(t, 2*time.Minute), func(s status.Status) error {
-			all := strings.Join(slices.Concat(s.Waiting, s.Problems), "\n")
+			all := strings.Join(s.Findings.AtLeast(finding.Problem).Strings(), "\n")
 			if (all == "") != (problem == "") || !strings.Contains(all, problem) {
 				return fmt.Errorf("want %q: %s", problem, all)
 			}

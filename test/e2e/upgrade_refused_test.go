@@ -14,6 +14,7 @@ import (
 
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab/testnet"
 )
 
@@ -53,7 +54,7 @@ func (s *site) awaitStatus(check func(status.Status) bool) {
 	testnet.Eventually(s.t, patience, "the status of node 1", func() error {
 		x, err := control.Status(s.ctx, s.n1.RunDir())
 		if err == nil && !check(x) {
-			err = fmt.Errorf("uplinks %+v, waiting %q, problems %q", x.Uplinks, x.Waiting, x.Problems)
+			err = fmt.Errorf("uplinks %+v, findings %q", x.Uplinks, x.Findings)
 		}
 		return err
 	})
@@ -123,18 +124,20 @@ func TestStartWithAWrongConfigurationFile(t *testing.T) {
 		return x.Ready && err == nil
 	}, "--config", config, "--keep-settings", kept, "--state-dir", state)
 	write("max-prots: 8")
-	s.awaitStatus(func(x status.Status) bool { return x.Ready && has(x.Problems, wrong) })
+	s.awaitStatus(func(x status.Status) bool { return x.Ready && has(x.Findings.Only(finding.Problem).Strings(), wrong) })
 	stop()
 
-	stop = s.startWith(func(x status.Status) bool { return x.Ready && has(x.Problems, wrong) }, "--config", config, "--keep-settings", kept, "--state-dir", state, "--uplink", "eht0")
+	stop = s.startWith(func(x status.Status) bool { return x.Ready && has(x.Findings.Only(finding.Problem).Strings(), wrong) }, "--config", config, "--keep-settings", kept, "--state-dir", state, "--uplink", "eht0")
 	s.answered("after a restart")
 	stop()
 
 	s.must(os.Remove(kept))
-	stop = s.startWith(func(x status.Status) bool { return has(x.Waiting, wrong) }, "--config", config, "--keep-settings", kept, "--state-dir", state)
+	stop = s.startWith(func(x status.Status) bool { return has(x.Findings.Only(finding.Unready).Strings(), wrong) }, "--config", config, "--keep-settings", kept, "--state-dir", state)
 	s.answered("in a new pod with a wrong file")
 	stop()
-	stop = s.startWith(func(x status.Status) bool { return has(x.Waiting, "last settings that worked: --uplink eht0") }, "--keep-settings", kept, "--state-dir", state, "--uplink", "eht0")
+	stop = s.startWith(func(x status.Status) bool {
+		return has(x.Findings.Only(finding.Unready).Strings(), "last settings that worked: --uplink eht0")
+	}, "--keep-settings", kept, "--state-dir", state, "--uplink", "eht0")
 	s.answered("in a new pod with a wrong uplink")
 	stop()
 

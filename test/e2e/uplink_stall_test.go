@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 )
@@ -60,7 +61,7 @@ func TestUplinkThatStallsCostsOnlyFramesToOtherNodes(t *testing.T) {
 	s.arrive(a3, a4)
 	st := s.reports(s.n1, "uplink "+lab.UplinkDevice+" is stalled")
 	if !st.Ready {
-		t.Errorf("the agent is not ready: %q", st.Waiting)
+		t.Errorf("the agent is not ready: %q", st.Findings)
 	}
 	for _, p := range st.Ports {
 		if p.Drops["no_free_frame"] > 0 || p.Device != s.a1.Device && p.Drops["uplink_backlog"] > 0 {
@@ -70,8 +71,8 @@ func TestUplinkThatStallsCostsOnlyFramesToOtherNodes(t *testing.T) {
 
 	shaper("qdisc del dev " + s.n2.RouterIf + " root")
 	s.at(s.n1, "the problem ends", func(st status.Status) error {
-		if slices.ContainsFunc(st.Problems, func(p string) bool { return strings.Contains(p, "is stalled") }) {
-			return fmt.Errorf("problems %q", st.Problems)
+		if slices.ContainsFunc(st.Findings.Only(finding.Problem).Strings(), func(p string) bool { return strings.Contains(p, "is stalled") }) {
+			return fmt.Errorf("problems %q", st.Findings)
 		}
 		return nil
 	})

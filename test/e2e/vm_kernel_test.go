@@ -20,6 +20,7 @@ import (
 
 	"picot.dev/picot/diag/doctor"
 	"picot.dev/picot/fastpath"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 )
@@ -41,7 +42,7 @@ func TestKernelLongestPackets(t *testing.T) {
 	node, pods := c.Nodes()[0], c.Pods()
 	c.ping(pods[0], 3, "-i", "0.1", "-M", "do", "-s", fmt.Sprint(min(most, 9000)-54-28), pods[1].IP4().String())
 	limited := most < 9000
-	problems := strings.Join(c.status(node).Problems, "\n")
+	problems := strings.Join(c.status(node).Findings.Only(finding.Problem).Strings(), "\n")
 	if strings.Contains(problems, "this kernel drops") != limited {
 		t.Errorf("maximum MTU %d, problems: %s", most, problems)
 	}

@@ -72,7 +72,7 @@ func TestEndpointTakesNoDeviceOfTheNode(t *testing.T) {
 			}
 		}
 		if !st.Ready {
-			return fmt.Errorf("not ready: %q", st.Waiting)
+			return fmt.Errorf("not ready: %q", st.Findings)
 		}
 		return nil
 	})

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/control"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/test/lab/ovn"
 )
@@ -111,10 +112,10 @@ func TestGatewayRunsNextToTheAgent(t *testing.T) {
 			return err
 		}
 		if !st.Ready {
-			return fmt.Errorf("the data path is not ready: %q", st.Waiting)
+			return fmt.Errorf("the data path is not ready: %q", st.Findings)
 		}
-		if text := strings.Join(st.Problems, "\n"); !strings.Contains(text, "gateway: OVN_Southbound") || *st.GatewayReady {
-			return fmt.Errorf("problems %q", st.Problems)
+		if text := strings.Join(st.Findings.Only(finding.Problem).Strings(), "\n"); !strings.Contains(text, "gateway: OVN_Southbound") || *st.GatewayReady {
+			return fmt.Errorf("problems %q", st.Findings)
 		}
 		return nil
 	})

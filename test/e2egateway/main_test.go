@@ -124,7 +124,7 @@ func (s *site) ready() {
 	testnet.Eventually(s.t, 60*time.Second, "agent and gateway ready", func() error {
 		st, err := control.Status(context.Background(), s.runDir)
 		if err == nil && (!st.Ready || len(st.Ports) != 2 || st.GatewayReady == nil || !*st.GatewayReady) {
-			err = fmt.Errorf("ready %v, waits %q, problems %q", st.Ready, st.Waiting, st.Problems)
+			err = fmt.Errorf("ready %v, findings %q", st.Ready, st.Findings)
 		}
 		return err
 	})

@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -89,11 +90,11 @@ func (c *cluster) wantAbsent(resource string, ports int) {
 					up++
 				}
 			}
-			named := slices.ContainsFunc(s.Waiting, func(w string) bool {
+			named := slices.ContainsFunc(s.Findings.Only(finding.Unready).Strings(), func(w string) bool {
 				return strings.Contains(w, name) && strings.Contains(w, "deploy/crd")
 			})
 			if s.Ready || !named || up != ports {
-				return fmt.Errorf("ready %t, %d ports up, waiting for %q", s.Ready, up, s.Waiting)
+				return fmt.Errorf("ready %t, %d ports up, waiting for %q", s.Ready, up, s.Findings)
 			}
 			return nil
 		})

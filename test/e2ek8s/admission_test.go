@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -60,8 +61,8 @@ func (c *cluster) wantEndpointCondition(name, want string) {
 func (c *cluster) wantProblemWith(n *lab.Node, text string) {
 	c.t.Helper()
 	_, err := n.WaitStatus(testnet.Within(c.t, time.Minute), func(s status.Status) error {
-		if !slices.ContainsFunc(s.Problems, func(p string) bool { return strings.Contains(p, text) }) {
-			return fmt.Errorf("no %q in %q", text, s.Problems)
+		if !slices.ContainsFunc(s.Findings.Only(finding.Problem).Strings(), func(p string) bool { return strings.Contains(p, text) }) {
+			return fmt.Errorf("no %q in %q", text, s.Findings)
 		}
 		return nil
 	})

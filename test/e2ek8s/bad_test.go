@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -74,7 +75,7 @@ func TestBadObjectsPastTheServer(t *testing.T) {
 		})
 	}
 	_, err := c.n2.WaitStatus(testnet.Within(t, 20*time.Second), func(s status.Status) error {
-		all := strings.Join(s.Problems, "\n")
+		all := strings.Join(s.Findings.Only(finding.Problem).Strings(), "\n")
 		for _, want := range []string{"Network hostbits", "Network big", "FDBEntry red.nonsense", "Neighbor red.mapped"} {
 			if !strings.Contains(all, want) {
 				return fmt.Errorf("nothing said of %s in %q", want, all)

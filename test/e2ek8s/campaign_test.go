@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/control"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
@@ -208,8 +209,8 @@ func (c *campaign) checkNode(n *lab.Node) error {
 		c.t.Fatalf("the agent of %s ended", n.Name)
 	}
 	s, err := n.Status(c.t.Context())
-	if err != nil || !s.Ready || len(s.Problems) > 0 {
-		return fmt.Errorf("%s: %q %q: %w", n.Name, s.Waiting, s.Problems, cmp.Or(err, errThere))
+	if err != nil || !s.Ready || len(s.Findings.Only(finding.Problem)) > 0 {
+		return fmt.Errorf("%s: findings %q: %w", n.Name, s.Findings, cmp.Or(err, errThere))
 	}
 	if f := s.Frames; f.Free+f.Fill != f.Total { // holds between two rounds of traffic
 		return fmt.Errorf("%s: chunks are missing: %+v", n.Name, f)

@@ -14,6 +14,7 @@ import (
 	current "github.com/containernetworking/cni/pkg/types/100"
 	corev1 "k8s.io/api/core/v1"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/apitest"
@@ -122,8 +123,8 @@ func (c *cluster) wantNoAlarm() {
 	for _, n := range c.Nodes() {
 		s, err := n.Status(testnet.Within(c.t, time.Minute))
 		testnet.Must(c.t, err)
-		if slices.ContainsFunc(s.Problems, func(p string) bool { return strings.Contains(p, "default/") }) {
-			c.t.Errorf("problems of %s: %q", n.Name, s.Problems)
+		if slices.ContainsFunc(s.Findings.Only(finding.Problem).Strings(), func(p string) bool { return strings.Contains(p, "default/") }) {
+			c.t.Errorf("problems of %s: %q", n.Name, s.Findings.Only(finding.Problem).Strings())
 		}
 		for _, p := range s.Ports {
 			if count := p.Drops["spoofed_mac"]; count > 0 {

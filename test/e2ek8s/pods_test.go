@@ -20,6 +20,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/rest"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/apitest"
@@ -100,7 +101,7 @@ func (c *cluster) wantProblemsOf(n *lab.Node, prefix string, patterns ...string)
 		if err != nil {
 			return err
 		}
-		got := slices.DeleteFunc(s.Problems, func(p string) bool { return !strings.HasPrefix(p, prefix) })
+		got := slices.DeleteFunc(s.Findings.Only(finding.Problem).Strings(), func(p string) bool { return !strings.HasPrefix(p, prefix) })
 		for _, p := range patterns {
 			if !slices.ContainsFunc(got, regexp.MustCompile(p).MatchString) {
 				return fmt.Errorf("problems %q, want %q", got, p)

@@ -11,6 +11,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/api/meta"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
@@ -36,7 +37,7 @@ func TestFullPoolIsAProblem(t *testing.T) {
 			for _, node := range l.Nodes() {
 				s, err := node.Status(testnet.Within(t, 10*time.Second))
 				testnet.Must(t, err)
-				problems += strings.Join(s.Problems, "\n")
+				problems += strings.Join(s.Findings.Only(finding.Problem).Strings(), "\n")
 				metrics, err := l.metrics(node)
 				testnet.Must(t, err)
 				if v, ok := metrics[`picot_pool_addresses{family="IPv4",network="red",state="free"}`]; ok {

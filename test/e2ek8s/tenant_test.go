@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -63,7 +64,7 @@ func TestCreatorOfEndpointsTakesNothingOfANode(t *testing.T) {
 			}
 		}
 		if !st.Ready {
-			return errors.New("not ready: " + strings.Join(st.Waiting, "; "))
+			return errors.New("not ready: " + strings.Join(st.Findings.Only(finding.Unready).Strings(), "; "))
 		}
 		return nil
 	})

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
@@ -27,8 +28,8 @@ func (c *cluster) uses(n *lab.Node, want map[string]model.Transport) {
 		for _, peer := range s.Nodes {
 			got[peer.Node] = model.Transport(peer.Transport)
 		}
-		if !maps.Equal(got, want) || len(s.Problems) > 0 {
-			return fmt.Errorf("want %v: nodes %+v, problems %q", want, s.Nodes, s.Problems)
+		if !maps.Equal(got, want) || len(s.Findings.Only(finding.Problem)) > 0 {
+			return fmt.Errorf("want %v: nodes %+v, problems %q", want, s.Nodes, s.Findings)
 		}
 		return nil
 	})

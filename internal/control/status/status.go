@@ -18,10 +18,6 @@ type Status struct {
 	Ready   bool   `json:"ready"`
 	// Findings lists the node's faults and notes, the most severe first.
 	Findings finding.List `json:"findings,omitempty"`
-	// Waiting lists the reasons why the agent is not ready. Reasons that concern the OVN gateway begin with
-	// "gateway: ".
-	Waiting  []string `json:"waiting,omitempty"`
-	Problems []string `json:"problems,omitempty"`
 	// Held describes the deletions that the agent is delaying, with the deadline and the reason. It is empty
 	// if there are none.
 	Held     string `json:"held,omitempty"`
@@ -46,7 +42,7 @@ type Status struct {
 	// --max-ports.
 	PortsUsed int `json:"portsUsed"`
 	MaxPorts  int `json:"maxPorts"`
-	// PodsMissingInterfaces counts the running pods that lack an interface they asked for. Problems names them.
+	// PodsMissingInterfaces counts the running pods that lack an interface they asked for. Findings names them.
 	PodsMissingInterfaces int `json:"podsMissingInterfaces,omitempty"`
 	// DroppedLastMinute counts the frames that all ports and uplinks dropped in the last minute. It excludes
 	// drops that also occur on a healthy node, such as multicast.
