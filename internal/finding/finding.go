@@ -55,13 +55,18 @@ func Node(name string) model.Ref { return model.Ref{Kind: "Node", Name: name} }
 // Device returns the object of a finding about a network device of the node that reports it.
 func Device(name string) model.Ref { return model.Ref{Kind: "Device", Name: name} }
 
+// File returns the object of a finding about a file or directory of the node that reports it.
+func File(path string) model.Ref { return model.Ref{Kind: "File", Name: path} }
+
 // String returns the finding as one line: "Kind name: cause: remedy".
-func (f Finding) String() string {
-	line := f.Object.String() + ": " + f.Cause
-	if f.Remedy != "" {
-		line += ": " + f.Remedy
+func (f Finding) String() string { return f.Object.String() + ": " + f.Text() }
+
+// Text returns "cause: remedy", for places that already name the object.
+func (f Finding) Text() string {
+	if f.Remedy == "" {
+		return f.Cause
 	}
-	return line
+	return f.Cause + ": " + f.Remedy
 }
 
 // Error returns the same line as String. A function can thus return a finding as its error, and a caller can
@@ -100,6 +105,18 @@ func (l List) filter(keep func(Finding) bool) (kept List) {
 	return kept
 }
 
+// Capped returns the findings with Problem in place of Unready. A program uses it to pass on the findings of
+// another program, which must not affect its own readiness.
+func (l List) Capped() List {
+	l = slices.Clone(l)
+	for i := range l {
+		if l[i].Severity == Unready {
+			l[i].Severity = Problem
+		}
+	}
+	return l
+}
+
 // Ready reports whether no finding has the severity Unready.
 func (l List) Ready() bool { return len(l.AtLeast(Unready)) == 0 }
 
@@ -112,6 +129,7 @@ func (l List) Sorted() List {
 			cmp.Compare(a.Object.String(), b.Object.String()),
 			cmp.Compare(a.Code, b.Code),
 			cmp.Compare(a.Cause, b.Cause),
+			cmp.Compare(a.Remedy, b.Remedy),
 		)
 	}))
 }

@@ -1,0 +1,33 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package finding
+
+// These codes concern the agent's process and its settings.
+const (
+	// Starting means that the agent has not yet read and applied the node's devices and the objects.
+	Starting Code = "Starting"
+	// Hung means that the event loop or a worker has made no progress for 30 seconds. The liveness probe fails
+	// too.
+	Hung Code = "Hung"
+	// TakeoverUnconfirmed means that a new agent has replaced the old one, and that none of the nodes which
+	// answered the old agent has answered it yet.
+	TakeoverUnconfirmed Code = "TakeoverUnconfirmed"
+	// PinDirectoryLost means that the directory of the BPF pins is gone and cannot be recreated. Without pins, the
+	// workloads' frames reach the node when the agent ends.
+	PinDirectoryLost Code = "PinDirectoryLost"
+	// CheckpointNotWritten means that the agent cannot save the objects with which it forwards after a restart
+	// without the API server.
+	CheckpointNotWritten Code = "CheckpointNotWritten"
+	// CPULimitTooLow means that the agent's CPU limit makes the kernel pause its polling workers.
+	CPULimitTooLow Code = "CPULimitTooLow"
+	// SettingsNotReloaded means that the configuration file has become invalid. The running agent keeps its
+	// settings.
+	SettingsNotReloaded Code = "SettingsNotReloaded"
+	// SettingsFallback means that the agent could not start with its settings. It forwards with the last ones that
+	// worked, and stays unready so that a rollout stops.
+	SettingsFallback Code = "SettingsFallback"
+	// RestartNeeded means that the configuration file changes a setting that the agent reads only at its start.
+	RestartNeeded Code = "RestartNeeded"
+	// OlderBuild means that a build of picot without codes reports a fault. This occurs only during an upgrade.
+	OlderBuild Code = "OlderBuild"
+)

@@ -1,0 +1,41 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package finding
+
+// These codes concern the objects, and the API server or manifests from which they come.
+const (
+	// ObjectInvalid means that an object or a manifest has an invalid value. If the object was valid before, its
+	// last valid state stays in effect.
+	ObjectInvalid Code = "ObjectInvalid"
+	// ObjectConflict means that an older object already uses the same ID, locator, MAC, address or device.
+	ObjectConflict Code = "ObjectConflict"
+	// UnknownNetwork means that an object names a Network that does not exist or is not in effect.
+	UnknownNetwork Code = "UnknownNetwork"
+	// AddressOutsideNetwork means that an address is not a host address within the prefixes of its Network.
+	AddressOutsideNetwork Code = "AddressOutsideNetwork"
+	// PrefixOverlapsCluster means that a Network's prefix overlaps the addresses of the cluster's nodes, pods or
+	// services.
+	PrefixOverlapsCluster Code = "PrefixOverlapsCluster"
+	// NamespaceNotSelected means that a Network does not admit the namespace of an endpoint.
+	NamespaceNotSelected Code = "NamespaceNotSelected"
+	// NetworkWithoutID means that a Network has no spec.id, and the controller has not allocated one.
+	NetworkWithoutID Code = "NetworkWithoutID"
+	// ManifestUnreadable means that the agent cannot read a manifest file or their directory. Objects that it read
+	// before stay in effect.
+	ManifestUnreadable Code = "ManifestUnreadable"
+	// APIUnreachable means that the agent's lists or watches of the API server fail. It forwards with the last
+	// known state, and becomes unready after two minutes.
+	APIUnreachable Code = "APIUnreachable"
+	// APIForbidden means that the API server does not allow the agent to list or watch a kind of object.
+	APIForbidden Code = "APIForbidden"
+	// CRDMissing means that the API server does not know one of picot's kinds.
+	CRDMissing Code = "CRDMissing"
+	// SecretUnusable means that the Secret of the UDP transport is missing or invalid, or that the agent may not
+	// read it. Its last valid value stays in effect.
+	SecretUnusable Code = "SecretUnusable"
+	// SecretManifestRemoved means that the Secret of the UDP transport is no longer in the manifests. Its last
+	// value stays in effect until the agent restarts.
+	SecretManifestRemoved Code = "SecretManifestRemoved"
+	// DeletionsHeld means that the agent delays deletions for --deletion-hold, because they look like an accident.
+	DeletionsHeld Code = "DeletionsHeld"
+)

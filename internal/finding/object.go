@@ -1,0 +1,46 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package finding
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"picot.dev/picot/internal/model"
+)
+
+// Of returns the finding about an object that the resolver rejected, entirely or in part.
+func Of(p model.Problem) Finding {
+	f := Finding{Code: codeOf(p.Is), Object: p.Object, Severity: Problem, Cause: p.Reason, Remedy: cmp.Or(p.Remedy, "correct the object")}
+	if p.Field != "" {
+		f.Cause = p.Field + ": " + p.Reason
+	}
+	return f
+}
+
+func codeOf(problem error) Code {
+	switch {
+	case errors.Is(problem, model.ErrDuplicate), errors.Is(problem, model.ErrLinkInUse):
+		return ObjectConflict
+	case errors.Is(problem, model.ErrUnknown):
+		return UnknownNetwork
+	case errors.Is(problem, model.ErrOutside):
+		return AddressOutsideNetwork
+	case errors.Is(problem, model.ErrOverlap):
+		return PrefixOverlapsCluster
+	case errors.Is(problem, model.ErrNotSelected):
+		return NamespaceNotSelected
+	case errors.Is(problem, model.ErrNoID):
+		return NetworkWithoutID
+	}
+	return ObjectInvalid
+}
+
+// Rejected reports whether the code is one of those that [Of] returns. Every program that reads the object makes
+// the same finding.
+func (c Code) Rejected() bool {
+	return slices.Contains([]Code{
+		ObjectInvalid, ObjectConflict, UnknownNetwork, AddressOutsideNetwork, PrefixOverlapsCluster, NamespaceNotSelected, NetworkWithoutID,
+	}, c)
+}
