@@ -24,9 +24,18 @@ var ErrWorkload = errors.New("not usable as a workload port")
 // WorkloadRemedy is what to do about an [ErrWorkload].
 const WorkloadRemedy = "give the host end of a pod's veth pair, a tap device or an SR-IOV representor that the node does not use itself"
 
+// WorkloadError is an [ErrWorkload] with its reason.
+type WorkloadError struct{ Reason string }
+
+func (e *WorkloadError) Error() string {
+	return fmt.Sprintf("%v: %s: %s", ErrWorkload, e.Reason, WorkloadRemedy)
+}
+
+func (e *WorkloadError) Unwrap() error { return ErrWorkload }
+
 // RefuseWorkload returns an [ErrWorkload] with a reason and the remedy.
 func RefuseWorkload(format string, args ...any) error {
-	return fmt.Errorf("%w: %s: %s", ErrWorkload, fmt.Sprintf(format, args...), WorkloadRemedy)
+	return &WorkloadError{fmt.Sprintf(format, args...)}
 }
 
 // CheckStack returns an [ErrWorkload] if the device l is a member of a bridge or bond, or has members itself.

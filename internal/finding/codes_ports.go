@@ -7,4 +7,45 @@ const (
 	// NotProgrammed means that a valid object does not fit into the forwarding tables, for example because
 	// another object has its ID.
 	NotProgrammed Code = "NotProgrammed"
+	// WorkerStuck means that a worker does not switch to the newest forwarding tables. The agent exits after 30
+	// seconds.
+	WorkerStuck Code = "WorkerStuck"
+	// PortDeviceMissing means that the device in a NetworkEndpoint's spec.interface does not exist on its node.
+	PortDeviceMissing Code = "PortDeviceMissing"
+	// PortDeviceRefused means that the device in a NetworkEndpoint's spec.interface may not be a port, for example
+	// because the node itself uses it.
+	PortDeviceRefused Code = "PortDeviceRefused"
+	// PortForeignProgram means that an endpoint's device runs the XDP program of other software.
+	PortForeignProgram Code = "PortForeignProgram"
+	// PortQueueBusy means that another process has an AF_XDP socket on an endpoint's device.
+	PortQueueBusy Code = "PortQueueBusy"
+	// PortFailed means that the agent could not attach or repair a port for another reason, which the cause names.
+	PortFailed Code = "PortFailed"
+	// PortNotClosed means that the agent could not detach a port. It exits after 30 seconds, so that the kernel
+	// closes the port.
+	PortNotClosed Code = "PortNotClosed"
+	// PortDown means that another program has set a port's device down.
+	PortDown Code = "PortDown"
+	// PortMTUUnsupported means that a port's MTU is larger than the running kernel supports with AF_XDP.
+	PortMTUUnsupported Code = "PortMTUUnsupported"
+	// NodeFull means that a node has as many ports as --max-ports allows. The agent is unready if an endpoint got
+	// no port for that reason.
+	NodeFull Code = "NodeFull"
+	// LeftoversNotRemoved means that the agent could not remove unused BPF pins, or restore the settings of a
+	// former port's device.
+	LeftoversNotRemoved Code = "LeftoversNotRemoved"
+	// ExternalPortUnusable means that a selected node cannot open a Network's external port on its device.
+	ExternalPortUnusable Code = "ExternalPortUnusable"
+	// ExternalPortUnguarded means that workloads and outside hosts can reach the node through the device of an
+	// external port.
+	ExternalPortUnguarded Code = "ExternalPortUnguarded"
+	// ExternalHolderSilent means that the node that holds a Network's external port does not answer as active, and
+	// no other node has taken over.
+	ExternalHolderSilent Code = "ExternalHolderSilent"
+	// ExternalLeaseFailed means that a node cannot write the Lease of a Network's external port.
+	ExternalLeaseFailed Code = "ExternalLeaseFailed"
+	// NoNextHop means that a route of a Network has no next hop that is alive.
+	NoNextHop Code = "NoNextHop"
+	// NextHopRefused means that the address of a route's next hop belongs to an endpoint that may not be a router.
+	NextHopRefused Code = "NextHopRefused"
 )

@@ -239,6 +239,9 @@ func foreignError(dev *device) error {
 		}
 		p.Close()
 	}
-	return fmt.Errorf("%w: %s runs XDP program %d%s, which picot did not pin; remove it with its owner's tool,%s or with `ip link set dev %s xdp off` (xdpgeneric off if it is generic; neither works for a bpf_link)",
-		ErrForeignProgram, dev.name, id, name, hint, dev.name)
+	return &ForeignProgramError{
+		Cause: fmt.Sprintf("%v: %s runs XDP program %d%s, which picot did not pin", ErrForeignProgram, dev.name, id, name),
+		Remedy: fmt.Sprintf("remove it with its owner's tool,%s or with `ip link set dev %s xdp off` (xdpgeneric off if it is generic; neither works for a bpf_link)",
+			hint, dev.name),
+	}
 }

@@ -1,0 +1,155 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ports
+
+import (
+	"errors"
+	"fmt"
+
+	"picot.dev/picot/agent/linkmon"
+	"picot.dev/picot/agent/manager"
+	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/xsk/xdp"
+)
+
+var _ manager.Takeover = (*Manager)(nil)
+
+// Offer implements [manager.Takeover].
+func (m *Manager) Offer(inv *manager.Inventory) {
+	for name, a := range m.attached {
+		if a.sockets {
+			inv.Ports = append(inv.Ports, manager.OpenPort{
+				Endpoint: a.key, Device: name, IfIndex: a.link.Index, ID: a.entry.ID, Worker: a.entry.Worker,
+				Packet: a.usesPacket(), NoNativeXDP: a.noNativeXDP,
+			})
+		}
+	}
+}
+
+// Release implements [manager.Takeover].
+func (m *Manager) Release(handedOver bool) (err error) {
+	for name, a := range m.attached {
+		// After a handover the new agent owns the port's XDP program and its pins. So close this process's
+		// handle, and leave the device as it is.
+		if handedOver && a.program != nil {
+			err = errors.Join(err, a.program.Close())
+		} else {
+			err = errors.Join(err, m.releaseProgram(name, a))
+		}
+	}
+	return err
+}
+
+// CanReplace returns an error if this agent has no room for the old agent's ports.
+func (m *Manager) CanReplace(old *status.Status, _ uint16) error {
+	open := 0
+	for _, p := range old.Ports {
+		if len(p.Sockets) > 0 {
+			open++
+		}
+	}
+	if open > m.config.MaxPorts {
+		return fmt.Errorf("--max-ports %d: the node has %d ports: raise it", m.config.MaxPorts, open)
+	}
+	return nil
+}
+
+// Lost returns the endpoints that have an open port in the old agent but are unknown to this agent. An
+// endpoint may be in the result only briefly, because one of the two agents may not have seen its creation or
+// deletion yet.
+func (m *Manager) Lost(old *status.Status) (lost []string) {
+	want := m.wanted()
+	for _, a := range old.Ports {
+		_, there := m.links.Lookup(a.Device)
+		if _, wanted := want[a.Device]; there && !wanted && len(a.Sockets) > 0 && a.Endpoint != model.ExternalEndpoint(a.Network).String() {
+			lost = append(lost, a.Endpoint)
+		}
+	}
+	return lost
+}
+
+// Inherit adopts the old agent's ports that are still desired and whose devices still exist. It
+// takes over their XDP programs and keeps their port IDs. A later Apply attaches the remaining devices from
+// scratch.
+func (m *Manager) Inherit(inv manager.Inventory) {
+	want := m.wanted()
+	offered := map[string]bool{}
+	for _, o := range inv.Ports {
+		e, ok := want[o.Device]
+		l, there := m.links.Lookup(o.Device)
+		if !ok || !there || l.Index != o.IfIndex || e.EndpointKey != o.Endpoint {
+			continue
+		}
+		offered[o.Device] = true
+		if m.attached[o.Device] != nil {
+			continue
+		}
+		if err := m.inherit(o, e, l); err != nil {
+			m.log.Warn("port is attached from scratch", "device", o.Device, "error", err)
+			delete(offered, o.Device)
+		}
+	}
+	for device, a := range m.attached {
+		if !offered[device] && !a.key.IsExternal() {
+			// An earlier call of Inherit expected to get this port's sockets from the old agent. The old
+			// agent no longer offers them, so this agent must open its own.
+			a.sockets = false
+			m.dirty = true
+		}
+	}
+}
+
+// inherit takes over the program of one port and adds the port to the tables. The port keeps its driver,
+// because the old agent still forwards. If it needs the other driver, the first Apply changes that.
+func (m *Manager) inherit(o manager.OpenPort, e model.Endpoint, l linkmon.Link) error {
+	d, err := m.kernel.Query(l.Index)
+	if err != nil {
+		return err
+	}
+	mode := xdp.Native
+	if o.Packet {
+		mode = xdp.TC
+	}
+	program, err := m.program(l, mode, d.Queues)
+	if err != nil {
+		return err
+	}
+	if !program.Reused() {
+		return errors.Join(errors.New("its program was not the old agent's"), program.Close())
+	}
+	a := &port{key: e.EndpointKey, link: l, mtu: e.MTUBehind(l.MTU), program: program, sockets: true, noNativeXDP: o.NoNativeXDP}
+	a.entry.ID, a.entry.Worker = o.ID, o.Worker
+	m.attached[l.Name] = a
+	return m.ensure(e, l)
+}
+
+// TookOver closes the sockets that the old agent handed over but that belong to no port of this agent.
+func (m *Manager) TookOver(inv manager.Inventory) {
+	for _, o := range inv.Ports {
+		if a := m.attached[o.Device]; a != nil && a.sockets && a.entry.ID == o.ID {
+			// Have the port's XSKMAP checked later. If the old agent was of another build, taking over its
+			// XDP program may have replaced the map.
+			a.needsCheck = true
+			continue
+		}
+		if err := m.engine.RemovePort(o.ID.Index()); err != nil {
+			m.log.Warn("close leftover sockets", "device", o.Device, "error", err)
+		}
+	}
+	m.dirty = true
+}
+
+// Disinherit implements [manager.Takeover].
+func (m *Manager) Disinherit() (err error) {
+	for name, a := range m.attached {
+		if a.key.IsExternal() {
+			continue // its owner calls ForgetExternal
+		}
+		m.tables.DeletePort(a.key)
+		err = errors.Join(err, a.program.Close())
+		delete(m.attached, name)
+	}
+	m.dirty = true
+	return err
+}

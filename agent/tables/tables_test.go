@@ -1,0 +1,83 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package tables
+
+import (
+	"net/netip"
+	"testing"
+
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+)
+
+// TestNetworkChangesItsID: a network's entries go with it from one ID to another
+// and back, or away and back; meanwhile its port was made again. What was kept
+// under the ID before must not hold the MAC against its owner.
+func TestNetworkChangesItsID(t *testing.T) {
+	red := func(id uint32) model.Delta {
+		return model.Delta{Networks: map[string]*model.Network{"red": {Name: "red", ID: id, Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24"), netip.MustParsePrefix("fd00::/64")}}}}
+	}
+	away := model.Delta{Networks: map[string]*model.Network{"red": nil}}
+	for name, tt := range map[string]struct{ out, back model.Delta }{
+		"another ID": {red(101), red(100)},
+		"away":       {away, red(100)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			mac := packet.MAC{2, 0, 0, 0, 0, 1}
+			key := model.EndpointKey{Namespace: "default", Name: "p"}
+			owner := model.Binding{Static: true, Node: "n", Endpoint: model.EndpointRef{EndpointKey: key}}
+			ips := []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("fd00::1")}
+			d := red(100)
+			d.Endpoints = map[model.EndpointKey]*model.Endpoint{key: {EndpointRef: owner.Endpoint, Node: "n", Network: "red", MAC: mac, Addresses: ips}}
+			d.FDB = map[model.Key]*model.Binding{{Network: "red", MAC: mac}: &owner}
+			d.Neighbors = map[model.Key]*model.Binding{}
+			for _, ip := range ips {
+				k := model.AddrKey("red", ip)
+				d.Neighbors[k] = &model.Binding{Static: true, Node: "n", Endpoint: owner.Endpoint, MAC: mac}
+			}
+			ts := New(Config{NodeName: "n", Function: 0xd200})
+			ts.Apply(d)
+			plug := func() {
+				id, err := ts.NewPortID()
+				if err != nil {
+					t.Fatal(err)
+				}
+				ts.SetPort(key, table.Port{ID: id, Name: "v", MAC: mac, Network: 100})
+			}
+			plug()
+			ts.Apply(tt.out)
+			ts.DeletePort(key)
+			ts.Compile()
+			plug()
+			ts.Apply(tt.back)
+			for _, f := range ts.Findings() {
+				t.Error(f)
+			}
+			s := ts.Compile()
+			net, ok := s.NetworkByID(100)
+			if !ok {
+				t.Fatal("the network is not there")
+			}
+			if at := s.FDB(net, mac.Uint64()); at.Kind() != table.KindLocal || s.Ports[at.Index()].Name != "v" {
+				t.Errorf("the MAC is at %v", at)
+			}
+			for _, ip := range ips {
+				if n, ok := s.Neighbor(net, packet.IPFromAddr(ip)); !ok || n.MAC48() != mac.Uint64() {
+					t.Errorf("%s is not known", ip)
+				}
+			}
+			// Nothing is left under an ID the network had.
+			ts.Apply(model.Diff(ts.state, model.NewState()))
+			ts.DeletePort(key)
+			ts.Apply(red(100))
+			s = ts.Compile()
+			for p := range s.AllFDB() {
+				t.Errorf("left over: %+v", p)
+			}
+			for p := range s.AllNeighbors() {
+				t.Errorf("left over: %+v", p)
+			}
+		})
+	}
+}
