@@ -18,8 +18,6 @@ import (
 	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/kubernetes/scheme"
-	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/remotecommand"
 	"k8s.io/client-go/util/exec"
@@ -42,7 +40,7 @@ const (
 // cluster holds the clients for the API server and the list of agents.
 type cluster struct {
 	config    *rest.Config
-	core      *typedcorev1.CoreV1Client
+	core      client.Core
 	api       *client.Client
 	namespace string // the namespace of the workloads named on the command line
 	agents    []agent
@@ -63,12 +61,10 @@ func connect(ctx context.Context, o *options) (*cluster, error) {
 		return nil, err
 	}
 	c := &cluster{config: config, namespace: namespace, timeout: o.timeout}
-	if c.core, err = typedcorev1.NewForConfig(config); err != nil {
-		return nil, err
-	}
 	if c.api, err = client.New(config); err != nil {
 		return nil, err
 	}
+	c.core = c.api.Core()
 	pods, err := c.core.Pods(o.system).List(ctx, metav1.ListOptions{LabelSelector: agentLabel})
 	if err != nil {
 		return nil, fmt.Errorf("ask the API server for the agents' pods: %w", err)
@@ -165,9 +161,8 @@ func (c *cluster) stream(ctx context.Context, a agent, out, notes io.Writer, arg
 	if a.problem != "" {
 		return errors.New(a.problem)
 	}
-	url := c.core.RESTClient().Post().Resource("pods").Namespace(a.namespace).Name(a.pod).SubResource("exec").
-		VersionedParams(&corev1.PodExecOptions{Container: "agent", Command: append([]string{"/picot"}, args...), Stdout: true, Stderr: true},
-			scheme.ParameterCodec).URL()
+	url := c.core.PodExecURL(a.namespace, a.pod,
+		&corev1.PodExecOptions{Container: "agent", Command: append([]string{"/picot"}, args...), Stdout: true, Stderr: true})
 	e, err := remotecommand.NewWebSocketExecutor(c.config, "GET", url.String())
 	if err != nil {
 		return err

@@ -14,7 +14,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/rest"
 
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -27,16 +26,12 @@ func testOn(t *testing.T, serve http.HandlerFunc) *connectivity {
 	server := httptest.NewServer(serve)
 	t.Cleanup(server.Close)
 	config := &rest.Config{Host: server.URL}
-	core, err := typedcorev1.NewForConfig(config)
-	if err != nil {
-		t.Fatal(err)
-	}
 	api, err := client.New(config)
 	if err != nil {
 		t.Fatal(err)
 	}
 	agents := []agent{{node: "node1", namespace: "picot-system", pod: "agent", problem: "the agent is stopped"}}
-	return &connectivity{cluster: &cluster{config: config, core: core, api: api, agents: agents, timeout: time.Hour}, log: io.Discard, timeout: time.Hour}
+	return &connectivity{cluster: &cluster{config: config, core: api.Core(), api: api, agents: agents, timeout: time.Hour}, log: io.Discard, timeout: time.Hour}
 }
 
 func answerWith(w http.ResponseWriter, object any) {

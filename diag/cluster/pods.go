@@ -78,7 +78,7 @@ func (c *cluster) lastLogs(ctx context.Context) map[string]string {
 		if i < 0 || len(logs) == maxPods {
 			continue
 		}
-		text, err := c.core.Pods(p.Namespace).GetLogs(p.Name, &corev1.PodLogOptions{Container: all[i].Name, TailLines: new(int64(1))}).DoRaw(ctx)
+		text, err := c.core.PodLog(ctx, p.Namespace, p.Name, &corev1.PodLogOptions{Container: all[i].Name, TailLines: new(int64(1))})
 		if logs[p.Name] = ""; err == nil {
 			logs[p.Name] = strings.TrimSpace(string(text))
 		}

@@ -173,7 +173,7 @@ func (c *cluster) dumpNodes(ctx context.Context, a *archive) error {
 func (c *cluster) dumpLogs(ctx context.Context, a *archive, container string) error {
 	for _, x := range c.agents {
 		for name, previous := range map[string]bool{container + ".log": false, container + "-previous.log": true} {
-			log, err := c.core.Pods(x.namespace).GetLogs(x.pod, &corev1.PodLogOptions{Container: container, Previous: previous, TailLines: new(int64(maxLines))}).DoRaw(ctx)
+			log, err := c.core.PodLog(ctx, x.namespace, x.pod, &corev1.PodLogOptions{Container: container, Previous: previous, TailLines: new(int64(maxLines))})
 			if previous && err != nil {
 				continue // a container that never restarted has no previous log
 			}

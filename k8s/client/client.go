@@ -12,16 +12,13 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
+	policyv1 "k8s.io/api/policy/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/runtime/serializer"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/watch"
-	builtin "k8s.io/client-go/kubernetes/scheme"
-	typedcoordinationv1 "k8s.io/client-go/kubernetes/typed/coordination/v1"
-	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
-	typednetworkingv1 "k8s.io/client-go/kubernetes/typed/networking/v1"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 
@@ -34,9 +31,9 @@ const timeout = 30 * time.Second
 // Client is a connection to one API server.
 type Client struct {
 	rest         rest.Interface // rest sends the requests for picot's API group.
-	core         typedcorev1.CoreV1Interface
-	coordination typedcoordinationv1.CoordinationV1Interface
-	networking   typednetworkingv1.NetworkingV1Interface
+	core         Core
+	coordination rest.Interface
+	networking   rest.Interface
 }
 
 // Config reads a kubeconfig file. With an empty path it returns the configuration for the service account of
@@ -60,9 +57,12 @@ func Config(kubeconfig string) (*rest.Config, error) {
 // because k8s/writer limits the node's writes.
 func New(config *rest.Config) (*Client, error) {
 	scheme := runtime.NewScheme()
-	if err := v1alpha1.AddToScheme(scheme); err != nil {
-		return nil, err
+	groups := runtime.NewSchemeBuilder(v1alpha1.AddToScheme, corev1.AddToScheme, coordinationv1.AddToScheme,
+		networkingv1.AddToScheme, policyv1.AddToScheme)
+	if err := groups.AddToScheme(scheme); err != nil {
+		return nil, fmt.Errorf("API client: %w", err)
 	}
+	codecs := serializer.NewCodecFactory(scheme)
 	c := rest.CopyConfig(config)
 	c.QPS = -1
 	c.ContentType, c.AcceptContentTypes = runtime.ContentTypeJSON, runtime.ContentTypeJSON
@@ -71,17 +71,17 @@ func New(config *rest.Config) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("API client: %w", err)
 	}
-	group := func(path string, version schema.GroupVersion, codecs serializer.CodecFactory) rest.Interface {
+	group := func(path string, version schema.GroupVersion) rest.Interface {
 		c.APIPath, c.GroupVersion, c.NegotiatedSerializer = path, &version, codecs.WithoutConversion()
 		r, failed := rest.RESTClientForConfigAndClient(c, connection)
 		err = cmp.Or(err, failed)
 		return withTimeout{r}
 	}
 	api := &Client{
-		rest:         group("/apis", v1alpha1.SchemeGroupVersion(), serializer.NewCodecFactory(scheme)),
-		core:         typedcorev1.New(group("/api", corev1.SchemeGroupVersion, builtin.Codecs)),
-		coordination: typedcoordinationv1.New(group("/apis", coordinationv1.SchemeGroupVersion, builtin.Codecs)),
-		networking:   typednetworkingv1.New(group("/apis", networkingv1.SchemeGroupVersion, builtin.Codecs)),
+		rest:         group("/apis", v1alpha1.SchemeGroupVersion()),
+		core:         Core{group("/api", corev1.SchemeGroupVersion), runtime.NewParameterCodec(scheme)},
+		coordination: group("/apis", coordinationv1.SchemeGroupVersion),
+		networking:   group("/apis", networkingv1.SchemeGroupVersion),
 	}
 	if err != nil {
 		return nil, fmt.Errorf("API client: %w", err)
@@ -125,6 +125,20 @@ type Resource struct {
 	Namespace string // Namespace is empty to select all namespaces, and for a cluster-scoped kind.
 }
 
+// address directs a request at the resource.
+func (r Resource) address(req *rest.Request) *rest.Request {
+	return req.NamespaceIfScoped(r.Namespace, r.Namespace != "").Resource(r.Name)
+}
+
+// selection directs a request at the objects that opts selects. The request has the timeout of opts, or none.
+func (r Resource) selection(req *rest.Request, opts *metav1.ListOptions) *rest.Request {
+	var limit time.Duration
+	if opts.TimeoutSeconds != nil {
+		limit = time.Duration(*opts.TimeoutSeconds) * time.Second
+	}
+	return r.address(req).Timeout(limit).VersionedParams(opts, metav1.ParameterCodec)
+}
+
 // These are the only built-in Kubernetes resources that [Client.List] and [Client.Watch] support.
 const (
 	ResourceNamespaces = "namespaces"
@@ -135,14 +149,9 @@ const (
 func (c *Client) read(r Resource, opts *metav1.ListOptions) *rest.Request {
 	group := c.rest
 	if r.Name == ResourceNamespaces || r.Name == ResourceSecrets {
-		group = c.core.RESTClient()
+		group = c.core.rest
 	}
-	var limit time.Duration
-	if opts.TimeoutSeconds != nil {
-		limit = time.Duration(*opts.TimeoutSeconds) * time.Second
-	}
-	return group.Get().Timeout(limit).NamespaceIfScoped(r.Namespace, r.Namespace != "").Resource(r.Name).
-		VersionedParams(opts, metav1.ParameterCodec)
+	return r.selection(group.Get(), opts)
 }
 
 // List reads the objects of a resource into out, which must be the kind's list type.
@@ -158,14 +167,12 @@ func (c *Client) Watch(ctx context.Context, r Resource, opts metav1.ListOptions)
 
 // Get reads one object into out.
 func (c *Client) Get(ctx context.Context, r Resource, name string, out runtime.Object) error {
-	return c.rest.Get().NamespaceIfScoped(r.Namespace, r.Namespace != "").
-		Resource(r.Name).Name(name).Do(ctx).Into(out)
+	return r.address(c.rest.Get()).Name(name).Do(ctx).Into(out)
 }
 
 // Create creates obj, and overwrites obj with the object that the API server stored.
 func (c *Client) Create(ctx context.Context, r Resource, obj runtime.Object) error {
-	res := c.rest.Post().NamespaceIfScoped(r.Namespace, r.Namespace != "").
-		Resource(r.Name).Body(obj).Do(ctx)
+	res := r.address(c.rest.Post()).Body(obj).Do(ctx)
 	if res.Error() != nil {
 		return res.Error()
 	}
@@ -179,8 +186,7 @@ func (c *Client) Create(ctx context.Context, r Resource, obj runtime.Object) err
 // the result into out. If the patch contains an outdated metadata.resourceVersion, the API server refuses it
 // with a conflict.
 func (c *Client) Patch(ctx context.Context, r Resource, name, subresource string, patch []byte, out runtime.Object) error {
-	req := c.rest.Patch(types.MergePatchType).NamespaceIfScoped(r.Namespace, r.Namespace != "").
-		Resource(r.Name).Name(name)
+	req := r.address(c.rest.Patch(types.MergePatchType)).Name(name)
 	if subresource != "" {
 		req = req.SubResource(subresource)
 	}
@@ -191,6 +197,5 @@ func (c *Client) Patch(ctx context.Context, r Resource, name, subresource string
 // API server refuses with a conflict.
 func (c *Client) Delete(ctx context.Context, r Resource, name, uid, resourceVersion string) error {
 	opts := Preconditions(uid, resourceVersion)
-	return c.rest.Delete().NamespaceIfScoped(r.Namespace, r.Namespace != "").
-		Resource(r.Name).Name(name).Body(&opts).Do(ctx).Error()
+	return r.address(c.rest.Delete()).Name(name).Body(&opts).Do(ctx).Error()
 }

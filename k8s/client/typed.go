@@ -9,13 +9,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/watch"
-	"k8s.io/client-go/gentype"
-	typedcoordinationv1 "k8s.io/client-go/kubernetes/typed/coordination/v1"
-	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
-	typednetworkingv1 "k8s.io/client-go/kubernetes/typed/networking/v1"
+	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/pager"
-
-	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
 // Object is a pointer to an API object.
@@ -24,54 +19,78 @@ type Object interface {
 	metav1.Object
 }
 
-// Networks returns the typed client for Networks.
-func (c *Client) Networks() *gentype.ClientWithList[*v1alpha1.Network, *v1alpha1.NetworkList] {
-	return typed[v1alpha1.Network, v1alpha1.NetworkList](c, v1alpha1.ResourceNetworks, "")
+// Typed reads and writes the objects of kind O, whose list type is L. Its methods have the signatures of
+// client-go's generated clients. picot does not import those, because they depend on all API groups.
+type Typed[O, L any] struct {
+	group    rest.Interface
+	resource Resource
 }
 
-// Endpoints returns the typed client for the NetworkEndpoints of a namespace. With an empty
-// namespace the client lists and watches all namespaces.
-func (c *Client) Endpoints(namespace string) *gentype.ClientWithList[*v1alpha1.NetworkEndpoint, *v1alpha1.NetworkEndpointList] {
-	return typed[v1alpha1.NetworkEndpoint, v1alpha1.NetworkEndpointList](c, v1alpha1.ResourceNetworkEndpoints, namespace)
-}
-
-// SRv6Nodes returns the typed client for SRv6Nodes.
-func (c *Client) SRv6Nodes() *gentype.ClientWithList[*v1alpha1.SRv6Node, *v1alpha1.SRv6NodeList] {
-	return typed[v1alpha1.SRv6Node, v1alpha1.SRv6NodeList](c, v1alpha1.ResourceSRv6Nodes, "")
-}
-
-// FDBEntries returns the typed client for FDBEntries.
-func (c *Client) FDBEntries() *gentype.ClientWithList[*v1alpha1.FDBEntry, *v1alpha1.FDBEntryList] {
-	return typed[v1alpha1.FDBEntry, v1alpha1.FDBEntryList](c, v1alpha1.ResourceFDBEntries, "")
-}
-
-// Neighbors returns the typed client for Neighbors.
-func (c *Client) Neighbors() *gentype.ClientWithList[*v1alpha1.Neighbor, *v1alpha1.NeighborList] {
-	return typed[v1alpha1.Neighbor, v1alpha1.NeighborList](c, v1alpha1.ResourceNeighbors, "")
-}
-
-// Core returns the typed clients for Pods, Nodes, Namespaces, Events and the other core kinds.
-func (c *Client) Core() typedcorev1.CoreV1Interface { return c.core }
-
-// Leases returns the typed client for the Leases of a namespace.
-func (c *Client) Leases(namespace string) typedcoordinationv1.LeaseInterface {
-	return c.coordination.Leases(namespace)
-}
-
-// ServiceCIDRs returns the typed client for ServiceCIDRs.
-func (c *Client) ServiceCIDRs() typednetworkingv1.ServiceCIDRInterface {
-	return c.networking.ServiceCIDRs()
-}
-
-// typed returns client-go's generic client for picot's kind O, whose list type is L.
-func typed[O, L any, PO interface {
-	*O
-	Object
-}, PL interface {
-	*L
+// pointer is a pointer to T that the scheme can encode and decode.
+type pointer[T any] interface {
+	*T
 	runtime.Object
-}](c *Client, resource, namespace string) *gentype.ClientWithList[PO, PL] {
-	return gentype.NewClientWithList(resource, c.rest, metav1.ParameterCodec, namespace, func() PO { return new(O) }, func() PL { return new(L) })
+}
+
+// typed returns the client for a resource of an API group. Its constraints ensure that the type assertions
+// in this file succeed.
+func typed[O, L any, _ interface {
+	pointer[O]
+	metav1.Object
+}, _ pointer[L]](group rest.Interface, resource, namespace string) Typed[O, L] {
+	return Typed[O, L]{group, Resource{Name: resource, Namespace: namespace}}
+}
+
+// do sends a request and decodes the response. After an error it returns an empty object.
+func do[T any](ctx context.Context, r *rest.Request) (*T, error) {
+	out := new(T)
+	return out, r.Do(ctx).Into(any(out).(runtime.Object))
+}
+
+// request adds the client's resource and the options to a request.
+func (t Typed[O, L]) request(r *rest.Request, opts runtime.Object) *rest.Request {
+	return t.resource.address(r).VersionedParams(opts, metav1.ParameterCodec)
+}
+
+// Get reads one object.
+func (t Typed[O, L]) Get(ctx context.Context, name string, opts metav1.GetOptions) (*O, error) {
+	return do[O](ctx, t.request(t.group.Get(), &opts).Name(name))
+}
+
+// List reads the objects that opts selects.
+func (t Typed[O, L]) List(ctx context.Context, opts metav1.ListOptions) (*L, error) {
+	return do[L](ctx, t.resource.selection(t.group.Get(), &opts))
+}
+
+// Watch opens a watch of the objects that opts selects.
+func (t Typed[O, L]) Watch(ctx context.Context, opts metav1.ListOptions) (watch.Interface, error) {
+	opts.Watch = true
+	return t.resource.selection(t.group.Get(), &opts).Watch(ctx)
+}
+
+// Create creates an object, and returns it as the API server stored it.
+func (t Typed[O, L]) Create(ctx context.Context, o *O, opts metav1.CreateOptions) (*O, error) {
+	return do[O](ctx, t.request(t.group.Post(), &opts).Body(o))
+}
+
+// Update replaces an object, and returns it as the API server stored it.
+func (t Typed[O, L]) Update(ctx context.Context, o *O, opts metav1.UpdateOptions) (*O, error) {
+	return do[O](ctx, t.request(t.group.Put(), &opts).Name(any(o).(metav1.Object).GetName()).Body(o))
+}
+
+// Patch patches an object, or its subresource if one is named, and returns the result.
+func (t Typed[O, L]) Patch(ctx context.Context, name string, kind types.PatchType, patch []byte, opts metav1.PatchOptions, subresource ...string) (*O, error) {
+	return do[O](ctx, t.request(t.group.Patch(kind), &opts).Name(name).SubResource(subresource...).Body(patch))
+}
+
+// Delete deletes one object.
+func (t Typed[O, L]) Delete(ctx context.Context, name string, opts metav1.DeleteOptions) error {
+	return t.resource.address(t.group.Delete()).Name(name).Body(&opts).Do(ctx).Error()
+}
+
+// DeleteCollection deletes the objects that match the list options.
+func (t Typed[O, L]) DeleteCollection(ctx context.Context, opts metav1.DeleteOptions, selected metav1.ListOptions) error {
+	return t.resource.selection(t.group.Delete(), &selected).Body(&opts).Do(ctx).Error()
 }
 
 // Collection is the part of a typed client that lists and watches. L is the kind's list type.

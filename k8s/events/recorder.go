@@ -15,7 +15,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
-	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/tools/record"
 	"k8s.io/klog/v2"
 
@@ -29,7 +28,7 @@ const maxRate, maxBurst = 5, 50
 
 // Recorder writes Kubernetes Events. Create one with New.
 type Recorder struct {
-	api  typedcorev1.EventsGetter
+	api  client.Core
 	node string
 	log  *slog.Logger
 	// to is the client-go recorder to which Events are passed. It is nil while Recorder.Run is not running.
@@ -91,7 +90,7 @@ func (r *Recorder) record(ref *corev1.ObjectReference, warning bool, reason, mes
 // from one goroutine.
 type sink struct {
 	ctx   context.Context
-	api   typedcorev1.EventsGetter
+	api   client.Core
 	limit *rate.Limiter
 }
 

@@ -12,7 +12,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	corev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -125,7 +124,7 @@ func TestOverlapWithTheClusterIsReported(t *testing.T) {
 	c.start(0)
 	c.wantNetworkCondition("nodes", "Ready=True Valid")
 	c.server.Patch(t, "/api/v1/nodes/node2/status", `{"status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.2"}]}}`)
-	core, err := corev1.NewForConfig(c.server.Config())
+	api, err := client.New(c.server.Config())
 	testnet.Must(t, err)
 	for name, text := range map[string]string{
 		"services": "the service range 10.96.0.0/16", "pods": "the pod range 10.244.1.0/24 of Node node1", "nodes": "the address 192.0.2.2 of Node node2",
@@ -133,7 +132,7 @@ func TestOverlapWithTheClusterIsReported(t *testing.T) {
 		c.wantNetworkCondition(name, "Overlap=True ClusterAddresses")
 		c.wantProblemWith(c.n1, text)
 		c.eventually(0, "an Event of Network "+name, func() error {
-			list, err := core.Events("").List(t.Context(), metav1.ListOptions{FieldSelector: "involvedObject.name=" + name})
+			list, err := api.Core().Events("").List(t.Context(), metav1.ListOptions{FieldSelector: "involvedObject.name=" + name})
 			if err == nil && (len(list.Items) == 0 || !strings.Contains(list.Items[0].Message, text)) {
 				err = fmt.Errorf("events %+v", list.Items)
 			}

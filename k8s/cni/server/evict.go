@@ -59,8 +59,8 @@ func (c *checker) evict(ctx context.Context, pod *corev1.Pod, f *fault) {
 		return
 	}
 	f.retry = time.Now().Add(evictRetry)
-	// Send the eviction as a plain REST request without retries. client-go's EvictV1 would block and retry
-	// when a PodDisruptionBudget refuses the eviction.
+	// Send the eviction without retries. By default client-go blocks and retries when a
+	// PodDisruptionBudget refuses the eviction.
 	err := c.o.Client.Core().RESTClient().Post().Timeout(requestTimeout).MaxRetries(0).
 		Namespace(pod.Namespace).Resource("pods").Name(pod.Name).SubResource("eviction").
 		Body(&policyv1.Eviction{ObjectMeta: metav1.ObjectMeta{Name: pod.Name}, DeleteOptions: metav1.NewPreconditionDeleteOptions(string(pod.UID))}).
