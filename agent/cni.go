@@ -24,7 +24,7 @@ import (
 func newCNI(c *Config, k *kube) *cniserver.Server {
 	return cniserver.New(cniserver.Options{
 		Client: k.api, Source: k.source, Node: c.NodeName, Log: c.Log,
-		MTU: func() int { return k.source.DefaultMTU(c.Transport) }, Exists: deviceExists,
+		MTU: func() int { return k.source.DefaultMTU() }, Exists: deviceExists,
 		Alias: deviceAlias, Usable: func(name string) error { return deviceUsable(name, c.Uplinks) },
 		Claims: cniapi.ClaimsIn(c.RunDir), Allocator: ipam.New(k.api, c.NodeName),
 		RecordDir: cniserver.RecordDir(c.RunDir), Events: k.events, Evict: c.EvictPods, MaxPorts: c.MaxPorts,

@@ -104,7 +104,7 @@ func connect(config *rest.Config, c *Config, took metrics.Timings, wall func() t
 		return nil, fmt.Errorf("--locator-pool: %w", err)
 	}
 	locators.Covers = (&ownAddresses{config: c}).covers
-	k.leading = controller.NodeOptions{Namespace: NodesNamespace, Self: c.NodeName, Times: c.Leases.times(), Locators: locators, Transport: c.Transport}
+	k.leading = controller.NodeOptions{Namespace: NodesNamespace, Self: c.NodeName, Times: c.Leases.times(), Locators: locators}
 	k.leading.MayForward = k.mayForward
 	k.events = events.New(api, c.NodeName, c.Log)
 	if err := k.connectBindings(c, took, wall); err != nil {

@@ -2074,7 +2074,7 @@ spec:
             description: |-
               spec describes how other nodes reach the node. If picot created the object, change it
               with these annotations of the Node: picot.dev/locator, picot.dev/address,
-              picot.dev/uplink and picot.dev/next-hop.
+              picot.dev/uplink, picot.dev/next-hop and picot.dev/transport.
             properties:
               addresses:
                 description: |-
@@ -2127,6 +2127,16 @@ spec:
                 - message: 'want the address of one host: not unspecified, loopback,
                     multicast or broadcast'
                   rule: '!isIP(self) || ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast()'
+              transport:
+                description: |-
+                  transport overrides the agent's setting --transport on this node. Two nodes use
+                  native SRv6 if both are set to native, and UDP otherwise. Any host on the link of
+                  a native node can forge its packets. The former value auto means udp.
+                enum:
+                - udp
+                - native
+                - auto
+                type: string
               uplink:
                 description: |-
                   uplink overrides the agent's setting --uplink on this node. It is a list of
@@ -2238,8 +2248,8 @@ spec:
                     maxLength: 45
                     type: string
                   native:
-                    description: native is true if the node has an uplink that is
-                      suitable for native SRv6.
+                    description: native is true if the node is set to native SRv6,
+                      and has begun to receive it.
                     type: boolean
                   rotationStep:
                     description: |-
@@ -3042,7 +3052,7 @@ spec:
       - nodes/status
   validations:
   - expression: '[''picot.dev/locator'', ''picot.dev/address'', ''picot.dev/uplink'',
-      ''picot.dev/next-hop''].all(key, object.metadata.?annotations[?key].orValue('''')
+      ''picot.dev/next-hop'', ''picot.dev/transport''].all(key, object.metadata.?annotations[?key].orValue('''')
       == (oldObject == null ? '''' : oldObject.metadata.?annotations[?key].orValue('''')))'
     message: 'a kubelet may not change the annotations picot.dev/locator, address,
       uplink and next-hop: set them as an administrator'

@@ -69,7 +69,7 @@ spec:
             description: |-
               spec describes how other nodes reach the node. If picot created the object, change it
               with these annotations of the Node: picot.dev/locator, picot.dev/address,
-              picot.dev/uplink and picot.dev/next-hop.
+              picot.dev/uplink, picot.dev/next-hop and picot.dev/transport.
             properties:
               addresses:
                 description: |-
@@ -122,6 +122,16 @@ spec:
                 - message: 'want the address of one host: not unspecified, loopback,
                     multicast or broadcast'
                   rule: '!isIP(self) || ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast()'
+              transport:
+                description: |-
+                  transport overrides the agent's setting --transport on this node. Two nodes use
+                  native SRv6 if both are set to native, and UDP otherwise. Any host on the link of
+                  a native node can forge its packets. The former value auto means udp.
+                enum:
+                - udp
+                - native
+                - auto
+                type: string
               uplink:
                 description: |-
                   uplink overrides the agent's setting --uplink on this node. It is a list of
@@ -233,8 +243,8 @@ spec:
                     maxLength: 45
                     type: string
                   native:
-                    description: native is true if the node has an uplink that is
-                      suitable for native SRv6.
+                    description: native is true if the node is set to native SRv6,
+                      and has begun to receive it.
                     type: boolean
                   rotationStep:
                     description: |-

@@ -167,7 +167,7 @@ spec:
     expression: request.userInfo.username.startsWith('system:node:')
   validations:
   - expression: >-
-      ['picot.dev/locator', 'picot.dev/address', 'picot.dev/uplink', 'picot.dev/next-hop'].all(key,
+      ['picot.dev/locator', 'picot.dev/address', 'picot.dev/uplink', 'picot.dev/next-hop', 'picot.dev/transport'].all(key,
       object.metadata.?annotations[?key].orValue('') ==
       (oldObject == null ? '' : oldObject.metadata.?annotations[?key].orValue('')))
     message: "a kubelet may not change the annotations picot.dev/locator, address, uplink and next-hop: set them as an administrator"

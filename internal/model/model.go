@@ -221,8 +221,10 @@ type Node struct {
 	Addresses []netip.Addr
 	// Uplink overrides the setting --uplink on this node, unless it is empty.
 	Uplink string
+	// Transport overrides the setting --transport on this node, unless it is empty.
+	Transport Transport
 	// Receives is nil if the node's agent has published nothing, as with manifests. The node is then assumed
-	// to receive native SRv6, and UDP at its Addresses.
+	// to receive UDP at its Addresses.
 	Receives *Receives
 	// Dead is true if the elected agent found the node's Lease stale. The node may still be forwarding, which
 	// each agent checks with its own probes.

@@ -2,7 +2,10 @@
 
 package model
 
-import "net/netip"
+import (
+	"fmt"
+	"net/netip"
+)
 
 // Transport names a way to carry SRv6 packets between two nodes.
 type Transport string
@@ -16,6 +19,18 @@ const (
 	// Auto is the setting that lets the agent choose for each other node: Native while it works, else UDP.
 	Auto Transport = "auto"
 )
+
+// ParseTransport returns the transport that a setting names. Earlier versions had the setting "auto", which may
+// still be stored in a cluster. It means UDP.
+func ParseTransport(text string) (Transport, error) {
+	switch t := Transport(text); t {
+	case Native, UDP:
+		return t, nil
+	case "auto":
+		return UDP, nil
+	}
+	return "", fmt.Errorf("unknown transport %.50q: use udp or native", text)
+}
 
 // DefaultUDPPort is the port that IANA assigned to GRE in UDP (RFC 8086 section 3.2.2).
 const DefaultUDPPort = 4754
@@ -43,8 +58,7 @@ type Receives struct {
 	// UDP lists the addresses at which the node receives UDP packets, with the preferred address first. It is
 	// empty if the node does not use the UDP transport.
 	UDP []netip.AddrPort
-	// Native is true if the node has an uplink that is suitable for native SRv6. The agent may not have
-	// attached to that uplink yet.
+	// Native is true if the node is set to native SRv6, and has begun to receive it.
 	Native bool
 	// LinkLocal is the IPv6 link-local address of the node's uplink, or the zero Addr. Nodes on the same link
 	// use it as the next hop for native SRv6.

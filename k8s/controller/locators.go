@@ -57,7 +57,7 @@ func specOf(o *v1alpha1.SRv6Node) nodeSpec {
 // host has the fields of a Kubernetes Node from which its SRv6Node is derived.
 type host struct {
 	locator    string     // the value of the Node's locator annotation
-	annotated  attachment // the values of the Node's address, uplink and next-hop annotations, not yet validated
+	annotated  attachment // the values of the Node's other annotations, not yet validated
 	podCIDR    netip.Prefix
 	addresses  string // the Node's primary address of each family, separated by commas
 	hasKubelet bool   // true if a kubelet has registered the Node
@@ -91,7 +91,8 @@ func (p *allocator) setHost(o *corev1.Node, gone bool) bool {
 		return false
 	}
 	h := host{locator: o.Annotations[v1alpha1.LocatorAnnotation], addresses: primaryAddresses(o), annotated: attachment{
-		addresses: o.Annotations[v1alpha1.AddressAnnotation], uplink: o.Annotations[v1alpha1.UplinkAnnotation], nextHop: o.Annotations[v1alpha1.NextHopAnnotation]}}
+		addresses: o.Annotations[v1alpha1.AddressAnnotation], uplink: o.Annotations[v1alpha1.UplinkAnnotation], nextHop: o.Annotations[v1alpha1.NextHopAnnotation],
+		transport: o.Annotations[v1alpha1.TransportAnnotation]}}
 	h.hasKubelet = o.Status.NodeInfo.KubeletVersion != ""
 	for _, s := range o.Spec.PodCIDRs {
 		if x, err := netip.ParsePrefix(s); err == nil && x.Addr().Is6() {
@@ -156,9 +157,9 @@ func (p *allocator) decide(name string, stored map[string]srv6Node) writer.Op {
 		return writer.Op{}
 	}
 	attached, annotationErr := h.attachment(x.attachment)
-	if !has && h.hasKubelet && attached == (attachment{}) && annotationErr == nil {
+	if !has && h.hasKubelet && attached == (attachment{transport: attached.transport}) && annotationErr == nil {
 		// A cloud provider adds the Node's addresses shortly after the kubelet has registered it. Without
-		// them, agents would attach to their uplinks, because only native SRv6 could reach the node.
+		// them, the other agents would report that they cannot reach the node.
 		return writer.Op{}
 	}
 	locator, err := p.locator(name, &h, stored)

@@ -4,7 +4,6 @@ package controller
 
 import (
 	"cmp"
-	"fmt"
 	"math"
 	"slices"
 	"sync"
@@ -13,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/mtu"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/source"
 )
@@ -26,27 +26,22 @@ const waitForMTUs = time.Minute
 
 // mtuSummary describes which packet sizes the nodes of the cluster can carry.
 type mtuSummary struct {
-	known      bool   // false while the lists of Nodes and SRv6Nodes are incomplete
-	defaultMTU int    // the MTU for a Network that has none yet; 0 while it is too early to choose one
-	narrowest  string // the name of the node that carries the shortest packets; empty if no node has published an MTU
-	maxPacket  int    // the size in bytes of the largest IP packet that the node "narrowest" carries
+	known      bool      // false while the lists of Nodes and SRv6Nodes are incomplete
+	defaultMTU int       // the MTU for a Network that has none yet; 0 while it is too early to choose one
+	narrowest  mtu.Limit // the node that carries the shortest packets
 }
 
 // summarizeMTUs computes the summary of the given nodes. If wait is true, it chooses no default MTU until
 // every node has published its underlay MTU. Otherwise one such node is enough.
-func summarizeMTUs(all []*model.Node, t model.Transport, wait bool) mtuSummary {
-	s, published := mtuSummary{known: true}, 0
+func summarizeMTUs(all []*model.Node, wait bool) mtuSummary {
+	s, published := mtuSummary{known: true, narrowest: mtu.Published(slices.Values(all))}, 0
 	for _, n := range all {
-		if n.UnderlayMTU == 0 {
-			continue
-		}
-		published++
-		if size := n.MaxPacket(); published == 1 || cmp.Or(cmp.Compare(size, s.maxPacket), cmp.Compare(n.Name, s.narrowest)) < 0 {
-			s.narrowest, s.maxPacket = n.Name, size
+		if n.UnderlayMTU != 0 {
+			published++
 		}
 	}
 	if published > 0 && (!wait || published == len(all)) {
-		s.defaultMTU = min(max(model.DefaultMTU(slices.Values(all), t), 1), math.MaxUint16)
+		s.defaultMTU = min(max(mtu.Default(slices.Values(all)), 1), math.MaxUint16)
 	}
 	return s
 }
@@ -63,7 +58,7 @@ func (n *nodes) mtuSummary() mtuSummary {
 	for _, name := range n.allocator.missing(n.stored) {
 		all = append(all, &model.Node{Name: name})
 	}
-	return summarizeMTUs(all, n.o.Transport, time.Since(n.elected) < waitForMTUs)
+	return summarizeMTUs(all, time.Since(n.elected) < waitForMTUs)
 }
 
 // mtus passes the latest mtuSummary from the goroutine that checks the nodes to the goroutines that write the
@@ -108,12 +103,10 @@ func (s mtuSummary) setMTU(x *source.NetworkObject, next *v1alpha1.NetworkStatus
 
 // tooLarge returns the condition MTUTooLarge for a Network with the given MTU. The message of the condition
 // is empty if every node can carry that MTU.
-func (s mtuSummary) tooLarge(mtu int32) metav1.Condition {
+func (s mtuSummary) tooLarge(x *source.NetworkObject, size int32) metav1.Condition {
 	c := metav1.Condition{Type: v1alpha1.ConditionMTUTooLarge, Status: metav1.ConditionTrue, Reason: "UnderlayMTU"}
-	if s.narrowest != "" && int(mtu) > s.maxPacket {
-		c.Message = fmt.Sprintf("the MTU is %d, but not every transport of node %s carries packets of more than %d bytes: "+
-			"raise the MTU of that node's underlay by %d, or lower spec.mtu to %d and recreate the pods",
-			mtu, s.narrowest, s.maxPacket, int(mtu)-s.maxPacket, s.maxPacket)
+	if f, found := s.narrowest.Check(&model.Network{MTU: int(size), Prefixes: x.Prefixes}); found {
+		c.Message = f.Cause + ": " + f.Remedy
 	}
 	return c
 }

@@ -26,21 +26,20 @@ func TestDefaultMTUFitsEveryTransport(t *testing.T) {
 	udp4 := &model.Receives{UDP: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:4754")}}
 	for name, c := range map[string]struct {
 		nodes           []*model.Node
-		transport       model.Transport
 		wait            bool
 		want, maxPacket int
 	}{
-		"IPv4 nodes leave room for IPv6 nodes": {[]*model.Node{{UnderlayMTU: 1500, Receives: udp4}}, model.Auto, true, 1386, 1406},
-		"no UDP address is published yet":      {[]*model.Node{{UnderlayMTU: 1500, Receives: &model.Receives{Native: true}}}, model.Auto, true, 1386, 1446},
-		"native only":                          {[]*model.Node{{UnderlayMTU: 1500}}, model.Native, true, 1446, 1446},
-		"another node uses UDP":                {[]*model.Node{{UnderlayMTU: 1500}, {UnderlayMTU: 9000, Receives: udp4}}, model.Native, true, 1386, 1446},
-		"a segment list":                       {[]*model.Node{{UnderlayMTU: 1500, Via: make([]netip.Addr, 3)}}, model.Auto, true, 1374, 1374},
-		"the smallest node decides":            {[]*model.Node{{UnderlayMTU: 9000}, {UnderlayMTU: 1460, Receives: udp4}}, model.UDP, true, 1346, 1366},
-		"only a jumbo node has published":      {[]*model.Node{{UnderlayMTU: 9000}, {}}, model.Auto, true, 0, 8946},
-		"a node never publishes":               {[]*model.Node{{UnderlayMTU: 9000}, {}}, model.Auto, false, 1386, 8946},
-		"no node has published":                {[]*model.Node{{}}, model.Auto, false, 0, 0},
+		"IPv4 nodes leave room for IPv6 nodes": {[]*model.Node{{UnderlayMTU: 1500, Receives: udp4}}, true, 1386, 1406},
+		"no UDP address is published yet":      {[]*model.Node{{UnderlayMTU: 1500, Receives: &model.Receives{Native: true}}}, true, 1386, 1446},
+		"native only":                          {[]*model.Node{{UnderlayMTU: 1500, Receives: &model.Receives{Native: true, UDP: udp4.UDP}}}, true, 1386, 1446},
+		"another node uses UDP":                {[]*model.Node{{UnderlayMTU: 1500}, {UnderlayMTU: 9000, Receives: udp4}}, true, 1386, 1446},
+		"a segment list":                       {[]*model.Node{{UnderlayMTU: 1500, Via: make([]netip.Addr, 3)}}, true, 1374, 1374},
+		"the smallest node decides":            {[]*model.Node{{UnderlayMTU: 9000}, {UnderlayMTU: 1460, Receives: udp4}}, true, 1346, 1366},
+		"only a jumbo node has published":      {[]*model.Node{{UnderlayMTU: 9000}, {}}, true, 0, 8946},
+		"a node never publishes":               {[]*model.Node{{UnderlayMTU: 9000}, {}}, false, 1386, 8946},
+		"no node has published":                {[]*model.Node{{}}, false, 0, 0},
 	} {
-		if s := summarizeMTUs(c.nodes, c.transport, c.wait); s.defaultMTU != c.want || s.maxPacket != c.maxPacket {
+		if s := summarizeMTUs(c.nodes, c.wait); s.defaultMTU != c.want || s.narrowest.MaxPacket() != c.maxPacket {
 			t.Errorf("%s: got %+v, want the default %d and packets of %d", name, s, c.want, c.maxPacket)
 		}
 	}
@@ -61,7 +60,7 @@ func TestDefaultMTUIsChosenOnce(t *testing.T) {
 			var wg sync.WaitGroup
 			wg.Go(func() {
 				if err := Run(term, Options{Client: api, Warn: func(model.Ref, string, string, string) { warnings.Add(1) },
-					Nodes: &NodeOptions{Namespace: "picot-nodes", Times: reclaim.DefaultOptions(), Transport: model.Auto}}); err != nil {
+					Nodes: &NodeOptions{Namespace: "picot-nodes", Times: reclaim.DefaultOptions()}}); err != nil {
 					t.Error(err)
 				}
 			})

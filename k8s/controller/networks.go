@@ -144,7 +144,7 @@ func (n *networks) Decide(name string) writer.Op {
 	setOrRemove(metav1.Condition{Type: v1alpha1.ConditionOverlap, Status: metav1.ConditionTrue, Reason: "ClusterAddresses", Message: message}, known)
 	sizes := n.mtus.get()
 	sizes.setMTU(&x, next)
-	setOrRemove(sizes.tooLarge(next.MTU), sizes.known)
+	setOrRemove(sizes.tooLarge(&x, next.MTU), sizes.known)
 	n.external.setStatus(name, &x, next, set)
 	if equality.Semantic.DeepEqual(next, &x.Status) {
 		return writer.Op{}

@@ -36,9 +36,6 @@ type NodeOptions struct {
 	// Locators configures the locators of new SRv6Nodes. With the zero value, only annotated Nodes get an
 	// SRv6Node.
 	Locators Locators
-	// Transport is the elected agent's own setting. Unless it is model.Native, the default MTU of Networks
-	// allows for the UDP transport, even if no node has published a UDP address yet.
-	Transport model.Transport
 }
 
 // These constants are array indexes for the watches of Nodes, Leases and SRv6Nodes; numWatches is their
@@ -152,7 +149,7 @@ func (n *nodes) checkInterval() time.Duration {
 func trimNode(o *corev1.Node) *corev1.Node {
 	out := &corev1.Node{Spec: corev1.NodeSpec{PodCIDRs: o.Spec.PodCIDRs, Taints: o.Spec.Taints}, Status: corev1.NodeStatus{Addresses: o.Status.Addresses}}
 	out.Status.NodeInfo.KubeletVersion = o.Status.NodeInfo.KubeletVersion
-	for _, key := range []string{v1alpha1.LocatorAnnotation, v1alpha1.AddressAnnotation, v1alpha1.UplinkAnnotation, v1alpha1.NextHopAnnotation} {
+	for _, key := range []string{v1alpha1.LocatorAnnotation, v1alpha1.AddressAnnotation, v1alpha1.UplinkAnnotation, v1alpha1.NextHopAnnotation, v1alpha1.TransportAnnotation} {
 		if value, ok := o.Annotations[key]; ok {
 			metav1.SetMetaDataAnnotation(&out.ObjectMeta, key, value)
 		}

@@ -238,6 +238,12 @@ func ParseNode(o *v1alpha1.SRv6Node) (model.Node, []model.Problem) {
 		}
 		n.Addresses = append(n.Addresses, a)
 	}
+	if text := o.Spec.Transport; text != "" {
+		var err error
+		if n.Transport, err = model.ParseTransport(text); err != nil {
+			p.invalid("spec.transport", "use udp or native", "%.50q is not a transport", text)
+		}
+	}
 	if o.Status.Locator != "" {
 		n.Locator = p.locator("status.locator", o.Status.Locator)
 	}

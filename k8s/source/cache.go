@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/mtu"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/resolve"
 )
@@ -33,11 +34,11 @@ func (s *Source) Network(name string) (model.Network, bool) {
 	return s.p.Network(name)
 }
 
-// DefaultMTU returns [model.DefaultMTU] for the cached SRv6Nodes.
-func (s *Source) DefaultMTU(t model.Transport) int {
+// DefaultMTU returns [mtu.Default] for the cached SRv6Nodes.
+func (s *Source) DefaultMTU() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return model.DefaultMTU(s.p.StoredNodes, t)
+	return mtu.Default(s.p.StoredNodes)
 }
 
 // MissingNetwork returns the reason why [Source.Network] does not find a network.

@@ -51,6 +51,8 @@ const (
 	UplinkAnnotation = Group + "/uplink"
 	// NextHopAnnotation sets spec.nextHop of the node's SRv6Node.
 	NextHopAnnotation = Group + "/next-hop"
+	// TransportAnnotation sets spec.transport of the node's SRv6Node: udp or native.
+	TransportAnnotation = Group + "/transport"
 )
 
 // RotationAnnotation on the Secret picot-udp starts a rotation of the secret of

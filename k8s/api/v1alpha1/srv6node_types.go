@@ -23,7 +23,7 @@ type SRv6Node struct {
 
 	// spec describes how other nodes reach the node. If picot created the object, change it
 	// with these annotations of the Node: picot.dev/locator, picot.dev/address,
-	// picot.dev/uplink and picot.dev/next-hop.
+	// picot.dev/uplink, picot.dev/next-hop and picot.dev/transport.
 	// +required
 	Spec SRv6NodeSpec `json:"spec"`
 	// status is the state of the node.
@@ -54,6 +54,13 @@ type SRv6NodeSpec struct {
 	// +kubebuilder:validation:MaxLength=253
 	// +optional
 	Uplink string `json:"uplink,omitempty"`
+
+	// transport overrides the agent's setting --transport on this node. Two nodes use
+	// native SRv6 if both are set to native, and UDP otherwise. Any host on the link of
+	// a native node can forge its packets. The former value auto means udp.
+	// +kubebuilder:validation:Enum=udp;native;auto
+	// +optional
+	Transport string `json:"transport,omitempty"`
 
 	// nextHop is the underlay address through which the other nodes reach this node.
 	// It may be link-local. If it is set, each agent installs the route to the locator.
@@ -113,7 +120,7 @@ type Receives struct {
 	// +optional
 	UDP []string `json:"udp,omitempty"`
 
-	// native is true if the node has an uplink that is suitable for native SRv6.
+	// native is true if the node is set to native SRv6, and has begun to receive it.
 	// +optional
 	Native bool `json:"native,omitempty"`
 

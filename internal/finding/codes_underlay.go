@@ -1,0 +1,76 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package finding
+
+// These codes concern the node's own connection to the underlay. Package agent/underlay makes their findings.
+const (
+	// NativeTrustsLink is a note: the node accepts native SRv6, which any host on its link can forge.
+	NativeTrustsLink Code = "NativeTrustsLink"
+	// SRv6NodeMissing means that this node, or a node that FDB entries refer to, has no SRv6Node.
+	SRv6NodeMissing Code = "SRv6NodeMissing"
+	// LocatorRefused means that the agent does not use a node's locator, because it covers an address that this
+	// node needs.
+	LocatorRefused Code = "LocatorRefused"
+	// NodeSettingRefused means that the controller has refused an annotation of a Node, or a field of its SRv6Node.
+	NodeSettingRefused Code = "NodeSettingRefused"
+	// AddressNotLocal means that no device of the node has the address in its SRv6Node.
+	AddressNotLocal Code = "AddressNotLocal"
+	// UplinkMissing means that no device matches the uplink setting, or that none leads to the other nodes.
+	UplinkMissing Code = "UplinkMissing"
+	// UplinkSettingIgnored means that spec.uplink of the node's SRv6Node is invalid or matches no device.
+	UplinkSettingIgnored Code = "UplinkSettingIgnored"
+	// UplinkDown means that an uplink is set down.
+	UplinkDown Code = "UplinkDown"
+	// UplinkNoCarrier means that an uplink is set up, but has no carrier.
+	UplinkNoCarrier Code = "UplinkNoCarrier"
+	// UplinkUnsuitable means that native SRv6 cannot work on an uplink, such as a bond or a device without IPv6.
+	UplinkUnsuitable Code = "UplinkUnsuitable"
+	// UplinkHasForeignProgram means that another XDP program keeps the agent from attaching to an uplink.
+	UplinkHasForeignProgram Code = "UplinkHasForeignProgram"
+	// UplinkHasTooManyQueues means that an uplink has more receive queues than the agent has reserved memory for.
+	UplinkHasTooManyQueues Code = "UplinkHasTooManyQueues"
+	// UplinkAttachFailed means that the kernel refused the XDP program or an AF_XDP socket of an uplink.
+	UplinkAttachFailed Code = "UplinkAttachFailed"
+	// UplinkStalled means that a queue of an uplink does not send the frames that wait for it.
+	UplinkStalled Code = "UplinkStalled"
+	// UDPPortUnavailable means that the agent cannot open the port of the UDP transport.
+	UDPPortUnavailable Code = "UDPPortUnavailable"
+	// UDPPortUnguarded means that other processes of the node could read the secret of the UDP transport.
+	UDPPortUnguarded Code = "UDPPortUnguarded"
+	// RoutesFailed means that the agent cannot read the kernel's routes, or cannot write its own.
+	RoutesFailed Code = "RoutesFailed"
+	// RoutesContested means that another program keeps removing picot's routes or rules.
+	RoutesContested Code = "RoutesContested"
+	// NoRouteToNode means that the kernel has no route to another node's address, or to its locator.
+	NoRouteToNode Code = "NoRouteToNode"
+	// RouteAvoidsUplink means that the route to another node's locator leaves by a device that is no uplink.
+	RouteAvoidsUplink Code = "RouteAvoidsUplink"
+	// UnderlayNextHopSilent means that the next hop to another node's locator does not answer neighbour discovery.
+	UnderlayNextHopSilent Code = "UnderlayNextHopSilent"
+	// UnderlayNextHopInvalid means that the kernel refuses spec.nextHop of another node's SRv6Node.
+	UnderlayNextHopInvalid Code = "UnderlayNextHopInvalid"
+	// NodeAddressUnusable means that another node has no address to which this node can send UDP.
+	NodeAddressUnusable Code = "NodeAddressUnusable"
+)
+
+// These codes concern lost probes to another node. Package agent/peers makes their findings.
+const (
+	// NodeSilent means that another node does not answer probes, and that no router has reported a cause.
+	NodeSilent Code = "NodeSilent"
+	// PathOneWay means that the packets of another node arrive, but those to it are lost.
+	PathOneWay Code = "PathOneWay"
+	// PathFiltered means that a firewall drops native SRv6 on the way to another node.
+	PathFiltered Code = "PathFiltered"
+	// PathUnrouted means that a router cannot forward packets to another node's locator.
+	PathUnrouted Code = "PathUnrouted"
+	// PathLoops means that packets to another node's locator circle between routers.
+	PathLoops Code = "PathLoops"
+	// PathDropsLongPackets means that short packets reach another node, but those of the Networks' MTU do not.
+	PathDropsLongPackets Code = "PathDropsLongPackets"
+)
+
+// Package internal/mtu makes the findings of this code, for the agent and the controller.
+const (
+	// MTUTooLarge means that the packets of a Network, or of its pods, do not fit the underlay.
+	MTUTooLarge Code = "MTUTooLarge"
+)

@@ -1,0 +1,147 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package mtu holds picot's one rule about packet sizes: a workload's packet and the outer headers must fit the
+// narrowest path between the nodes.
+//
+// The controller applies the rule to the MTUs that the nodes have published. Each agent applies it to those and to
+// its own routes. The package has no state, so any goroutine may call it.
+package mtu
+
+import (
+	"cmp"
+	"fmt"
+	"iter"
+
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
+)
+
+// ethernet is the underlay MTU that is assumed for a node whose agent has published none.
+const ethernet = 1500
+
+// Default returns the MTU for a Network that sets none. It fits both transports, so that changing the transport
+// never needs new pods. It allows for UDP over IPv6 even if the nodes have only IPv4 addresses, because a node
+// with IPv6 addresses may join later.
+//
+// The result can be too small for a network; see [model.Network.MinMTU].
+func Default(nodes iter.Seq[*model.Node]) int {
+	underlay, extra := 0, model.UDPOverhead6
+	for n := range nodes {
+		size := cmp.Or(n.UnderlayMTU, ethernet)
+		underlay, extra = min(cmp.Or(underlay, size), size), max(extra, srhLength(n))
+	}
+	return cmp.Or(underlay, ethernet) - model.SRv6Overhead - extra
+}
+
+// srhLength returns the length in bytes of the Segment Routing Header in native packets to a node (RFC 8754
+// section 2), or 0 if they have none.
+func srhLength(n *model.Node) int {
+	if len(n.Via) == 0 {
+		return 0
+	}
+	return 8 + 16*(len(n.Via)+1)
+}
+
+// Limit describes a part of the underlay that limits the size of packets. The zero value is no limit.
+type Limit struct {
+	Where    string // the part, for use in a sentence, such as "the path to node a"
+	MTU      int    // its MTU in bytes
+	Overhead int    // the bytes that picot adds to a workload's IP packet there
+}
+
+// Published returns the narrowest limit among the MTUs that the living nodes have published. The headers of UDP
+// count unless all of these nodes use native SRv6.
+func Published(nodes iter.Seq[*model.Node]) (narrowest Limit) {
+	usesUDP := false
+	for n := range nodes {
+		usesUDP = usesUDP || !n.Dead && n.Receives != nil && !n.Receives.Native
+	}
+	for n := range nodes {
+		if n.Dead || n.UnderlayMTU == 0 {
+			continue
+		}
+		extra := 0
+		if n.Receives == nil || n.Receives.Native {
+			extra = srhLength(n)
+		}
+		if usesUDP && n.Receives != nil && len(n.Receives.UDP) > 0 {
+			extra = max(extra, model.UDPOverhead(n.Receives.UDP[0].Addr()))
+		}
+		narrowest = narrowest.Narrower(Limit{"node " + n.Name, n.UnderlayMTU, model.SRv6Overhead + extra})
+	}
+	return narrowest
+}
+
+// MaxPacket returns the size of the largest IP packet of a workload that fits the limit.
+func (l Limit) MaxPacket() int { return l.MTU - l.Overhead }
+
+// Fits reports whether a workload's IP packet of the given size fits the limit.
+func (l Limit) Fits(size int) bool { return l.MTU == 0 || size <= l.MaxPacket() }
+
+// Narrower returns the limit that passes shorter packets. The result does not depend on the order of the two.
+func (l Limit) Narrower(other Limit) Limit {
+	order := cmp.Or(cmp.Compare(other.MaxPacket(), l.MaxPacket()), cmp.Compare(other.Where, l.Where))
+	if l.MTU == 0 || other.MTU != 0 && order < 0 {
+		return other
+	}
+	return l
+}
+
+// Workload is the device of one endpoint.
+type Workload struct {
+	Endpoint model.EndpointKey
+	MTU      int
+}
+
+// Check returns a finding if the packets of a network, or of the given workloads in it, do not fit the limit.
+// A workload's MTU exceeds that of its network if it started before the network's MTU was lowered.
+func (l Limit) Check(n *model.Network, workloads ...Workload) (f finding.Finding, found bool) {
+	largest, count := l.oversized(workloads)
+	need := cmp.Or(n.MTU, n.MinMTU())
+	f = finding.Finding{
+		Code: finding.MTUTooLarge, Object: model.Ref{Kind: "Network", Name: n.Name}, Severity: finding.Problem,
+		Remedy: l.Remedy(max(need, largest.MTU), n.MinMTU()),
+	}
+	switch {
+	case !l.Fits(need) && n.MTU == 0:
+		f.Cause = fmt.Sprintf("its prefixes need an MTU of %d", need)
+	case !l.Fits(need):
+		f.Cause = fmt.Sprintf("its MTU is %d", need)
+	case count == 1:
+		f.Cause = fmt.Sprintf("its endpoint %s has the MTU %d", largest.Endpoint, largest.MTU)
+	case count > 1:
+		f.Cause = fmt.Sprintf("%d of its endpoints, such as %s, have an MTU of up to %d", count, largest.Endpoint, largest.MTU)
+	default:
+		return finding.Finding{}, false
+	}
+	f.Cause += fmt.Sprintf(", but %s carries packets of at most %d bytes (MTU %d less %d bytes of headers)",
+		l.Where, l.MaxPacket(), l.MTU, l.Overhead)
+	return f, true
+}
+
+// oversized counts the workloads that do not fit the limit, and returns the one with the largest MTU.
+func (l Limit) oversized(workloads []Workload) (largest Workload, count int) {
+	for _, w := range workloads {
+		if l.Fits(w.MTU) {
+			continue
+		}
+		count++
+		if w.MTU > largest.MTU || w.MTU == largest.MTU && w.Endpoint.String() < largest.Endpoint.String() {
+			largest = w
+		}
+	}
+	return largest, count
+}
+
+// Remedy tells the operator how to make packets of the given size fit. It advises no MTU below minimum. If the
+// limit has only an Overhead, the real MTU of the path is unknown.
+func (l Limit) Remedy(size, minimum int) string {
+	raise := fmt.Sprintf("raise the MTU of the underlay to %d, on the nodes and between them", size+l.Overhead)
+	switch {
+	case l.MTU == 0 && size > minimum:
+		return raise + ", or lower mtu in the Network and recreate its pods"
+	case l.MaxPacket() < minimum:
+		return raise
+	}
+	return fmt.Sprintf("set mtu: %d in the Network and recreate its pods with that MTU, or %s", l.MaxPacket(), raise)
+}
