@@ -320,11 +320,27 @@ type SocketInfo struct {
 }
 
 // Sockets describes all sockets, including the statistics that the kernel keeps for them.
-func (e *Engine) Sockets() ([]SocketInfo, error) {
+func (e *Engine) Sockets() ([]SocketInfo, error) { return e.socketInfos(false) }
+
+// SocketsOfUplinks is Sockets for the uplinks alone. It is faster, because each socket's worker must be asked.
+func (e *Engine) SocketsOfUplinks() ([]SocketInfo, error) { return e.socketInfos(true) }
+
+// SocketsPerWorker returns the number of sockets that each worker serves, without asking the workers.
+func (e *Engine) SocketsPerWorker() map[int]int {
+	count := map[int]int{}
+	for _, s := range e.slots {
+		if s != nil {
+			count[s.worker.id]++
+		}
+	}
+	return count
+}
+
+func (e *Engine) socketInfos(onlyUplinks bool) ([]SocketInfo, error) {
 	var all []SocketInfo
 	var err error
 	for _, s := range e.slots {
-		if s == nil {
+		if s == nil || onlyUplinks && s.sock.uplink < 0 {
 			continue
 		}
 		k := s.sock

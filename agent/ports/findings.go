@@ -88,19 +88,23 @@ func (m *Manager) errorOf(name string) string {
 	return ""
 }
 
-// position returns the prefix "file:line: " for an endpoint that comes from a manifest, and "" otherwise.
-func (m *Manager) position(key model.EndpointKey) string {
-	if at, ok := m.source.Positions[tables.PortRef(key)]; ok {
-		return at.String() + ": "
+// withPosition adds the file and line to a finding about an endpoint that comes from a manifest.
+func (m *Manager) withPosition(f finding.Finding) finding.Finding {
+	if at, ok := m.source.Positions[f.Object]; ok {
+		f.Cause = at.String() + ": " + f.Cause
 	}
-	return ""
+	return f
 }
 
 func (m *Manager) missingDevice(name string) finding.Finding {
-	key := m.missing[name]
+	return m.withPosition(Missing(m.missing[name], name))
+}
+
+// Missing returns the finding for an endpoint whose device does not exist. Any goroutine may call it.
+func Missing(key model.EndpointKey, name string) finding.Finding {
 	return finding.Finding{
 		Code: finding.PortDeviceMissing, Object: tables.PortRef(key), Severity: finding.Problem,
-		Cause:  m.position(key) + "spec.interface: device " + name + " does not exist",
+		Cause:  "spec.interface: device " + name + " does not exist",
 		Remedy: "create it, or name another device",
 	}
 }
@@ -115,18 +119,28 @@ func (m *Manager) full(severity finding.Severity) finding.Finding {
 
 // failed returns the finding for the last failed attempt on the named device.
 func (m *Manager) failed(name string, last *failure) finding.Finding {
-	err, a := last.Err(), m.attached[name]
-	f := finding.Finding{Object: tables.PortRef(last.key), Severity: finding.Unready, Cause: oneLine(err)}
+	if errors.Is(last.Err(), fastpath.ErrFull) {
+		return m.full(finding.Unready)
+	}
+	if a := m.attached[name]; a != nil && a.key == last.key && !a.closing.IsZero() {
+		return finding.Finding{
+			Code: finding.PortNotClosed, Object: tables.PortRef(a.key), Severity: finding.Unready,
+			Cause:  "close interface " + name + ": " + oneLine(last.Err()),
+			Remedy: "delete the device, or wait until the agent restarts to close it",
+		}
+	}
+	return m.withPosition(Failed(last.key, name, last.Err()))
+}
+
+// Failed returns the finding for an error that keeps the named device from being an endpoint's port. Any goroutine
+// may call it.
+func Failed(key model.EndpointKey, name string, err error) finding.Finding {
+	f := finding.Finding{Object: tables.PortRef(key), Severity: finding.Unready, Cause: oneLine(err)}
 	switch refusal, refused := errors.AsType[*device.WorkloadError](err); {
 	case refused:
 		// An unsuitable device is the endpoint's fault, so the node stays ready.
 		f.Code, f.Severity = finding.PortDeviceRefused, finding.Problem
 		f.Cause, f.Remedy = device.ErrWorkload.Error()+": "+refusal.Reason, "correct spec.interface: "+device.WorkloadRemedy
-	case a != nil && !a.closing.IsZero():
-		f.Code, f.Cause = finding.PortNotClosed, "close the port: "+f.Cause
-		f.Remedy = "delete the device, or wait until the agent restarts to close it"
-	case errors.Is(err, fastpath.ErrFull):
-		return m.full(finding.Unready)
 	case errors.Is(err, xdp.ErrForeignProgram):
 		f.Code, f.Remedy = finding.PortForeignProgram, "remove the program with its owner's tool"
 		if foreign, ok := errors.AsType[*xdp.ForeignProgramError](err); ok {
@@ -141,7 +155,7 @@ func (m *Manager) failed(name string, last *failure) finding.Finding {
 	default:
 		f.Code, f.Remedy = finding.PortFailed, "remove this cause, or recreate the device; the agent keeps retrying"
 	}
-	f.Cause = m.position(last.key) + "interface " + name + ": " + f.Cause
+	f.Cause = "interface " + name + ": " + f.Cause
 	return f
 }
 

@@ -147,7 +147,7 @@ func (m *Manager) onDesired(d model.Delta) {
 // refresh schedules a check of every port. The checks are spread over the following calls of Apply.
 func (m *Manager) refresh() {
 	for _, a := range m.attached {
-		a.needsCheck, a.awaitsUp = true, false
+		a.needsCheck = true
 	}
 	m.dirty = true
 }

@@ -10,6 +10,9 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/agent/device/devicetest"
+	"picot.dev/picot/internal/lab/testnet"
 )
 
 // The settings of a device are found again under each name that the kernel allows.

@@ -239,12 +239,12 @@ func (m *Manager) BringUp(now time.Time) manager.Result {
 		}
 		if err != nil {
 			m.fail(now, name, a.key, err)
-			m.next = manager.Earliest(m.next, m.retry[name].Due())
 			continue
 		}
 		a.needsUp, a.awaitsUp = false, !m.links.Get(name).Admin
 		delete(m.retry, name)
 	}
+	m.next = m.nextSync(now)
 	return manager.Result{Next: m.next}
 }
 

@@ -14,6 +14,10 @@ import (
 // onPrograms schedules a check of every port whose device does not run picot's XDP program.
 func (m *Manager) onPrograms(u *manager.Update) {
 	for _, a := range m.attached {
+		if a.awaitsUp {
+			// Stop waiting for the link event, because another program may have set the device down again.
+			a.awaitsUp, m.dirty = false, true
+		}
 		if a.program != nil && !a.usesPacket() && u.LostProgram(a.link.Index, a.program.ID()) {
 			a.needsCheck, m.dirty = true, true
 		}

@@ -78,16 +78,21 @@ func (m *Manager) sync(now time.Time) (next time.Time) {
 			m.leftover = true
 		}
 	}
-	for name, b := range m.retry {
+	for name := range m.retry {
 		if _, ok := want[name]; !ok && !m.isWorkloadPort(name) {
 			delete(m.retry, name)
-			continue
 		}
-		next = manager.Earliest(next, b.Due())
 	}
-	// If some ports were not processed yet, ask the caller to call sync again at once.
+	return m.nextSync(now)
+}
+
+// nextSync returns the time of the next retry, or now if some ports were not processed yet.
+func (m *Manager) nextSync(now time.Time) (next time.Time) {
 	if m.dirty {
-		next = now
+		return now
+	}
+	for _, b := range m.retry {
+		next = manager.Earliest(next, b.Due())
 	}
 	return next
 }

@@ -124,12 +124,7 @@ func (m *Manager) Findings() finding.List {
 func (m *Manager) Report(s *status.Status) {
 	state := m.tables.State()
 	s.Snapshot, s.FDBSize, s.Neighbors = m.published, len(state.FDB), len(state.Neighbors)
-	sockets, _ := m.engine.Sockets()
-	perWorker := map[int]int{}
-	for _, k := range sockets {
-		perWorker[k.Worker]++
-	}
-	handed := m.engine.Handoffs()
+	perWorker, handed := m.engine.SocketsPerWorker(), m.engine.Handoffs()
 	for i, n := range m.engine.Beats() {
 		s.Workers = append(s.Workers, status.Worker{Worker: i, Rounds: n, Sockets: perWorker[i], HandedOver: handed[i]})
 	}
