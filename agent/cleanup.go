@@ -18,10 +18,11 @@ import (
 	"picot.dev/picot/agent/reconcile"
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/agent/upgrade"
+	"picot.dev/picot/internal/atomicfile"
 	"picot.dev/picot/internal/control"
+	"picot.dev/picot/xsk/xdp"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	cniserver "picot.dev/picot/k8s/cni/server"
-	"picot.dev/picot/xsk/xdp"
 )
 
 // Cleanup removes the BPF programs, pins, routes, rules, managed neighbour flags, nftables tables, VLAN devices
@@ -78,11 +79,15 @@ func Cleanup(c Config, dryRun bool, report func(string)) error {
 	for _, path := range checkpoint.Incomplete(c.RunDir) {
 		remove("incomplete checkpoint", path, os.Remove)
 	}
-	for _, suffix := range []string{"", ".new"} { // an agent that dies during a write leaves the second file
-		remove("holders of external ports", reconcile.HoldersPath(c.RunDir)+suffix, os.Remove)
-		if c.StateDir != "" {
-			remove("last working settings", LastSettings(c.StateDir, c.NodeName)+suffix, os.Remove)
+	removeSaved := func(what, path string) {
+		// An agent that dies during a write leaves a temporary file, which earlier versions named PATH.new.
+		for _, file := range append(atomicfile.Incomplete(path), path+".new", path) {
+			remove(what, file, os.Remove)
 		}
+	}
+	removeSaved("holders of external ports", reconcile.HoldersPath(c.RunDir))
+	if c.StateDir != "" {
+		removeSaved("last working settings", LastSettings(c.StateDir, c.NodeName))
 	}
 	if _, err := control.Get(context.Background(), c.RunDir, "/gateway/health"); errors.Is(err, control.ErrNoGateway) {
 		remove("directory of the stopped OVN gateway", control.GatewayDir(c.RunDir), os.RemoveAll)

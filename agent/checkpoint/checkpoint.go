@@ -28,6 +28,7 @@ import (
 	"slices"
 	"time"
 
+	"picot.dev/picot/internal/atomicfile"
 	"picot.dev/picot/internal/model"
 )
 
@@ -103,10 +104,7 @@ func Path(dir string) string { return filepath.Join(dir, "checkpoint") }
 const TempPattern = ".checkpoint-*"
 
 // Incomplete returns the paths of the temporary files that agents left behind when they died during a write.
-func Incomplete(dir string) []string {
-	paths, _ := filepath.Glob(filepath.Join(dir, TempPattern)) // Glob fails only for a malformed pattern
-	return paths
-}
+func Incomplete(dir string) []string { return atomicfile.Incomplete(Path(dir)) }
 
 // Load reads the checkpoint. ok is false if the file is missing, or belongs to another node or format.
 func (c *File) Load() (s model.State, ok bool, err error) { return c.load(true) }
@@ -241,32 +239,27 @@ func (c *File) write(s model.State) func() error {
 }
 
 // replace atomically replaces the checkpoint file, and keeps the new file open for appending.
-func (c *File) replace(parts []*filePart) (err error) {
+func (c *File) replace(parts []*filePart) error {
 	c.close()
 	for _, left := range Incomplete(filepath.Dir(c.path)) {
 		_ = os.Remove(left) // ignore the error: a leftover temporary file only wastes disk space
 	}
-	f, err := os.CreateTemp(filepath.Dir(c.path), TempPattern)
-	if err != nil {
-		return err
-	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, f.Close(), os.Remove(f.Name()))
-		}
-	}()
-	// The checkpoint file needs no write buffer, because the gob encoder writes each value with a single
-	// call.
-	encoder := gob.NewEncoder(f)
-	if err := encoder.Encode(fileHeader{Format: format, Node: c.node}); err != nil {
-		return err
-	}
-	for _, p := range parts {
-		if err := encoder.Encode(p); err != nil {
+	var encoder *gob.Encoder
+	f, err := atomicfile.Create(c.path, atomicfile.Options{}, func(w io.Writer) error {
+		// The checkpoint file needs no write buffer, because the gob encoder writes each value with a single
+		// call.
+		encoder = gob.NewEncoder(w)
+		if err := encoder.Encode(fileHeader{Format: format, Node: c.node}); err != nil {
 			return err
 		}
-	}
-	if err := os.Rename(f.Name(), c.path); err != nil {
+		for _, p := range parts {
+			if err := encoder.Encode(p); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
 		return err
 	}
 	c.file, c.encoder = f, encoder

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"picot.dev/picot/agent/supervise"
+	"picot.dev/picot/internal/atomicfile"
 	"picot.dev/picot/internal/control"
 )
 
@@ -84,15 +85,7 @@ func replaceFile(path string, body []byte) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
-	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(body)
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
-	}
-	return os.Rename(f.Name(), path)
+	return atomicfile.Write(path, body, atomicfile.Options{Sync: true})
 }
 
 // FallBackIf restarts this program with the node's last working settings if the error "cause" is not nil. It

@@ -83,14 +83,14 @@ func describe(path string, err error) error {
 // tempPrefix returns the name of a temporary file without its random number. The name is hidden and has no
 // extension, so that programs which read the whole directory, such as container runtimes, ignore the file.
 func tempPrefix(path string) string {
-	return "." + strings.ReplaceAll(filepath.Base(path), ".", "_") + "~"
+	return "." + strings.ReplaceAll(filepath.Base(path), ".", "-") + "-"
 }
 
 // Incomplete returns the temporary files of path. They remain if a process dies during a write.
 func Incomplete(path string) (paths []string) {
 	entries, _ := os.ReadDir(filepath.Dir(path)) // a missing directory has no such files
 	for _, e := range entries {
-		if strings.HasPrefix(e.Name(), tempPrefix(path)) {
+		if number, ok := strings.CutPrefix(e.Name(), tempPrefix(path)); ok && strings.Trim(number, "0123456789") == "" {
 			paths = append(paths, filepath.Join(filepath.Dir(path), e.Name()))
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"picot.dev/picot/internal/atomicfile"
 )
 
 // Secret is the secret of the UDP transport in a lab without an API server. The manifest "secret" holds it.
@@ -27,13 +29,7 @@ func (l *Lab) WriteManifest(name, yaml string) error {
 		return l.api.Write(l.life, name, yaml)
 	}
 	path := filepath.Join(l.Manifests(), name+".yaml")
-	// Write the manifest to a temporary file first. That file is outside the manifest directory, so that no
-	// agent reads it while it is incomplete.
-	part := filepath.Join(l.dir, nodePrefix+name+".part")
-	if err := os.WriteFile(part, []byte(yaml), 0o644); err != nil {
-		return fmt.Errorf("manifest %s: %w", name, err)
-	}
-	if err := os.Rename(part, path); err != nil {
+	if err := atomicfile.Write(path, []byte(yaml), atomicfile.Options{Mode: 0o644}); err != nil {
 		return fmt.Errorf("manifest %s: %w", name, err)
 	}
 	return nil

@@ -17,11 +17,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/internal/atomicfile"
 	"picot.dev/picot/internal/finding"
 )
 
@@ -321,23 +321,7 @@ func remove(path string) error {
 	return nil
 }
 
-// replace writes a temporary file next to path and renames it to path when it is complete. The temporary name
-// has no extension, so container runtimes ignore the file.
+// replace writes a file so that neither a container runtime nor a power failure finds it incomplete.
 func replace(path string, mode os.FileMode, content io.Reader) error {
-	f, err := os.CreateTemp(filepath.Dir(path), "."+strings.ReplaceAll(filepath.Base(path), ".", "-")+"-")
-	if err == nil {
-		_, err = io.Copy(f, content)
-		if err = errors.Join(err, f.Chmod(mode), f.Sync(), f.Close()); err == nil {
-			err = os.Rename(f.Name(), path)
-		}
-		if err != nil {
-			_ = os.Remove(f.Name())
-		}
-	}
-	// Leave the random name of the temporary file out of the error text, so that Node.Watch recognises a
-	// repeated error and reports it only once.
-	if errno, ok := errors.AsType[unix.Errno](err); ok {
-		return fmt.Errorf("write %s: %w", path, errno)
-	}
-	return err
+	return atomicfile.Copy(path, content, atomicfile.Options{Mode: mode, Sync: true})
 }

@@ -17,6 +17,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"picot.dev/picot/internal/atomicfile"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	cniapi "picot.dev/picot/k8s/cni/api"
@@ -219,10 +220,7 @@ func (t *records) write(r *record) {
 		err = os.MkdirAll(t.dir, 0o700)
 	}
 	if err == nil {
-		err = os.WriteFile(t.file(r)+".new", text, 0o600)
-	}
-	if err == nil {
-		err = os.Rename(t.file(r)+".new", t.file(r))
+		err = atomicfile.Write(t.file(r), text, atomicfile.Options{})
 	}
 	if err != nil {
 		t.log.Warn("cannot write the record of a pod's interface", "endpoint", r.key().String(), "error", err)
