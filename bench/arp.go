@@ -4,17 +4,11 @@ package bench
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
-	"fmt"
 	"net/netip"
-	"time"
 
 	"picot.dev/picot/bench/gen"
 	"picot.dev/picot/fastpath/table"
-	"picot.dev/picot/fastpath/walk"
-	"picot.dev/picot/internal/packet"
-	"picot.dev/picot/xsk"
 )
 
 // targetIP4 returns the IPv4 address of the i-th simulated host that the benchmark's ARP requests ask for.
@@ -41,30 +35,6 @@ func arpRequest(i int) []byte {
 }
 
 const arpTargetAt = 40 // the offset of the last two bytes of the target IP address in an ARP request's frame
-
-// solicitation returns a frame with a Neighbor Solicitation for the i-th target host.
-func solicitation(i int) []byte {
-	const size = 14 + 40 + 32
-	b := make([]byte, size)
-	dst := targetIP6(i)
-	raw := dst.As16()
-	group := [16]byte{0: 0xff, 1: 2, 11: 1, 12: 0xff, 13: raw[13], 14: raw[14], 15: raw[15]}
-	copy(b, []byte{0x33, 0x33, 0xff, raw[13], raw[14], raw[15]})
-	copy(b[6:], sourceMAC[:])
-	binary.BigEndian.PutUint16(b[12:], packet.EtherTypeIPv6)
-	ip := b[14:]
-	ip[0], ip[5], ip[6], ip[7] = 0x60, 32, packet.ProtoICMPv6, 255
-	copy(ip[8:], sourceIP6.AsSlice())
-	copy(ip[24:], group[:])
-	icmp := ip[40:]
-	icmp[0] = 135
-	copy(icmp[8:], raw[:])
-	icmp[24], icmp[25] = 1, 1 // the source link-layer address option: type 1, 8 bytes long
-	copy(icmp[26:], sourceMAC[:])
-	pseudo := packet.PseudoHeader6(packet.IPFromAddr(sourceIP6), packet.IPFromAddr(netip.AddrFrom16(group)), packet.ProtoICMPv6, len(icmp))
-	packet.ICMPv6(icmp).SetChecksum(^packet.Fold(packet.Add(pseudo, packet.Sum(icmp))))
-	return b
-}
 
 // neighbors adds an FDB entry and two Neighbors (IPv4 and IPv6) for each simulated host that the benchmark's
 // requests ask for. The entries place these hosts on a remote node.
@@ -122,15 +92,12 @@ func bareReflector(pins string) func(wires) (forwarder, error) {
 	}
 }
 
-// benchAnswers measures ARP and NDP answers: their rate, their latency, and their cost without sockets.
+// benchAnswers measures the rate and the latency of ARP answers.
 func benchAnswers(ctx context.Context, s *session) error {
 	if err := s.answersPerSecond(ctx); err != nil {
 		return err
 	}
-	if err := s.answerLatency(ctx); err != nil {
-		return err
-	}
-	return s.answersInMemory(ctx)
+	return s.answerLatency(ctx)
 }
 
 func (s *session) answersPerSecond(ctx context.Context) (err error) {
@@ -153,56 +120,5 @@ func (s *session) answersPerSecond(ctx context.Context) (err error) {
 	r := comparedRates("arp", "ARP answers / bare AF_XDP reflector", "answers/s", as, bs, atLeast(0.9))
 	r.OursName, r.PeerName, r.Note = "picot", "bare", r.Note+byCore(as, bs)+accounted(as, bs)
 	s.add(r)
-	return nil
-}
-
-func (s *session) answersInMemory(ctx context.Context) error {
-	b, err := bigTables(0)
-	if err != nil {
-		return err
-	}
-	snap := b.Snapshot()
-	p := *onlyPort(snap)
-	p.Addresses = requesterPort().Addresses
-	if err := errors.Join(b.SetPort(p), neighbors(b)); err != nil {
-		return err
-	}
-	snap = b.Snapshot()
-	port := onlyPort(snap)
-	clock := clockCost()
-	for _, c := range []struct {
-		name string
-		ask  func(int) []byte
-	}{{"ARP", arpRequest}, {"Neighbor Solicitation", solicitation}} {
-		w := walk.New(16, unlimitedAnswers())
-		questions := make([][]byte, targets)
-		for i := range questions {
-			questions[i] = c.ask(i)
-		}
-		mem := make([]byte, chunks*xsk.ChunkSize)
-		frames := make([]walk.Frame, table.Batch)
-		next := 0
-		slices, allocs, err := inMemory(ctx, max(s.Duration, 20*time.Millisecond), func() {
-			w.Now += int64(time.Millisecond)
-			for i := range frames {
-				next++
-				chunk := mem[next%chunks*xsk.ChunkSize:][:xsk.ChunkSize]
-				q := questions[next%targets]
-				copy(chunk[xsk.KernelHeadroom:], q)
-				frames[i] = walk.Frame{Buf: chunk, Off: xsk.KernelHeadroom, Len: len(q)}
-			}
-		}, func() { w.FromPort(snap, port, frames) })
-		if err != nil {
-			return err
-		}
-		for i := range frames {
-			if frames[i].Verdict != walk.Answered {
-				return fmt.Errorf("%s: verdict %v, reason %v: not answered", c.name, frames[i].Verdict, frames[i].Reason)
-			}
-		}
-		r := slicesRow(c.name+" answer in memory", slices, allocs, clock)
-		r.Benchmark = "arp"
-		s.add(r)
-	}
 	return nil
 }

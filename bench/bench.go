@@ -3,6 +3,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,34 +49,29 @@ func List() []Benchmark {
 		{"overload", "rate at three times the peak load; latency at 10, 50 and 90 % of it, against a bridge", benchOverload},
 		{"veth", "veth to veth on one core: bare AF_XDP, kernel bridge and XDP redirect, asavie/xdp, OVS netdev-afxdp", benchVeth},
 		{"srv6", "SRv6 encapsulation on one core, against the kernel's seg6 l2encap", benchSRv6},
-		{"walk", "decision and encapsulation in memory, 1 k and 1 M FDB entries, 10 k routes", benchWalk},
-		{"arp", "ARP and ND answers: rate, latency, in memory", benchAnswers},
+		{"arp", "ARP answers: rate and latency", benchAnswers},
 		{"cost", "CPU time of all cores per delivered frame, against a bare AF_XDP forwarder", benchCost},
 		{"burst", "frames at once from idle ports while the agent gets no CPU", benchBurst},
 		{"ports", "500 idle ports alongside a busy one, and memory per port", benchPorts},
 		{"manyports", "500 ports that send a little each, against one that sends as much", benchManyPorts},
-		{"change", "one change in a network of 1 M entries, to the published snapshot", benchChange},
-		{"scale", "a frame and a change with 100 to 1 M FDB entries", benchScale},
 		{"agent", "CPU time of an idle agent", benchAgent},
 		{"restart", "a killed agent with 100 ports: from process start to the first frame", benchRestart},
 		{"upgrade", "an agent taken over ten times at 200,000 frames/s and more: pause, frames lost or twice", benchUpgrade},
 	}
 }
 
-// Suite returns the names of the benchmarks in the suite "main", "quick", "scale" or "full", as a value
+// Suite returns the names of the benchmarks in the suite "main", "scale" or "full", as a value
 // for Config.Only.
 func Suite(name string) ([]string, error) {
 	switch name {
 	case "main":
 		return mainSuite(), nil
-	case "quick":
-		return []string{"walk", "burst", "change"}, nil
 	case "scale":
-		return []string{"scale", "ports", "manyports", "restart"}, nil
+		return []string{"ports", "manyports", "restart"}, nil
 	case "full":
 		return nil, nil
 	}
-	return nil, fmt.Errorf("unknown suite %q: give main, quick, scale or full", name)
+	return nil, fmt.Errorf("unknown suite %q: give main, scale or full", name)
 }
 
 // mainSuite returns the names of the benchmarks with which a report begins.
@@ -90,7 +86,6 @@ type session struct {
 	filter    string // the TEXT of the running benchmark, if Config.Only names it as NAME/TEXT
 	pins      string // the bpffs directory in which the XDP programs are pinned
 	lanes     int    // the number of test setups created so far, which makes device names unique
-	memory    int    // the number of FDB entries in the benchmarks with a large table
 	idlePorts int
 	livePorts int // the number of ports that the agent has in the restart benchmark
 	// agentArgs are further arguments of every agent. A benchmark's own arguments override them.
@@ -142,7 +137,7 @@ func Run(ctx context.Context, c Config) (report *Report, err error) {
 	}
 	defer func() { err = errors.Join(err, prioritize(niceNormal)) }()
 	s := &session{
-		Config: c, report: &Report{Machine: machine(), Pairs: c.Pairs, Run: c.Duration.String()}, memory: 1_000_000, idlePorts: 500, livePorts: 100,
+		Config: c, report: &Report{Machine: machine(), Pairs: c.Pairs, Run: c.Duration.String()}, idlePorts: 500, livePorts: 100,
 		upgrades: 10, upgradeRate: 220_000,
 	}
 	if s.pins, err = os.MkdirTemp("", "picot-bench-"); err != nil {
@@ -176,7 +171,8 @@ func Run(ctx context.Context, c Config) (report *Report, err error) {
 			return s.report, err
 		}
 		if err := b.run(ctx, s); err != nil {
-			return s.report, fmt.Errorf("benchmark %s: %w", b.Name, err)
+			// After an interrupt, the benchmark's own error is only a consequence.
+			return s.report, fmt.Errorf("benchmark %s: %w", b.Name, cmp.Or(ctx.Err(), err))
 		}
 	}
 	s.report.Machine.Steal = (stolenTime() - stolen).Seconds() / time.Since(began).Seconds() / float64(runtime.NumCPU())

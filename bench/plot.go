@@ -14,19 +14,24 @@ import (
 	"strings"
 )
 
-// WriteDir writes the report into a directory as report.txt, report.json and report.html, with one SVG plot
-// for each comparison.
+// WriteDir writes the report into a directory as report.txt, report.json, report.html and benchstat.txt, with
+// one SVG plot for each comparison.
 func (r *Report) WriteDir(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("directory for the report: %w", err)
 	}
-	var text, page bytes.Buffer
-	err := errors.Join(r.WriteText(&text), r.WriteHTML(&page))
+	var text, page, runs bytes.Buffer
+	err := errors.Join(r.WriteText(&text), r.WriteHTML(&page), r.WriteGoFormat(&runs))
 	data, jerr := json.MarshalIndent(r, "", "  ")
 	if err = errors.Join(err, jerr); err != nil {
 		return err
 	}
-	files := map[string][]byte{"report.txt": text.Bytes(), "report.html": page.Bytes(), "report.json": append(data, '\n')}
+	files := map[string][]byte{
+		"report.txt":    text.Bytes(),
+		"report.html":   page.Bytes(),
+		"report.json":   append(data, '\n'),
+		"benchstat.txt": runs.Bytes(),
+	}
 	for _, row := range r.Rows {
 		if row.Peer.N > 0 {
 			files[fileName(row.Benchmark+"-"+row.Name)+".svg"] = plot(row)

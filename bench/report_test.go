@@ -22,7 +22,7 @@ func someReport() *Report {
 	r := &Report{Machine: Machine{Date: "2026-01-02", CPUs: 2}, Pairs: 3, Run: "1s", Setup: []string{"how"}}
 	row := compared("veth", "ours / <peer>", "frames/s", []float64{1e6, 2e6, 3e6}, []float64{1e6, 1e6, 1e6}, atLeast(2.5))
 	row.OursName, row.PeerName = "ours", "<peer>"
-	r.Rows = []Row{row, single("walk", "alone", "ns", spreadOf([]float64{24.94}), atMost(25)), skipped("veth", "absent", "why")}
+	r.Rows = []Row{row, single("agent", "alone", "ns", spreadOf([]float64{24.94}), atMost(25)), skipped("veth", "absent", "why")}
 	return r
 }
 
@@ -81,23 +81,20 @@ func rowOf(unit string, runs ...float64) Row {
 	return compared("veth", "a <b>", unit, runs, slices.Repeat([]float64{1}, len(runs)), atLeast(1))
 }
 
-func TestReportsAreCompared(t *testing.T) {
-	before := &Report{Rows: []Row{rowOf("", 98, 99, 100, 101, 102)}}
-	for want, row := range map[string]Row{
-		"+10.0% (p=0.008 n=5+5)": rowOf("", 108, 109, 110, 111, 112),
-		"~ (p=0.690 n=5+5)":      rowOf("", 80, 90, 110, 120, 130),
-		"-50.0% (not tested)":    single("veth", "a <b>", "", spreadOf([]float64{50}), Goal{}),
-		"CHANGE":                 skipped("veth", "a <b>", "no peer"),
-	} {
-		dir := t.TempDir()
-		testnet.Must(t, (&Report{Rows: []Row{row}}).WriteDir(dir))
-		after, err := ReadReport(dir + "/report.json")
-		testnet.Must(t, err)
-		var out strings.Builder
-		testnet.Must(t, Compare(&out, before, after))
-		if !strings.HasSuffix(out.String(), want+"\n") {
-			t.Errorf("want %s at the end of\n%s", want, &out)
-		}
+func TestGoFormatHasALineForEachRun(t *testing.T) {
+	r := someReport()
+	r.Machine.CPU, r.Machine.Kernel, r.Rows[1].Unit = "Xeon", "6.12", "% of a core"
+	var out strings.Builder
+	testnet.Must(t, r.WriteGoFormat(&out))
+	const want = `cpu: Xeon
+kernel: 6.12
+BenchmarkPicot/veth/ours-peer 1 1e+06 frames/s 1 ratio
+BenchmarkPicot/veth/ours-peer 1 2e+06 frames/s 2 ratio
+BenchmarkPicot/veth/ours-peer 1 3e+06 frames/s 3 ratio
+BenchmarkPicot/agent/alone 1 24.94 %-of-a-core
+`
+	if out.String() != want {
+		t.Errorf("got\n%swant\n%s", &out, want)
 	}
 }
 

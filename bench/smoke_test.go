@@ -27,7 +27,7 @@ func smoke(t *testing.T, name, binary string, rows int) *Report {
 	}
 	s := &session{
 		Config: Config{Pairs: 1, Duration: 50 * time.Millisecond, Binary: binary},
-		report: &Report{}, pins: testnet.BPFFS(t), memory: 20_000, idlePorts: 20, livePorts: 8, upgrades: 2, upgradeRate: 10_000,
+		report: &Report{}, pins: testnet.BPFFS(t), idlePorts: 20, livePorts: 8, upgrades: 2, upgradeRate: 10_000,
 		agentArgs: []string{"--max-ports=32"}, // an agent with less memory starts faster
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
@@ -56,13 +56,10 @@ func smoke(t *testing.T, name, binary string, rows int) *Report {
 
 func TestVeth(t *testing.T)     { smoke(t, "veth", "", 7) }
 func TestSRv6(t *testing.T)     { smoke(t, "srv6", "", 2) }
-func TestWalk(t *testing.T)     { smoke(t, "walk", "", 3) }
-func TestAnswers(t *testing.T)  { smoke(t, "arp", "", 5) }
+func TestAnswers(t *testing.T)  { smoke(t, "arp", "", 3) }
 func TestCost(t *testing.T)     { smoke(t, "cost", "", 2) }
 func TestPorts(t *testing.T)    { smoke(t, "ports", "", 2) }
-func TestScale(t *testing.T)    { smoke(t, "scale", "", 6) }
 func TestOverload(t *testing.T) { smoke(t, "overload", "", 4) }
-func TestChange(t *testing.T)   { smoke(t, "change", "", 1) }
 
 func TestAgent(t *testing.T) {
 	testnet.RequireRoot(t)
@@ -108,8 +105,8 @@ func TestRunLeavesNothingBehind(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := Run(context.Background(), Config{Only: []string{"change"}, Pairs: 1, Duration: 10 * time.Millisecond})
-	if err != nil || len(r.Rows) != 1 {
+	r, err := Run(context.Background(), Config{Only: []string{"cost"}, Pairs: 1, Duration: 50 * time.Millisecond})
+	if err != nil || len(r.Rows) != 2 {
 		t.Fatalf("%v: %+v", err, r)
 	}
 	after, err := filepath.Glob(filepath.Join(os.TempDir(), "picot-bench-*"))
@@ -121,7 +118,7 @@ func TestRunLeavesNothingBehind(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	if _, err := Run(ctx, Config{Only: []string{"walk"}, Pairs: 1, Duration: time.Second}); !errors.Is(err, context.Canceled) {
+	if _, err := Run(ctx, Config{Only: []string{"cost"}, Pairs: 1, Duration: time.Second}); !errors.Is(err, context.Canceled) {
 		t.Errorf("cancelled: %v", err)
 	}
 }

@@ -83,23 +83,14 @@ func TestWeakPeerTakesTheDecisionBack(t *testing.T) {
 	}
 }
 
-// One allocation in a thousand frames fails a row, although its time has no goal.
-func TestAllocationsFailARow(t *testing.T) {
-	for allocs, want := range map[float64]Outcome{0: Info, 0.0001: Info, 0.001: Fail} {
-		if r := slicesRow("x", []float64{10, 10, 10}, allocs, 0); r.Outcome != want {
-			t.Errorf("%v allocations a frame: %q, want %q", allocs, r.Outcome, want)
-		}
-	}
-}
-
 func TestChooseKnowsItsNames(t *testing.T) {
-	if b, err := choose([]string{"walk", "veth"}); err != nil || len(b) != 2 || b[0].Name != "walk" {
+	if b, err := choose([]string{"ports", "veth"}); err != nil || len(b) != 2 || b[0].Name != "ports" {
 		t.Errorf("%v %v", b, err)
 	}
 	if _, err := choose([]string{"nosuch"}); err == nil {
 		t.Error("an unknown name was taken")
 	}
-	if _, err := choose([]string{"walk/1000"}); err == nil {
+	if _, err := choose([]string{"ports/1000"}); err == nil {
 		t.Error("a benchmark that cannot run single rows accepted a row's name")
 	}
 }

@@ -33,8 +33,8 @@ func main() {
 
 // options holds the flags that select the benchmarks and control the output.
 type options struct {
-	list, json, strict bool
-	out, suite         string
+	list, json, benchstat, strict bool
+	out, suite                    string
 }
 
 func command() *cobra.Command {
@@ -63,28 +63,16 @@ explains each benchmark.`,
 	f := cmd.Flags()
 	f.StringVar(&c.Binary, "picot", "", "the picot `PROGRAM` whose agents are measured (default: the one next to this program, else in PATH)")
 	f.StringSliceVar(&c.Only, "only", nil, "benchmarks to run, `NAME[,NAME]` (default: all); stream/af_xdp runs only the rows with af_xdp in their name")
-	f.StringVar(&o.suite, "suite", "full", "a set of benchmarks: main, quick, scale or full")
+	f.StringVar(&o.suite, "suite", "full", "a set of benchmarks: main, scale or full")
 	cmd.MarkFlagsMutuallyExclusive("only", "suite")
 	f.IntVar(&c.Pairs, "pairs", 9, "pairs of runs for each comparison")
 	f.DurationVar(&c.Duration, "duration", 500*time.Millisecond, "duration of one run")
 	f.BoolVar(&o.json, "json", false, "print the report as JSON")
+	f.BoolVar(&o.benchstat, "benchstat", false, "print the report in Go's benchmark format, which benchstat compares")
+	cmd.MarkFlagsMutuallyExclusive("json", "benchstat")
 	f.BoolVar(&o.list, "list", false, "list the benchmarks")
 	f.BoolVar(&o.strict, "strict", false, "fail if a goal is missed")
-	f.StringVar(&o.out, "out", "", "also write the report as text, JSON and HTML into `DIR`")
-	cmd.AddCommand(&cobra.Command{
-		Use: "compare BEFORE.json AFTER.json", Short: "Show which figures differ between two reports", Args: cobra.ExactArgs(2),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			before, err := bench.ReadReport(args[0])
-			if err != nil {
-				return err
-			}
-			after, err := bench.ReadReport(args[1])
-			if err != nil {
-				return err
-			}
-			return bench.Compare(cmd.OutOrStdout(), before, after)
-		},
-	})
+	f.StringVar(&o.out, "out", "", "also write the report in all formats, with plots, into `DIR`")
 	return cmd
 }
 
@@ -102,11 +90,14 @@ func (o options) run(cmd *cobra.Command, c bench.Config) error {
 	if report == nil {
 		return err
 	}
-	if o.json {
+	switch {
+	case o.benchstat:
+		err = errors.Join(err, report.WriteGoFormat(cmd.OutOrStdout()))
+	case o.json:
 		e := json.NewEncoder(cmd.OutOrStdout())
 		e.SetIndent("", "  ")
 		err = errors.Join(err, e.Encode(report))
-	} else {
+	default:
 		err = errors.Join(err, report.WriteText(cmd.OutOrStdout()))
 	}
 	if err == nil && o.out != "" {
