@@ -35,10 +35,8 @@ type Kernel interface {
 	Down(ifindex int) error
 	// CheckUplink returns an error with a remedy if a device cannot be an uplink.
 	CheckUplink(ifindex int) error
-	// CheckNative returns the reason why the agent should not attach to a device unless it must: the device is
-	// not a plain Ethernet device, has an XDP program or no native XDP, or receives on more than the given
-	// number of queues. CheckNative does not change the device.
-	CheckNative(ifindex, queues int, allowGeneric bool) error
+	// CheckQueues returns [ErrTooManyQueues] if a device uses more receive queues than the reserved number.
+	CheckQueues(ifindex, reserved int) error
 
 	// NodeUse reports the node's addresses and routes on a device. The addresses in "own" count as configured
 	// even if they come from SLAAC.

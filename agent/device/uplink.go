@@ -17,44 +17,29 @@ import (
 // ErrNoMatch means that no device matches a [Selector].
 var ErrNoMatch = errors.New("device does not exist")
 
-// maxUplinkQueues is the maximum number of queues used on one uplink. Each queue needs its own shard of frame
+// MaxUplinkQueues is the maximum number of queues used on one uplink. Each queue needs its own shard of frame
 // memory.
-const maxUplinkQueues = 64
+const MaxUplinkQueues = 64
 
-// CheckNative implements Kernel.
-func (Netlink) CheckNative(ifindex, queues int, allowGeneric bool) error {
-	l, err := find(ifindex)
-	if err != nil {
-		return err
+// ErrTooManyQueues means that a device uses more receive queues than the agent has reserved memory for.
+var ErrTooManyQueues = errors.New("too many receive queues")
+
+// CheckQueues implements Kernel.
+func (Netlink) CheckQueues(ifindex, reserved int) error {
+	rx := 0
+	if l, err := find(ifindex); err == nil {
+		rx, _, _ = netdev.Queues(l.Attrs().Name) // a device that does not report its queues passes
 	}
-	if err := checkPlain(l); err != nil {
-		return err
-	}
-	a := l.Attrs()
-	if a.Xdp != nil && a.Xdp.Attached {
-		return fmt.Errorf("%s already runs another XDP program", a.Name)
-	}
-	// Kernels before Linux 6.3 do not report the features. Only an attempt to attach can tell there.
-	if features, err := netdev.ReadXDP(ifindex); err == nil && !features.Native && !allowGeneric {
-		return fmt.Errorf("the driver of %s has no native XDP", a.Name)
-	}
-	if rx, _, err := netdev.Queues(a.Name); err == nil && rx > queues {
-		return fmt.Errorf("%s has %d receive queues, but the agent reserved memory for %d when it started", a.Name, rx, queues)
+	if rx > reserved {
+		return fmt.Errorf("%w: the device has %d, but the agent has memory for %d", ErrTooManyQueues, rx, reserved)
 	}
 	return nil
 }
 
-// checkPlain returns an error unless the device is an Ethernet card or a veth that belongs to no other device.
-func checkPlain(l netlink.Link) error {
-	switch a := l.Attrs(); {
-	case l.Type() != "device" && l.Type() != "veth":
-		return fmt.Errorf("%s is a %s device", a.Name, l.Type())
-	case a.EncapType != "ether":
-		return fmt.Errorf("%s is not an Ethernet device", a.Name)
-	case a.MasterIndex != 0:
-		return fmt.Errorf("%s is a member of a bridge, a bond or a VRF", a.Name)
-	}
-	return nil
+// isPlain reports whether the device is an Ethernet card or a veth that belongs to no other device.
+func isPlain(l netlink.Link) bool {
+	a := l.Attrs()
+	return (l.Type() == "device" || l.Type() == "veth") && a.EncapType == "ether" && a.MasterIndex == 0
 }
 
 // Matching returns the devices that a Selector matches, in the calling thread's network namespace. If there
@@ -98,18 +83,18 @@ func QueuesToReserve(s Selector) int {
 	queues := 1
 	for _, l := range links {
 		n := l.Attrs().NumRxQueues
-		if n > queues && (s.IsName() || checkPlain(l) == nil && (s.IsSet() || leadsToOtherHosts(l))) {
+		if n > queues && (s.IsName() || isPlain(l) && (s.IsSet() || leadsToOtherHosts(l))) {
 			queues = n
 		}
 	}
-	return min(queues, maxUplinkQueues)
+	return min(queues, MaxUplinkQueues)
 }
 
 // leadsToOtherHosts reports whether a device has an address in a subnet, or is a card with any global address
 // or a route through a gateway. That excludes unused cards and the veths of pods.
 func leadsToOtherHosts(l netlink.Link) bool {
 	card := l.Type() == "device"
-	// A failed dump only makes the device look unused. CheckNative notices if too few queues were reserved.
+	// A failed dump only makes the device look unused. CheckQueues notices if too few queues were reserved.
 	addresses, _ := netlink.AddrList(l, netlink.FAMILY_ALL)
 	for _, a := range addresses {
 		if ones, bits := a.Mask.Size(); a.IP.IsGlobalUnicast() && (card || ones < bits) {

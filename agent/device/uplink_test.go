@@ -3,6 +3,7 @@
 package device
 
 import (
+	"errors"
 	"net/netip"
 	"strings"
 	"testing"
@@ -80,23 +81,13 @@ func TestQueuesAreReservedForDevicesThatCanBeTheUplink(t *testing.T) {
 	}
 }
 
-func TestCheckNativeNamesTheObstacle(t *testing.T) {
+func TestQueuesBeyondTheReservedOnesAreFound(t *testing.T) {
 	ns := testnet.New(t, "native")
-	for _, command := range []string{
-		"link add plain type veth peer name foreign", "link add br0 type bridge",
-		"link add wide numrxqueues 4 numtxqueues 4 type veth peer name member numrxqueues 4 numtxqueues 4", "link set member master br0",
-	} {
-		ns.IP(t, command)
-	}
-	testnet.ForeignXDP(t, ns.Path(), "foreign")
-	for name, want := range map[string]string{
-		"plain": "", "foreign": "another XDP program", "br0": "is a bridge device", "member": "member of a bridge",
-		"wide": "has 4 receive queues", "lo": "not an Ethernet device",
-	} {
-		index := ns.Link(t, name).Attrs().Index
-		err := ns.Do(func() error { return Netlink{}.CheckNative(index, 2, false) })
-		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: the error is %v, want %q", name, err, want)
+	ns.IP(t, "link add wide numrxqueues 4 numtxqueues 4 type veth peer name other numrxqueues 4 numtxqueues 4")
+	index := ns.Link(t, "wide").Attrs().Index
+	for reserved, want := range map[int]error{3: ErrTooManyQueues, 4: nil} {
+		if err := ns.Do(func() error { return Netlink{}.CheckQueues(index, reserved) }); !errors.Is(err, want) {
+			t.Errorf("%d reserved queues: the error is %v, want %v", reserved, err, want)
 		}
 	}
 }

@@ -53,6 +53,9 @@ type Config struct {
 	// NodeDown is called with true when another node neither renews its Lease nor answers probes, and with
 	// false when that node recovers.
 	NodeDown func(node string, down bool)
+	// NodeAnswers, if it is not nil, is called with true when another node answers probes although its Lease is
+	// stale, and with false when either ends.
+	NodeAnswers func(node string, answers bool)
 	// Unready, if it is not nil, reports whether the pod of a local endpoint is known not to be ready.
 	Unready func(model.EndpointKey) bool
 }

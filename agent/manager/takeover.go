@@ -36,6 +36,7 @@ type Takeover interface {
 type Inventory struct {
 	Ports   []OpenPort
 	Uplinks []OpenUplink
+	OnUDP   []string // the nodes to which the old agent sends by the UDP transport
 }
 
 // OpenPort describes a port whose sockets are open. During an upgrade the old agent sends it to the

@@ -265,7 +265,7 @@ func (n *nodes) syncRoutes(now time.Time, names map[string]bool, self netip.Pref
 	_, applied := n.driver.Apply(now)
 	n.failed, n.badHops = applied, nil
 	for _, err := range n.driver.Failures() {
-		if errors.Is(err, routes.ErrNextHop) {
+		if errors.As(err, new(*routes.NextHopError)) {
 			n.badHops = append(n.badHops, err)
 		} else {
 			n.failed = errors.Join(n.failed, err)

@@ -176,7 +176,7 @@ func attemptOn(l linkmon.Link) attempt { return attempt{l.Index, l.MTU, l.Master
 // whyUseless returns the reason why native SRv6 cannot work on the uplink's device, or "" if it could.
 func (u *uplinks) whyUseless(x *uplink, l linkmon.Link, self *model.Node) string {
 	if !x.checked {
-		err := u.kernel.CheckNative(l.Index, u.config.Queues[x.number], u.config.AllowGeneric)
+		err := u.kernel.CheckQueues(l.Index, u.config.Queues[x.number])
 		if x.checked, x.unfit = true, err != nil; x.unfit {
 			return err.Error()
 		}

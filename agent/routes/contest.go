@@ -63,5 +63,5 @@ func (c *contest) err() error {
 	if len(c.losses) < contestAfter {
 		return nil
 	}
-	return fmt.Errorf("%w (last: %s): find it with ip -6 monitor route rule, and stop or reconfigure it", ErrContested, c.last)
+	return fmt.Errorf("%w (last: %s)", ErrContested, c.last)
 }

@@ -332,13 +332,21 @@ func (w routeWriter) Write(k routeKey, to target) error {
 	}
 	err := w.d.kernel.AddRoute(w.d.route(k, to))
 	if !to.unreachable && (errors.Is(err, unix.EHOSTUNREACH) || errors.Is(err, unix.EINVAL)) {
-		return fmt.Errorf("%w: %w", err, ErrNextHop)
+		return &NextHopError{Locator: k.prefix, Err: err}
 	}
 	return err
 }
 
-// ErrNextHop is wrapped by a failure of [Driver.Failures] if the kernel refuses another node's next hop.
-var ErrNextHop = errors.New("set nextHop of the SRv6Node with this locator to an address of another host on the uplink")
+// NextHopError is among the [Driver.Failures] if the kernel refuses the next hop to another node's locator.
+type NextHopError struct {
+	Locator netip.Prefix
+	Err     error
+}
+
+func (e *NextHopError) Error() string { return e.Err.Error() }
+
+// Unwrap returns the kernel's error.
+func (e *NextHopError) Unwrap() error { return e.Err }
 
 func (w routeWriter) Delete(k routeKey) error {
 	// The delete request includes picot's route protocol number, so the kernel cannot delete another

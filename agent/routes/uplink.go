@@ -12,13 +12,24 @@ import (
 // ErrUplink is wrapped by the error for a device that cannot be an uplink for native SRv6.
 var ErrUplink = errors.New("not usable for native SRv6")
 
+// UplinkError is the error of [CheckUplink].
+type UplinkError struct {
+	Device string // the kind and the name of the device
+	Remedy string
+}
+
+func (e *UplinkError) Error() string { return fmt.Sprintf("%s: %v: %s", e.Device, ErrUplink, e.Remedy) }
+
+// Unwrap returns [ErrUplink].
+func (*UplinkError) Unwrap() error { return ErrUplink }
+
 // CheckUplink returns an error with a remedy if the device l cannot be an uplink, because an AF_XDP socket on
 // it would not see the frames as they are on the wire. master is the bridge or bond that the device belongs
 // to, or nil.
 func CheckUplink(l, master netlink.Link) error {
 	name := l.Attrs().Name
 	refuse := func(what, remedy string) error {
-		return fmt.Errorf("%s %s: %w: %s", what, name, ErrUplink, remedy)
+		return &UplinkError{Device: what + " " + name, Remedy: remedy}
 	}
 	switch l.Type() {
 	case "vlan":

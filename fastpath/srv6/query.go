@@ -34,6 +34,8 @@ const (
 	AskExternalPort QuestionKind = 2
 	// AskExternalHolder asks which node holds that port, as far as the asked node knows.
 	AskExternalHolder QuestionKind = 3
+	// AskTransport asks which transport the node is set to. It names no network.
+	AskTransport QuestionKind = 4
 )
 
 // Question is one question to another node. Its answer is a number, whose meaning depends on Kind. The answer

@@ -35,6 +35,8 @@ const (
 	UplinkStalled Code = "UplinkStalled"
 	// UDPPortUnavailable means that the agent cannot open the port of the UDP transport.
 	UDPPortUnavailable Code = "UDPPortUnavailable"
+	// UDPSecretMissing means that the agent must reach a node by UDP, but has never had the secret.
+	UDPSecretMissing Code = "UDPSecretMissing"
 	// UDPPortUnguarded means that other processes of the node could read the secret of the UDP transport.
 	UDPPortUnguarded Code = "UDPPortUnguarded"
 	// RoutesFailed means that the agent cannot read the kernel's routes, or cannot write its own.
@@ -47,7 +49,7 @@ const (
 	RouteAvoidsUplink Code = "RouteAvoidsUplink"
 	// UnderlayNextHopSilent means that the next hop to another node's locator does not answer neighbour discovery.
 	UnderlayNextHopSilent Code = "UnderlayNextHopSilent"
-	// UnderlayNextHopInvalid means that the kernel refuses spec.nextHop of another node's SRv6Node.
+	// UnderlayNextHopInvalid means that this node cannot use spec.nextHop of another node's SRv6Node.
 	UnderlayNextHopInvalid Code = "UnderlayNextHopInvalid"
 	// NodeAddressUnusable means that another node has no address to which this node can send UDP.
 	NodeAddressUnusable Code = "NodeAddressUnusable"
@@ -67,6 +69,8 @@ const (
 	PathLoops Code = "PathLoops"
 	// PathDropsLongPackets means that short packets reach another node, but those of the Networks' MTU do not.
 	PathDropsLongPackets Code = "PathDropsLongPackets"
+	// PathMTULowered is a note: the agent sends shorter packets to another node, because it got a Packet Too Big.
+	PathMTULowered Code = "PathMTULowered"
 )
 
 // Package internal/mtu makes the findings of this code, for the agent and the controller.

@@ -275,18 +275,14 @@ func (k *Kernel) CheckUplink(ifindex int) error {
 	return k.try("check " + d.name)
 }
 
-// CheckNative implements device.Kernel.
-func (k *Kernel) CheckNative(ifindex, _ int, _ bool) error {
+// CheckQueues implements device.Kernel.
+func (k *Kernel) CheckQueues(ifindex, reserved int) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	d, err := k.find(ifindex)
-	if err != nil {
-		return err
+	if d, err := k.find(ifindex); err == nil && d.queues > reserved {
+		return device.ErrTooManyQueues
 	}
-	if d.link != nil {
-		return fmt.Errorf("%s already runs another XDP program", d.name)
-	}
-	return k.try("native " + d.name)
+	return nil
 }
 
 // Attached implements device.Kernel.

@@ -1,0 +1,149 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package peers
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"picot.dev/picot/agent/underlay"
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/mtu"
+	"picot.dev/picot/internal/packet"
+)
+
+// This file turns lost probes into findings with a likely cause. None of them makes the agent unready, because the
+// fault may be the other node's.
+
+// allowSRv6 is the remedy that is printed when a firewall drops SRv6 packets.
+const allowSRv6 = "allow IPv6 next header 143 (43 with spec.via) and ICMPv6 between the locators of all nodes, in both directions"
+
+// These are codes of ICMPv6 Destination Unreachable (RFC 4443 section 3.1). picot attributes all other codes
+// to a firewall.
+const (
+	noRoute            = 0
+	addressUnreachable = 3
+)
+
+// Findings implements [manager.Manager].
+func (m *Manager) Findings() finding.List { return slices.Clone(m.findings) }
+
+// PathProblems returns the faults that the probes have found, by node.
+func (m *Manager) PathProblems() map[string]string {
+	all := map[string]string{}
+	for name, s := range m.sessions {
+		if s.fault.Code != "" {
+			all[name] = s.fault.String()
+		}
+	}
+	return all
+}
+
+// collectFindings returns the faults of the living nodes. If no node answers by a transport and a fault of this
+// node explains that, it returns that one fault in their place.
+func (m *Manager) collectFindings() (list finding.List) {
+	faults, works := map[model.Transport]finding.List{}, map[model.Transport]bool{}
+	for name, s := range m.sessions {
+		if s.probes == nil || !m.tables.Alive(name) {
+			continue
+		}
+		t := s.probes.transport
+		works[t] = works[t] || s.probes.short.liveness() == forwarding
+		if s.fault.Code != "" {
+			faults[t] = append(faults[t], s.fault)
+		} else if size := m.underlay.Path(name).PathMTU; size > 0 {
+			// Anyone can forge that message, so it becomes a problem only when the probes confirm it.
+			list = append(list, finding.Finding{
+				Code: finding.PathMTULowered, Object: finding.Node(name), Severity: finding.Note,
+				Cause:  fmt.Sprintf("the underlay sent Packet Too Big: the path MTU to its locator is only %d", size),
+				Remedy: "raise the MTU of the links on that path; the agent tries longer packets again after ten minutes",
+			})
+		}
+	}
+	for t, each := range faults {
+		if own, found := m.underlay.ExplainSilence(t); found && !works[t] {
+			each = finding.List{own}
+		}
+		list = append(list, each...)
+	}
+	return list.Sorted()
+}
+
+// fault returns the finding about the path to a node, or the zero value. The remedy advises no MTU below minMTU.
+func (m *Manager) fault(now time.Time, s *session, path underlay.Path, minMTU int) (f finding.Finding) {
+	p := s.probes
+	switch {
+	case p == nil || !p.short.failed() && !p.long.failed():
+		return f
+	case !p.short.failed():
+		f = longProbesLost(p, path, minMTU)
+	case p.transport == model.UDP:
+		f.Code, f.Cause = finding.NodeSilent, fmt.Sprintf("it does not answer at UDP %s", path.UDP)
+		f.Remedy = fmt.Sprintf("check that its agent runs at that address, that firewalls and security groups allow UDP to port %d "+
+			"from any source port between all nodes, and that both nodes have the same Secret picot-udp (picot show drops on that node)", path.UDP.Port())
+	default:
+		f = m.nativeProbesLost(now, s, p.nextHopMAC(path))
+	}
+	if len(path.NextHops) > 1 {
+		f.Cause = fmt.Sprintf("by next hop %s, %s", p.nextHopMAC(path), f.Cause)
+	}
+	f.Object, f.Severity = finding.Node(s.name), finding.Problem
+	return f
+}
+
+// nextHopMAC returns the MAC of the next hop that the probes currently use.
+func (p *probes) nextHopMAC(path underlay.Path) packet.MAC {
+	_, mac := path.NextHops[p.hop%len(path.NextHops)].Encap.MACs()
+	return mac
+}
+
+// longProbesLost describes a path that carries only the short probes.
+func longProbesLost(p *probes, path underlay.Path, minMTU int) finding.Finding {
+	limit := mtu.Limit{Overhead: path.Limit().Overhead}
+	inner := p.size - path.NextHops[0].Encap.Overhead()
+	cause := fmt.Sprintf("it gets short packets, but none of %d bytes", inner+limit.Overhead)
+	if r := p.long.report; r.Type == packet.ICMPv6PacketTooBig {
+		limit.MTU = int(r.MTU)
+		cause = fmt.Sprintf("router %s passes packets of at most %d bytes", r.From, r.MTU)
+	}
+	return finding.Finding{Code: finding.PathDropsLongPackets, Cause: cause, Remedy: limit.Remedy(inner, minMTU)}
+}
+
+// nativeProbesLost describes a native path that carries no probes.
+func (m *Manager) nativeProbesLost(now time.Time, s *session, nextHop packet.MAC) (f finding.Finding) {
+	nodes := m.tables.State().Nodes
+	locator, own := nodes[s.name].Locator, nodes[m.config.NodeName].Locator
+	switch r := s.probes.short.report; {
+	case r.Type == packet.ICMPv6Unreachable && r.Code == noRoute:
+		f.Code, f.Cause = finding.PathUnrouted, fmt.Sprintf("it is unreachable: router %s has no route to its locator", r.From)
+		f.Remedy = fmt.Sprintf("add one to %s", locator)
+	case r.Type == packet.ICMPv6Unreachable && r.Code == addressUnreachable:
+		f.Code, f.Cause = finding.PathUnrouted, fmt.Sprintf("it is unreachable: router %s gets no answer from the next hop", r.From)
+		f.Remedy = fmt.Sprintf("check that the node is up, and the router's route to %s", locator)
+	case r.Type == packet.ICMPv6Unreachable:
+		f.Code, f.Cause = finding.PathFiltered, fmt.Sprintf("it is unreachable: router %s filters the packets", r.From)
+		f.Remedy = allowSRv6
+	case r.Type == packet.ICMPv6TimeExceeded:
+		f.Code, f.Cause = finding.PathLoops, fmt.Sprintf("it is unreachable: packets to it pass router %s in a loop", r.From)
+		f.Remedy = fmt.Sprintf("correct the routes to %s", locator)
+	case s.probes.pings >= maxLostProbes-2:
+		// The node answers ICMPv6 echo requests but not SRv6 probes. The number of echo replies may be two
+		// below the number of lost probes. One is missing because echo requests start only after the first
+		// lost probe. The other may still be on its way.
+		f.Code, f.Remedy = finding.PathFiltered, allowSRv6
+		f.Cause = fmt.Sprintf("it answers ICMPv6, but not SRv6: a firewall between %s and %s drops the workloads' packets", own, locator)
+	case s.heard.After(s.probes.failing) && now.Sub(s.heard) < heardFor:
+		f.Code, f.Cause = finding.PathOneWay, "it does not answer, but its own packets arrive, so those to it are lost"
+		f.Remedy = fmt.Sprintf("check that %s is the MAC of the next hop (ip -6 neigh), the routes to %s, and firewalls in that direction", nextHop, locator)
+	case s.asked.liveness() == forwarding:
+		f.Code, f.Cause = finding.NodeSilent, "it does not answer native SRv6, but its agent answers by UDP"
+		f.Remedy = fmt.Sprintf("set the transport of either node to udp, or route the locators %s and %s in the underlay and %s", locator, own, allowSRv6)
+	default:
+		f.Code, f.Cause = finding.NodeSilent, "it does not answer"
+		f.Remedy = fmt.Sprintf("check that its agent runs, that the underlay has routes to the locators %s and %s, "+
+			"and that no firewall drops IPv6 between them", locator, own)
+	}
+	return f
+}

@@ -1,0 +1,209 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package peers
+
+import (
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"picot.dev/picot/agent/underlay"
+	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/fastpath/walk"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+)
+
+// This file sends the probes. A node gets a short probe, and one as long as the largest frame that a local port
+// may send. After a loss on the native transport, an ICMPv6 echo request helps to find the cause.
+
+const (
+	// probeEvery is the mean interval between two probes of a node. The interval is longer in large clusters,
+	// because at most nodesAtOnce nodes are probed per second.
+	probeEvery  = 10 * time.Second
+	nodesAtOnce = 50
+	// A probe counts as lost if it gets no answer within lostAfter. After a loss the node is probed every
+	// second, and maxLostProbes consecutive losses are reported as a problem.
+	lostAfter     = time.Second
+	maxLostProbes = 5
+	// heardFor is how long after receiving a probe from another node the agent still assumes that packets
+	// from that node reach this one.
+	heardFor = 3 * probeEvery
+)
+
+// evaluate updates the liveness and the fault of each node from the results of its probes.
+func (m *Manager) evaluate(now time.Time) {
+	_, minMTU := m.underlay.PacketSizes()
+	for _, s := range m.sessions {
+		path := m.underlay.Path(s.name)
+		s.follow(path)
+		m.updateLiveness(s)
+		s.fault = m.fault(now, s, path, minMTU)
+	}
+	if list := m.collectFindings(); !slices.Equal(list, m.findings) {
+		m.findings, m.result.Changed = list, true
+	}
+}
+
+// follow discards the results that do not belong to the node's current path.
+func (s *session) follow(path underlay.Path) {
+	switch {
+	case len(path.NextHops) == 0:
+		s.probes = nil
+	case s.probes == nil:
+		s.probes = &probes{transport: path.Transport}
+	case s.probes.transport != path.Transport:
+		s.probes, s.due = &probes{transport: path.Transport}, time.Time{}
+	}
+	if len(path.AskOver) == 0 {
+		s.asked = results{}
+	} else if path.Changing || s.asked.liveness() == notProbed || s.asked.unconfirmedLoss() {
+		s.due = time.Time{}
+	}
+}
+
+// sendProbes probes the nodes that are due, in turn. Nodes with a stale Lease come first and get up to half of
+// the probes, because probing all nodes in turn takes minutes in a large cluster.
+func (m *Manager) sendProbes(now time.Time) {
+	nodes, room := m.tables.Last().Nodes, nodesAtOnce
+	longest, _ := m.underlay.PacketSizes()
+	for i := 0; i < len(nodes) && room > nodesAtOnce/2; i++ {
+		s := m.sessions[nodes[(m.cursor+i)%len(nodes)].Name]
+		if s != nil && s.stale && s.liveness != down && m.probeIfDue(now, s, longest) {
+			room--
+		}
+	}
+	for i := 0; i < len(nodes) && room > 0; i++ {
+		m.cursor = (m.cursor + 1) % len(nodes)
+		if s := m.sessions[nodes[m.cursor].Name]; s != nil && m.probeIfDue(now, s, longest) {
+			room--
+		}
+	}
+}
+
+// probeIfDue probes a node if its next probe is due, and reports whether it did.
+func (m *Manager) probeIfDue(now time.Time, s *session, longest int) bool {
+	if s.probed.Equal(now) || now.Before(s.due) && (s.probes == nil || !s.probes.unconfirmedLoss()) {
+		return false
+	}
+	path := m.underlay.Path(s.name)
+	asks := len(path.AskOver) > 0
+	if s.probes == nil && !asks {
+		return false
+	}
+	every := probeEvery
+	// Probe a node more often to notice soon that it has recovered, or that it has changed to native SRv6.
+	if s.probes == nil || s.probes.losing() || asks && path.Transport == model.UDP {
+		every /= 4
+	}
+	s.probed, s.due = now, now.Add(every*3/4+rand.N(every/2))
+	if asks {
+		m.askTransport(now, s, path.AskOver[0])
+	}
+	if s.probes != nil {
+		m.probe(now, s, path.NextHops, longest)
+	}
+	return true
+}
+
+// probe sends one set of probes to a node.
+func (m *Manager) probe(now time.Time, s *session, hops []table.NextHop, longest int) {
+	p := s.probes
+	hop := p.nextPath(hops, s.stale)
+	p.resize(hops, longest)
+	if !p.echoOnly {
+		m.sendProbe(now, s, hop, hop.Encap.ProbeLen(), probeKind{})
+	}
+	if p.size > 0 {
+		m.sendProbe(now, s, hop, packet.EthernetLen+p.size, probeKind{long: true, echo: p.echoOnly})
+	}
+	if p.transport == model.Native && (p.echoOnly || p.short.lostInARow > 0 || p.short.answered == 0) {
+		m.sendProbe(now, s, hop, hop.Encap.EchoLen(), probeKind{echo: true})
+	}
+}
+
+// sendProbe sends one probe or echo request in a frame of the given length.
+func (m *Manager) sendProbe(now time.Time, s *session, hop table.NextHop, length int, kind probeKind) {
+	p := s.probes
+	frame := func(token uint32) []byte {
+		b := make([]byte, length)
+		if kind.echo {
+			hop.Encap.EchoRequest(b, p.flow, token)
+		} else {
+			hop.Encap.Probe(b, p.flow, token)
+		}
+		return b
+	}
+	done := func(now time.Time, a walk.EchoAnswer, sentAt int64) {
+		p.pending--
+		switch lost := a.Type != packet.ICMPv6EchoReply; {
+		case lost && sentAt == 0:
+			// No worker sent this probe, so do not count it as lost. A finding about the uplink or the worker
+			// reports the cause.
+		case !p.record(now, kind, a, sentAt):
+		case lost:
+			s.lost++
+		default:
+			s.answered++
+		}
+	}
+	o := outgoing{hop: hop, udp: p.transport == model.UDP, flow: p.flow, frame: frame}
+	if m.send(now, s, o, request{until: now.Add(lostAfter), done: done}) {
+		p.pending++
+	}
+}
+
+// askTransport asks a node which transport it is set to, and passes the answer to the underlay. The question
+// travels by UDP, which every node receives.
+func (m *Manager) askTransport(now time.Time, s *session, hop table.NextHop) {
+	done := func(now time.Time, a walk.EchoAnswer, sentAt int64) {
+		answered := a.Type == packet.ICMPv6EchoReply
+		if !answered && sentAt == 0 || m.sessions[s.name] != s {
+			return
+		}
+		s.asked.add(!answered, a.EchoAnswer)
+		if (answered || s.asked.failed()) && m.underlay.OnTransportAnswer(s.name, a.Answers[0], answered) {
+			m.result.Next = now
+		}
+	}
+	questions := []srv6.Question{{Kind: srv6.AskTransport}}
+	m.sendQuery(now, s, outgoing{hop: hop, udp: true}, questions, request{until: now.Add(lostAfter), done: done})
+}
+
+// trialNodes is the maximum number of nodes for each transport that ReachesOneOf has probed early.
+const trialNodes = 20
+
+// ReachesOneOf reports whether each transport that the named nodes need has carried the answer of one of them. An
+// answer by one transport must not hide that a new setting breaks the other. Dead and deleted nodes do not count.
+// As a side effect, the next round includes some of the nodes whose answer is missing.
+func (m *Manager) ReachesOneOf(names []string) bool {
+	candidates := map[model.Transport][]*session{}
+	for _, name := range names {
+		if s, path := m.sessions[name], m.underlay.Path(name); s != nil && !s.stale {
+			if path.Changing {
+				path.Transport = model.Native
+			}
+			candidates[path.Transport] = append(candidates[path.Transport], s)
+		}
+	}
+	reached := true
+	for transport, sessions := range candidates {
+		var since time.Time
+		if transport == model.UDP {
+			since = m.underlay.UDPPortKnownAt()
+		}
+		if slices.ContainsFunc(sessions, func(s *session) bool {
+			return s.probes != nil && s.probes.transport == transport && s.probes.answeredAt.After(since)
+		}) {
+			continue
+		}
+		reached = false
+		for _, s := range sessions[:min(len(sessions), trialNodes)] {
+			if s.probed.IsZero() || s.probes != nil && s.probes.short.answered > 0 {
+				s.due = time.Time{}
+			}
+		}
+	}
+	return reached
+}

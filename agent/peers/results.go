@@ -1,0 +1,159 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package peers
+
+import (
+	"math/bits"
+	"math/rand/v2"
+	"time"
+
+	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/fastpath/walk"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+)
+
+// probes holds the results of the probes to one node on one transport.
+type probes struct {
+	transport   model.Transport
+	short, long results
+	size        int // the length in bytes of the SRv6 packet of the last MTU-sized probe, or 0 if none is needed
+	rtt         time.Duration
+	answeredAt  time.Time // the time at which the last short probe was answered
+	hop         int       // the index, among the next hops to the other node, of the one that probes currently use
+	flow        uint64    // the flow hash of the probes, which selects the path through the underlay
+	pending     int       // the number of probes and echo requests that await an answer
+
+	// echoOnly is true if the other node does not understand picot's probes and therefore gets only ICMPv6
+	// echo requests.
+	echoOnly bool
+	// The field pings counts the ICMPv6 echo requests in a row that the other node has answered. It is reset
+	// when the node answers one of picot's own small probes.
+	pings   int
+	failing time.Time // the time at which the other node stopped answering picot's small reachability probes
+}
+
+// probeKind tells whether a probe is MTU-sized, and whether it is an ICMPv6 echo request.
+type probeKind struct{ long, echo bool }
+
+// losing reports whether the last probe of either size was lost.
+func (p *probes) losing() bool { return p.short.lostInARow > 0 || p.long.lostInARow > 0 }
+
+func (p *probes) unconfirmedLoss() bool {
+	return p.short.unconfirmedLoss() || p.long.unconfirmedLoss()
+}
+
+// nextPath selects the underlay path of the next probes, and returns its next hop. A path is a combination of
+// next hop, source address and flow label.
+//
+// Each call normally selects another path. The path stays while a probe is unanswered and after a loss, so
+// that a broken path shows up as consecutive losses. If the node's Lease is stale, the path changes even
+// then, because an answer on any path proves that the node still forwards.
+func (p *probes) nextPath(hops []table.NextHop, stale bool) table.NextHop {
+	if stale || !p.losing() && p.pending == 0 {
+		p.hop, p.flow = (p.hop+1)%len(hops), rand.Uint64()
+	}
+	return hops[p.hop%len(hops)]
+}
+
+// resize sets the size of the MTU-sized probes, so that they carry an IP packet of the length longest. If the
+// size changes, it discards the results for the old size.
+func (p *probes) resize(hops []table.NextHop, longest int) {
+	e := hops[0].Encap
+	size := longest + e.Overhead()
+	// Make the probe small enough for every next hop. The results are not counted per next hop, so the probe
+	// must have the same size on all of them.
+	for _, h := range hops {
+		size = min(size, h.MTU)
+	}
+	if packet.EthernetLen+size <= e.EchoLen() || longest == 0 {
+		size = 0
+	}
+	if size != p.size {
+		p.size, p.long = size, results{}
+	}
+}
+
+// record records the result of a probe or an echo request. It reports whether the result counts as that of a
+// short probe.
+func (p *probes) record(now time.Time, kind probeKind, a walk.EchoAnswer, sentAt int64) (short bool) {
+	lost := a.Type != packet.ICMPv6EchoReply
+	// The echo reply shows whether the other node understands picot's probes. If that has changed, for
+	// example by an upgrade, discard the node's earlier probe results.
+	if kind.echo && !lost && a.EchoOnly != p.echoOnly {
+		p.echoOnly, p.short.lostInARow, p.short.recent, p.long = a.EchoOnly, 0, 0, results{}
+	}
+	switch {
+	case kind.echo && !p.echoOnly && lost:
+		p.pings = 0
+		// If this echo request caused an ICMPv6 error, use the error to explain why the SRv6 probes are lost
+		// too. A netfilter firewall sends an error when it rejects an echo request, but not when it rejects
+		// an SRv6 probe.
+		if a.Type != 0 {
+			p.short.report = a.EchoAnswer
+		}
+	case kind.echo && !p.echoOnly:
+		p.pings++
+	case kind.echo != p.echoOnly:
+		// This is the result of an SRv6 probe, but the node answers only ICMPv6 echo requests. Ignore it.
+	case kind.long:
+		p.long.add(lost, a.EchoAnswer)
+	default:
+		// If a node answers again after it was completely unreachable, forget the MTU-sized probes that were
+		// lost meanwhile. They do not indicate an MTU problem.
+		if !lost && p.short.failed() {
+			p.long.lostInARow = 0
+		}
+		p.short.add(lost, a.EchoAnswer)
+		if !lost {
+			p.rtt, p.answeredAt, p.pings = time.Duration(a.At-sentAt), now, 0
+		} else if p.short.lostInARow == 1 {
+			p.failing = now
+		}
+		return true
+	}
+	return false
+}
+
+// results counts the answered and lost probes of one size to one node. Each node gets small probes, which
+// test reachability, and long probes, which test the MTU.
+type results struct {
+	answered, lost uint64
+	recent         uint64 // one bit for each of the last 64 probes, set if the probe was lost
+	lostInARow     int    // the number of probes lost since the last answer
+	// report is the last ICMPv6 error that was received for a lost probe. Its type is 0 if there was none.
+	report srv6.EchoAnswer
+}
+
+func (r *results) add(lost bool, report srv6.EchoAnswer) {
+	r.recent <<= 1
+	if !lost {
+		r.answered++
+		r.lostInARow = 0
+		return
+	}
+	r.lost++
+	r.recent |= 1
+	r.lostInARow++
+	// Routers rate-limit ICMPv6 errors, so only some lost probes cause one. Within a series of lost probes,
+	// keep the last ICMPv6 error that was received.
+	if r.lostInARow == 1 || report.Type != 0 {
+		r.report = report
+	}
+}
+
+// loss returns the fraction of the last 64 probes that were lost.
+func (r *results) loss() float64 {
+	if n := min(64, r.answered+r.lost); n > 0 {
+		return float64(bits.OnesCount64(r.recent)) / float64(n)
+	}
+	return 0
+}
+
+// unconfirmedLoss reports whether the latest probe was lost, but the number of consecutive losses is still
+// too low to count as a problem.
+func (r *results) unconfirmedLoss() bool { return r.lostInARow > 0 && r.lostInARow < maxLostProbes }
+
+// failed reports whether so many probes in a row were lost that this is a fault.
+func (r *results) failed() bool { return r.lostInARow >= maxLostProbes }

@@ -1,0 +1,155 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package underlay
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"picot.dev/picot/agent/manager"
+	"picot.dev/picot/agent/routes"
+	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
+)
+
+// This file finds the address at which this node reaches another node, and the next hop of the UDP transport.
+
+// address is an address of another node, with the kernel's path to it.
+type address struct {
+	netip.AddrPort
+	path routes.Path
+}
+
+// askKernel returns the kernel's path to each address and each global spec.nextHop of the given nodes. A next
+// hop is stored under this node's UDP port. If the kernel cannot answer for the moment, an address keeps its
+// previous path.
+func (n *nodes) askKernel(now time.Time, list []*model.Node, previous map[netip.AddrPort]routes.Path) map[netip.AddrPort]routes.Path {
+	var to []netip.AddrPort
+	for _, node := range list {
+		to = append(to, node.UDPAddresses(n.config.UDPPort)...)
+		if node.NextHop.IsGlobalUnicast() {
+			to = append(to, netip.AddrPortFrom(node.NextHop, n.config.UDPPort))
+		}
+	}
+	slices.SortFunc(to, netip.AddrPort.Compare)
+	to = slices.Compact(to)
+	paths := make(map[netip.AddrPort]routes.Path, len(to))
+	for i, p := range n.config.Routes.Paths(to...) {
+		if last, known := previous[to[i]]; n.retryIfTransient(now, p.Err) && known {
+			p = last
+		}
+		paths[to[i]] = p
+	}
+	return paths
+}
+
+// An IPv6 address becomes usable only after duplicate address detection, which takes a second or two. While the
+// kernel has no source address for a node, the agent asks again at the interval sourceEvery, for at most
+// sourceFor.
+const sourceEvery, sourceFor = 500 * time.Millisecond, 10 * time.Second
+
+// awaitSource schedules another lookup if one of the paths has recently lost its source address.
+func (n *nodes) awaitSource(now time.Time, paths map[netip.AddrPort]routes.Path) {
+	since := n.noSourceSince
+	n.noSourceSince = time.Time{}
+	for _, p := range paths {
+		if errors.Is(p.Err, routes.ErrNoSource) {
+			n.noSourceSince = manager.Earliest(since, now)
+		}
+	}
+	if now.Before(n.noSourceSince.Add(sourceFor)) {
+		n.scheduleLookup(now.Add(sourceEvery))
+	}
+}
+
+// prefixSet is a set of prefixes that have no host bits.
+type prefixSet map[netip.Prefix]bool
+
+// covers reports whether a prefix of the set contains the address a.
+func (s prefixSet) covers(a netip.Addr) bool {
+	for bits := range a.BitLen() + 1 {
+		if s[netip.PrefixFrom(a, bits).Masked()] {
+			return true
+		}
+	}
+	return false
+}
+
+// locatorSet returns the locators of all nodes, including this one.
+func (n *nodes) locatorSet() prefixSet {
+	set := make(prefixSet, len(n.tables.State().Nodes))
+	for _, node := range n.tables.State().Nodes {
+		set[node.Locator] = true
+	}
+	return set
+}
+
+var errInLocator = errors.New("lies in a locator")
+
+// reachableAddresses returns the addresses of a node to which the kernel can send, in the node's order of
+// preference. If it can send to none of them, why has the reason for the first address.
+func (n *nodes) reachableAddresses(node *model.Node, paths map[netip.AddrPort]routes.Path, locators prefixSet) (list []address, why error) {
+	self := n.tables.State().Nodes[n.config.NodeName]
+	own := self.UDPAddresses(0)
+	for _, to := range node.UDPAddresses(n.config.UDPPort) {
+		switch a, p := to.Addr(), paths[to]; {
+		case slices.ContainsFunc(own, func(x netip.AddrPort) bool { return x.Addr() == a }):
+			why = cmp.Or(why, fmt.Errorf("its address %s: %w", a, routes.ErrOwnAddress))
+		case a.Is6() && locators.covers(a):
+			why = cmp.Or(why, fmt.Errorf("its address %s %w", a, errInLocator))
+		case p.Err != nil:
+			why = cmp.Or(why, p.Err)
+		default:
+			list = append(list, address{to, p})
+		}
+	}
+	if len(list) > 0 {
+		return list, nil
+	}
+	return nil, why
+}
+
+// udpHop returns the next hop of the UDP transport to a node and the address that it sends to, or else the fault.
+func (n *nodes) udpHop(node *model.Node, p *plan) ([]table.NextHop, netip.AddrPort, finding.Finding) {
+	i := slices.IndexFunc(p.addresses, func(a address) bool { return n.udp.carries(a.Addr()) })
+	if i < 0 || !receivesUDP(node) {
+		return nil, netip.AddrPort{}, n.udpFault(node, p)
+	}
+	a := p.addresses[i]
+	size := a.path.MTU - model.UDPOverhead(a.Addr())
+	if size <= model.SRv6Overhead {
+		cause := fmt.Sprintf("the route to %s has an MTU of only %d", a.Addr(), a.path.MTU)
+		return nil, netip.AddrPort{}, unreachable(node, finding.NoRouteToNode, cause, "correct that route")
+	}
+	e, err := n.encap(node, srv6.EncapConfig{SrcMAC: srv6.UDPMAC, DstMAC: srv6.UDPMAC})
+	if err != nil {
+		return nil, netip.AddrPort{}, finding.Finding{} // the tables report an invalid locator
+	}
+	hop := table.NextHop{Uplink: uint8(n.udp.number()), Encap: e, MTU: min(size, n.config.MaxMTU)}
+	return []table.NextHop{hop}, a.AddrPort, finding.Finding{}
+}
+
+// udpFault explains why this node cannot send UDP to another node. It returns the zero value if the cause is this
+// node's closed port, which has a finding of its own.
+func (n *nodes) udpFault(node *model.Node, p *plan) finding.Finding {
+	const setAddress = "set spec.addresses of its SRv6Node, or the Node's annotation picot.dev/address, to an address that this node can reach"
+	switch {
+	case len(node.UDPAddresses(0)) == 0:
+		return unreachable(node, finding.NodeAddressUnusable, "its SRv6Node has no spec.addresses", setAddress)
+	case !n.udp.isOpen():
+		return finding.Finding{}
+	case !receivesUDP(node):
+		return unreachable(node, finding.NodeAddressUnusable, "it does not receive UDP", "follow picot show status on that node, or upgrade its agent")
+	case p.noAddress == nil:
+		return unreachable(node, finding.NodeAddressUnusable, "this node's kernel has no IPv6", setAddress)
+	case errors.Is(p.noAddress, routes.ErrOwnAddress) || errors.Is(p.noAddress, errInLocator):
+		return unreachable(node, finding.NodeAddressUnusable, p.noAddress.Error(), setAddress)
+	}
+	return unreachable(node, finding.NoRouteToNode, p.noAddress.Error(), "add a route to that address, or "+setAddress)
+}
