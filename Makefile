@@ -71,7 +71,7 @@ test-release: needs-test-rest needs-cluster needs-test-cluster kubernetes
 # What nodes run, for their architectures: bin/amd64, bin/arm64.
 build-amd64 build-arm64: build-%:
 	rm -rf $(BIN)/$*
-	GOARCH=$* $(BUILD) -o $(BIN)/$*/ ./cmd/picot ./cmd/picot-cni
+	GOARCH=$* $(BUILD) -o $(BIN)/$*/ ./cmd/picot ./cmd/picot-cni ./cmd/picot-gateway
 
 # A container image for all of them, as an archive: bin/picot-image.tar. With OFCTL=/usr/bin/ovs-ofctl it
 # also has this program, which the OVN gateway needs (docs/gateway.md).
@@ -106,12 +106,13 @@ chart: manifests
 
 # Packages for Debian and Red Hat, bin/picot_*.deb and bin/picot-*.rpm, with a systemd unit and man pages.
 packages: man $(ARCHS:%=build-%)
+	for arch in $(ARCHS); do GOARCH=$$arch $(BUILD) -o $(BIN)/lab-$$arch/ ./cmd/picot-lab || exit; done
 	for arch in $(ARCHS); do for format in deb rpm; do \
 		ARCH=$$arch BIN=$(BIN) VERSION=$(or $(VERSION),0.0.0) SOURCE_DATE_EPOCH=$(EPOCH) \
 			$(NFPM) package -f deploy/packages/nfpm.yaml -p $$format -t $(BIN) || exit; \
 	done; done
 
-# The man pages of picot, in bin/man.
+# The man pages of picot, picot-gateway and picot-lab, in bin/man.
 man:
 	rm -rf $(BIN)/man
 	mkdir -p $(BIN)/man
@@ -197,13 +198,13 @@ fuzz:
 	scripts/fuzz $(FUZZTIME)
 
 demo: needs-demo
-	@echo "Building bin/picot. The first build compiles about 900 packages, which takes some minutes."
-	@scripts/go-build -o bin/ ./cmd/picot
-	bin/picot demo
+	@echo "Building bin/picot and bin/picot-lab. The first build compiles about 600 packages, which takes some minutes."
+	@scripts/go-build -o bin/ ./cmd/picot ./cmd/picot-lab
+	bin/picot-lab demo
 
 # The same with a real kube-apiserver, and what kubectl sees of it.
 demo-k8s: needs-demo
-	scripts/go-build -o bin/ ./cmd/picot
+	scripts/go-build -o bin/ ./cmd/picot ./cmd/picot-lab
 	scripts/demo-k8s
 
 check-format:
@@ -223,7 +224,7 @@ check-generated: generate
 check-reproducible:
 	scripts/check-reproducible
 
-PROGRAMS = bin/picot bin/picot-cni bin/kubectl-picot
+PROGRAMS = bin/picot bin/picot-cni bin/picot-gateway bin/picot-lab bin/kubectl-picot
 check-vulnerabilities: build-release
 	scripts/check-vulnerabilities $(PROGRAMS)
 

@@ -3,11 +3,8 @@
 package agent
 
 import (
-	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"picot.dev/picot/agent/device"
@@ -143,18 +140,6 @@ func DefaultConfig() Config {
 		Refresh: defaultRefresh, SweepGrace: time.Minute, DeletionHold: 5 * time.Second,
 		Log: slog.Default(),
 	}
-}
-
-// NodeName returns name, or the host name in lower case if name is empty.
-func NodeName(name string) (string, error) {
-	if name != "" {
-		return name, nil
-	}
-	host, err := os.Hostname()
-	if err != nil {
-		return "", fmt.Errorf("read the host name: %w: set --node-name", err)
-	}
-	return strings.ToLower(host), nil
 }
 
 // fromManifests reports whether the objects come from a directory of manifests.

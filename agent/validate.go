@@ -15,6 +15,7 @@ import (
 	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/upgrade"
 	"picot.dev/picot/fastpath"
+	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/controller"
 )
@@ -92,7 +93,7 @@ func (c *Config) sources() (n int) {
 
 func (c *Config) completeNodeName(errs *configErrors) {
 	var err error
-	if c.NodeName, err = NodeName(c.NodeName); err != nil {
+	if c.NodeName, err = control.NodeName(c.NodeName); err != nil {
 		errs.add("--node-name", "%v", err)
 	}
 }

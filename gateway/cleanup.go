@@ -194,7 +194,7 @@ const (
 func (u *cleanup) cleanTable(ctx context.Context, d *db.DB, table string) (err error) {
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("remove rows of %s: %w: run picot gateway cleanup when the database answers", table, err)
+			err = fmt.Errorf("remove rows of %s: %w: run picot-gateway cleanup when the database answers", table, err)
 		}
 	}()
 	c := u.c
@@ -219,7 +219,7 @@ func (u *cleanup) cleanTable(ctx context.Context, d *db.DB, table string) (err e
 	})
 	if left := own - len(rows); left > 0 {
 		c.cfg.Log.Warn("bindings of picot are left to the program that now suppresses flooding", "table", table, "rows", left,
-			"fix", "run picot gateway cleanup if that program stops suppressing flooding")
+			"fix", "run picot-gateway cleanup if that program stops suppressing flooding")
 	}
 	outcomes, err := s.Batch(ctx, len(rows), batchSize, func(i int) (ovsdb.Operation, bool) {
 		return ovsdb.Operation{Op: ovsdb.OperationDelete, Table: table, Where: []ovsdb.Condition{db.Equal("_uuid", rows[i]["_uuid"])}}, true

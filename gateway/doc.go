@@ -20,5 +20,5 @@
 //
 // The packages topology, mirror, static and flows make the decisions and do no I/O. The packages ovsdb and
 // bridge talk to the databases and the switch, ovnkube reads the Kubernetes objects, and daemon is the
-// process "picot gateway".
+// process "picot-gateway".
 package gateway

@@ -33,7 +33,7 @@ func neverReached(d *db.DB) bool {
 	return d.Stats().Sessions.Load() == 0 && !errors.Is(d.Err(), db.ErrNotConnected) && !errors.Is(d.Err(), context.Canceled)
 }
 
-var errNoFlooding = errors.New("cannot restore flooding, because the routers or their VLAN are not known: start picot gateway without --disable-udn-arp-ndp-flood")
+var errNoFlooding = errors.New("cannot restore flooding, because the routers or their VLAN are not known: start picot-gateway without --disable-udn-arp-ndp-flood")
 
 // floodingInput describes a bridge on which all routers receive ARP and NDP. The result ok is false if the
 // controller has not found the bridge's routers and their VLAN.

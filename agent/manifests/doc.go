@@ -7,7 +7,7 @@
 // .yaml, .yml or .json, but no subdirectories. A file may contain several documents and Lists, the
 // syntax is YAML 1.1, and the default namespace is "default". Names that begin with a dot are
 // skipped, because editors and ConfigMap volumes use them. So are the kinds Node and UplinkState,
-// which "picot gateway" reads.
+// which "picot-gateway" reads.
 //
 // Decoding is strict. Each error has a file, line, object, field, reason and remedy, and affects
 // no other object:

@@ -17,6 +17,7 @@ import (
 
 	"picot.dev/picot/agent"
 	"picot.dev/picot/internal/cli"
+	"picot.dev/picot/internal/control"
 )
 
 // Settings holds everything that the agent's flags and configuration file can set.
@@ -52,7 +53,7 @@ func Default() *Settings {
 // last working settings. s.Log is usable even if Load returns an error.
 func (s *Settings) Load(flags *pflag.FlagSet) error {
 	s.flags, s.NotReady = flags, os.Getenv(fallbackKey)
-	node, _ := agent.NodeName(s.NodeName) // if the host name cannot be determined, agent.New reports the error later
+	node, _ := control.NodeName(s.NodeName) // if the host name cannot be determined, agent.New reports the error later
 	s.nodeFile = agent.LastSettings(s.StateDir, node)
 	err := cmp.Or(s.readCopyOrFile(), setLevel(&s.level, s.LogLevel))
 	log, logErr := cli.NewLog(s.LogFormat, &s.level)

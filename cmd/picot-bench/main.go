@@ -10,15 +10,14 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"os/signal"
-	"path/filepath"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"picot.dev/picot/bench"
+	"picot.dev/picot/internal/lab"
 )
 
 func main() {
@@ -83,7 +82,7 @@ func (o options) run(cmd *cobra.Command, c bench.Config) error {
 			return err
 		}
 	}
-	if c.Binary, err = findPicot(c.Binary); err != nil {
+	if c.Binary, err = lab.FindPicot(c.Binary); err != nil {
 		return err
 	}
 	report, err := bench.Run(cmd.Context(), c)
@@ -107,26 +106,4 @@ func (o options) run(cmd *cobra.Command, c bench.Config) error {
 		err = fmt.Errorf("%d goals missed", report.Missed())
 	}
 	return err
-}
-
-// findPicot returns the path of the picot program to measure.
-func findPicot(given string) (string, error) {
-	if given == "" {
-		given = "picot"
-		if self, err := os.Executable(); err == nil {
-			if next := filepath.Join(filepath.Dir(self), "picot"); executable(next) {
-				given = next
-			}
-		}
-	}
-	path, err := exec.LookPath(given)
-	if err != nil {
-		return "", fmt.Errorf("find the picot program: %w; build it with make build, or name it with --picot", err)
-	}
-	return filepath.Abs(path)
-}
-
-func executable(path string) bool {
-	_, err := exec.LookPath(path)
-	return err == nil
 }

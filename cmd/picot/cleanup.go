@@ -27,7 +27,7 @@ nothing else: XDP programs and their pins, routes and rules, managed neighbour e
 the VLAN devices of external ports, the guard of the UDP port, and the control socket.
 Workload devices are set down, and then get back the settings that they had before picot.
 If the agent had one of the flags below, pass the same value here. The flows and bindings
-of the OVN gateway stay: "picot gateway cleanup" removes them.
+of the OVN gateway stay: "picot-gateway cleanup" removes them.
 
 With --cluster remove instead what all agents left in the API server: bindings, picot's
 finalizers and the nodes' Leases. Run it once, from anywhere, after the DaemonSet is

@@ -17,6 +17,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"picot.dev/picot/agent/settings"
+	gateway "picot.dev/picot/cmd/picot-gateway/command"
+	lab "picot.dev/picot/cmd/picot-lab/command"
 	"picot.dev/picot/diag/cluster"
 )
 
@@ -27,18 +29,21 @@ var (
 
 const referenceHead = `# Command line reference
 
-Every command and flag of [picot](#picot), which runs on a node, and of
-[kubectl picot](#kubectl-picot), which inspects a whole cluster. The flags of a command also apply
-to its subcommands. "make generate" writes this page from the programs.
+Every command and flag of [picot](#picot), which runs on a node,
+[kubectl picot](#kubectl-picot), which inspects a whole cluster, [picot-gateway](#picot-gateway),
+the OVN gateway, and [picot-lab](#picot-lab), the demo. The flags of a command also apply to its
+subcommands. "make generate" writes this page from the programs.
 `
 
-// docs/cli.md describes every command of picot and kubectl picot. go generate writes it.
+// docs/cli.md describes every command of the programs for users. go generate writes it.
 func TestCommandLineReference(t *testing.T) {
 	const file = "../../docs/cli.md"
 	var want strings.Builder
 	want.WriteString(referenceHead)
 	describe(&want, root())
 	describe(&want, cluster.Command())
+	describe(&want, gateway.New())
+	describe(&want, lab.New())
 	if *update {
 		if err := os.WriteFile(file, []byte(want.String()), 0o644); err != nil {
 			t.Fatal(err)
@@ -53,17 +58,21 @@ func TestCommandLineReference(t *testing.T) {
 func TestManPages(t *testing.T) {
 	dir := cmp.Or(*manDir, t.TempDir())
 	c := root()
-	c.DisableAutoGenTag = true
 	agent, _, err := c.Find([]string{"agent"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	agent.Flags().VisitAll(func(f *pflag.Flag) { f.Hidden = false }) // the man page also has the tuning settings
-	if err := doc.GenManTree(c, &doc.GenManHeader{Section: "1", Source: "picot", Manual: "picot"}, dir); err != nil {
-		t.Fatal(err)
+	for _, program := range []*cobra.Command{c, gateway.New(), lab.New()} {
+		program.DisableAutoGenTag = true
+		if err := doc.GenManTree(program, &doc.GenManHeader{Section: "1", Source: "picot", Manual: "picot"}, dir); err != nil {
+			t.Fatal(err)
+		}
 	}
-	if page, err := os.ReadFile(filepath.Join(dir, "picot-agent.1")); err != nil || !strings.Contains(string(page), "--learn-expiry") {
-		t.Errorf("picot-agent.1 does not describe --learn-expiry (%v):\n%s", err, page)
+	for name, want := range map[string]string{"picot-agent.1": "--learn-expiry", "picot-gateway.1": "--sb-db", "picot-lab-demo.1": "--keep"} {
+		if page, err := os.ReadFile(filepath.Join(dir, name)); err != nil || !strings.Contains(string(page), want) {
+			t.Errorf("%s does not describe %s (%v):\n%s", name, want, err, page)
+		}
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"picot.dev/picot/diag/show"
+	"picot.dev/picot/gateway/report"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
 )
@@ -33,6 +35,15 @@ func showCommand() *cobra.Command {
 		})
 	}
 	return cmd
+}
+
+// printGateway prints the OVN gateway's status for "picot show gateway".
+func printGateway(w io.Writer, body []byte) error {
+	var s report.Status
+	if err := json.Unmarshal(body, &s); err != nil {
+		return err
+	}
+	return s.Print(w)
 }
 
 func addShowFlags(f *pflag.FlagSet, o *show.Options) {

@@ -25,8 +25,9 @@ patches:
       # would be deleted in a rollout before the new agent has taken over its ports.
       value:
         name: gateway
+        command: [/picot-gateway]
         # Add the other flags for your cluster here.
-        args: [gateway, --in-cluster, --node-name=$(NODE_NAME), --enable-network-segmentation, --disable-udn-arp-ndp-flood]
+        args: [--in-cluster, --node-name=$(NODE_NAME), --enable-network-segmentation, --disable-udn-arp-ndp-flood]
         env:
         - name: NODE_NAME
           valueFrom: {fieldRef: {fieldPath: spec.nodeName}}

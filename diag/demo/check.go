@@ -24,7 +24,7 @@ type Check struct {
 	Detail string `json:"detail"` // the values that the check measured, or the error if the check failed
 }
 
-// Result is the output of "picot demo --json".
+// Result is the output of "picot-lab demo --json".
 type Result struct {
 	OK     bool    `json:"ok"`
 	Checks []Check `json:"checks"`

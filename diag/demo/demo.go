@@ -16,6 +16,7 @@ import (
 
 // Options configure a run of the demo.
 type Options struct {
+	Picot   string      // the program that runs the agents; see [lab.FindPicot]
 	OnCheck func(Check) // if set, the demo calls this function with the result of each check
 	Log     io.Writer   // an optional writer for log lines about the nodes and agents that the demo starts
 	Keep    bool        // if true, the demo leaves its cluster running after the checks
@@ -32,6 +33,9 @@ func Run(ctx context.Context, o Options) (r Result, kept *Cluster, err error) {
 		return r, nil, err
 	}
 	options := lab.Options{Log: o.Log}
+	if options.Picot, err = lab.FindPicot(o.Picot); err != nil {
+		return r, nil, err
+	}
 	if o.Kubeconfig != "" {
 		if options.API, err = labstore.New(o.Kubeconfig); err != nil {
 			return r, nil, err
@@ -63,8 +67,10 @@ func Run(ctx context.Context, o Options) (r Result, kept *Cluster, err error) {
 	return r, nil, nil
 }
 
-// Hints prints commands with which the user can explore a cluster that was left running.
-func (c *Cluster) Hints(w io.Writer, picot string) {
+// Hints prints commands with which the user can explore a cluster that was left running. picotLab is the
+// path of the program picot-lab.
+func (c *Cluster) Hints(w io.Writer, picotLab string) {
+	picot := c.Lab.Picot()
 	pod, far, node := c.Red[0], c.Red[2], c.Nodes[0]
 	fmt.Fprintf(w, `The cluster is still running. To explore it:
 
@@ -84,7 +90,7 @@ func (c *Cluster) Hints(w io.Writer, picot string) {
 	for _, p := range c.Lab.Pods() {
 		fmt.Fprintf(w, "  %-8s on %s, %s, %s  %s\n", p.Name, p.Node.Name, p.MAC, p.IP4(), p.Netns())
 	}
-	fmt.Fprintf(w, "\nTo remove it:\n\n  %s demo --down %s\n", picot, c.Lab.Tag())
+	fmt.Fprintf(w, "\nTo remove it:\n\n  %s demo --down %s\n", picotLab, c.Lab.Tag())
 }
 
 const downTimeout = 30 * time.Second

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package demo implements "picot demo": a cluster of two nodes on this machine, and checks that show picot's
+// Package demo implements "picot-lab demo": a cluster of two nodes on this machine, and checks that show picot's
 // guarantees. Each check measures its result: the pods' network stacks, packet sockets in the pods, and the
 // agents count the frames.
 //

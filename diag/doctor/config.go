@@ -30,7 +30,7 @@ func NewConfig(ctx context.Context, a agent.Config, workloads []string, given fu
 	if err != nil {
 		return nil, err
 	}
-	if a.NodeName, err = agent.NodeName(a.NodeName); err != nil {
+	if a.NodeName, err = control.NodeName(a.NodeName); err != nil {
 		return nil, err
 	}
 	if err := validate(&a, workloads); err != nil {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package daemon is the process "picot gateway". It runs a [gateway.Controller], passes the
+// Package daemon is the process "picot-gateway". It runs a [gateway.Controller], passes the
 // cluster's Nodes to it, and serves its status on a control socket and its metrics over TCP.
 //
 // The OVN gateway shares nothing with the agent but the parent of its run directory, so a crash of

@@ -64,7 +64,7 @@ func leave(ctx context.Context, c Config, controller *gateway.Controller, presen
 	case errors.Is(err, ErrRunning):
 		c.Log.Info("OVN gateway stopped; flows and bindings stay for the other OVN gateway of this node")
 	case err != nil:
-		c.Log.Error("OVN gateway stopped, but could not undo all of its changes", "error", err, "fix", "run picot gateway cleanup on this node")
+		c.Log.Error("OVN gateway stopped, but could not undo all of its changes", "error", err, "fix", "run picot-gateway cleanup on this node")
 	default:
 		c.Log.Info("OVN gateway stopped and no longer suppresses flooding")
 	}
@@ -79,7 +79,7 @@ func Release(ctx context.Context, c Config) {
 		present, err = announce(c.RunDir)
 	}
 	if err != nil {
-		c.Log.Error("cannot restore flooding", "error", err, "fix", "run picot gateway cleanup on this node")
+		c.Log.Error("cannot restore flooding", "error", err, "fix", "run picot-gateway cleanup on this node")
 		return
 	}
 	leave(ctx, c, controller, present)

@@ -77,8 +77,8 @@ func removeSocket(runDir string) error {
 // handler serves the control socket:
 //
 //	/gateway/health                         a [control.GatewayHealth], for the agent's status
-//	/gateway                                a [gateway.Status], for "picot show gateway"
-//	/gateway/flows?bridge=B[&gate=on|off]   the lines of "picot gateway flows"
+//	/gateway                                a report.Status, for "picot show gateway"
+//	/gateway/flows?bridge=B[&gate=on|off]   the lines of "picot-gateway flows"
 //	/debug/pprof/                           profiles of the Go runtime
 func (d *daemon) handler() http.Handler {
 	mux := http.NewServeMux()

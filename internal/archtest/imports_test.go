@@ -89,6 +89,14 @@ func ours(rels ...string) []string {
 	return full
 }
 
+// generatedClients are the parts of client-go that depend on every API group or on OpenAPI. Together they
+// double the time of a build. Use k8s/client instead.
+var generatedClients = []string{
+	"k8s.io/client-go/kubernetes", "k8s.io/client-go/gentype", "k8s.io/client-go/applyconfigurations",
+	"k8s.io/client-go/discovery", "k8s.io/client-go/informers", "k8s.io/client-go/listers",
+	"k8s.io/client-go/tools/leaderelection",
+}
+
 var rules = []rule{
 	{
 		name: "the data plane's pure part knows neither the cluster nor netlink, logs nor metrics",
@@ -105,6 +113,12 @@ var rules = []rule{
 	{name: "the node's binary holds no benchmarks and no peers", from: []string{"cmd/picot"}, to: append(ours("bench"), "github.com/asavie")},
 	{name: "the walk knows no sockets", from: []string{"fastpath/walk"}, to: ours("xsk")},
 	{name: "the agent runs no code of the OVN gateway", from: []string{"agent"}, to: append(ours("gateway"), "github.com/ovn-kubernetes")},
+	{
+		name: "the OVN gateway and the lab are programs of their own",
+		from: []string{"cmd/picot"},
+		to:   append(ours("gateway/daemon", "internal/lab", "diag/demo"), "github.com/ovn-kubernetes", "testing"),
+	},
+	{name: "nothing uses client-go's generated clients", from: []string{""}, to: generatedClients},
 	{
 		name: "the kubectl plugin also builds for macOS and Windows",
 		from: []string{"cmd/kubectl-picot"},
@@ -152,6 +166,33 @@ func TestImportRules(t *testing.T) {
 				t.Error(v)
 			}
 		})
+	}
+}
+
+func TestPicotHasFewDependencies(t *testing.T) {
+	const limit = 620
+	all := list(t)
+	i := slices.IndexFunc(all, func(p pkg) bool { return p.rel() == "cmd/picot" })
+	if i < 0 {
+		t.Fatal("go list did not find cmd/picot")
+	}
+	if n := len(all[i].Deps) + 1; n > limit {
+		t.Errorf("go list -deps ./cmd/picot has %d packages, want at most %d", n, limit)
+	}
+}
+
+// One test that imports a generated client would add minutes to the first make test.
+func TestTestsUseNoGeneratedClients(t *testing.T) {
+	cmd := exec.Command("go", "list", "-deps", "-test", "./...")
+	cmd.Dir = root()
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("go list: %v", err)
+	}
+	for dep := range strings.FieldsSeq(string(out)) {
+		if under(dep, generatedClients) {
+			t.Fatalf("a test depends on %s: find it with go mod why, and use k8s/client", dep)
+		}
 	}
 }
 

@@ -26,7 +26,7 @@ func getGateway(ctx context.Context, runDir, path string, wait time.Duration) ([
 	socket := Socket(GatewayDir(runDir))
 	body, err := get(ctx, GatewayDir(runDir), path, wait)
 	if errors.Is(err, ErrNoAgent) {
-		return nil, fmt.Errorf("%w at %s: start picot gateway, or give its --run-dir", ErrNoGateway, socket)
+		return nil, fmt.Errorf("%w at %s: start picot-gateway, or give its --run-dir", ErrNoGateway, socket)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("OVN gateway at %s: %w", socket, errors.Unwrap(err))
@@ -56,7 +56,7 @@ func ReadGatewayHealth(ctx context.Context, runDir string) *GatewayHealth {
 		err = json.Unmarshal(body, &h)
 	}
 	if errors.Is(err, ErrNoGateway) {
-		return &GatewayHealth{Problems: []string{"OVN gateway: the process has crashed: read the log of picot gateway"}}
+		return &GatewayHealth{Problems: []string{"OVN gateway: the process has crashed: read the log of picot-gateway"}}
 	}
 	if err != nil {
 		return &GatewayHealth{Problems: []string{err.Error()}}

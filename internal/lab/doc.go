@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package lab builds small picot clusters on one machine, for "picot demo" and for end-to-end tests. Nodes
+// Package lab builds small picot clusters on one machine, for "picot-lab demo" and for end-to-end tests. Nodes
 // and pods are network namespaces, and agents are real processes of the picot binary. The objects come from
 // manifest files or from an API server. Benchmarks use only [Agent].
 //

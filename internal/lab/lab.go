@@ -21,7 +21,7 @@ import (
 
 // Options configure a lab.
 type Options struct {
-	Picot    string    // the path of the picot binary; the default is the running executable
+	Picot    string    // the path of the picot binary
 	Log      io.Writer // if set, Log receives one line for each node and agent that the lab starts
 	Underlay Underlay
 	Families Families
@@ -85,11 +85,6 @@ func New(ctx context.Context, o Options) (l *Lab, err error) {
 			l = nil
 		}
 	}()
-	if l.picot == "" {
-		if l.picot, err = os.Executable(); err != nil {
-			return l, fmt.Errorf("find the picot binary: %w", err)
-		}
-	}
 	for _, d := range []string{l.Manifests(), l.BPFFS()} {
 		if err := os.MkdirAll(d, 0o755); err != nil {
 			return l, fmt.Errorf("lab directory: %w", err)
@@ -111,6 +106,9 @@ func New(ctx context.Context, o Options) (l *Lab, err error) {
 
 // ErrNotRoot is the error of New in a process that does not run as root.
 var ErrNotRoot = errors.New("needs root: it makes network namespaces, devices and mounts")
+
+// Picot returns the path of the program that runs the agents.
+func (l *Lab) Picot() string { return l.picot }
 
 // Tag returns the prefix of the names of the lab's namespaces, such as picot-lab-1234-56.
 func (l *Lab) Tag() string { return l.tag }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package labstore stores the objects of a lab (internal/lab) in a Kubernetes API server, for
-// "picot demo --kubeconfig" and for end-to-end tests. Use a Store from one goroutine at a time.
+// "picot-lab demo --kubeconfig" and for end-to-end tests. Use a Store from one goroutine at a time.
 package labstore
 
 import (

@@ -24,6 +24,13 @@ import (
 
 const demoTimeout = 3 * time.Minute // of a very busy machine
 
+// demoCommand returns the command "picot-lab demo" with further arguments.
+func demoCommand(t *testing.T, args ...string) *exec.Cmd {
+	t.Helper()
+	program := testnet.Program(t, "picot-lab")
+	return exec.CommandContext(testnet.Within(t, demoTimeout), program, append([]string{"demo", "--picot", picot}, args...)...)
+}
+
 // left is what a demo of that process has on the machine: namespaces, mounts,
 // its directory, and processes that name it.
 func left(t *testing.T, pid int) []string {
@@ -84,7 +91,7 @@ func names(checks []demo.Check) (all []string) {
 func TestDemoEveryCheckHolds(t *testing.T) {
 	t.Parallel()
 	testnet.RequireRoot(t)
-	cmd := exec.CommandContext(testnet.Within(t, demoTimeout), picot, "demo", "--json")
+	cmd := demoCommand(t, "--json")
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	begin := time.Now()
@@ -147,7 +154,7 @@ func TestDemoSaysWhatIsBroken(t *testing.T) {
 func started(t *testing.T, text string, args ...string) *exec.Cmd {
 	t.Helper()
 	testnet.RequireRoot(t)
-	cmd := exec.CommandContext(testnet.Within(t, demoTimeout), picot, append([]string{"demo"}, args...)...)
+	cmd := demoCommand(t, args...)
 	out, err := cmd.StdoutPipe()
 	testnet.Must(t, err)
 	testnet.Must(t, cmd.Start())
@@ -211,7 +218,7 @@ func TestDemoKeepAndDown(t *testing.T) {
 	t.Parallel()
 	testnet.RequireRoot(t)
 	ctx := testnet.Within(t, demoTimeout)
-	cmd := exec.CommandContext(ctx, picot, "demo", "--keep", "--json")
+	cmd := demoCommand(t, "--keep", "--json")
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
@@ -219,7 +226,7 @@ func TestDemoKeepAndDown(t *testing.T) {
 	t.Cleanup(func() {
 		// By name: other demos on this machine are not this test's to remove.
 		_, name, _ := strings.Cut(stderr.String(), "demo --down ")
-		down, err := exec.Command(picot, "demo", "--down", strings.TrimSpace(name)).CombinedOutput()
+		down, err := exec.Command(cmd.Path, "demo", "--down", strings.TrimSpace(name)).CombinedOutput()
 		if err != nil || !strings.Contains(string(down), "picot-lab-"+strconv.Itoa(pid)+"-") {
 			t.Errorf("--down: %v: %s", err, down)
 		}
@@ -258,10 +265,10 @@ func TestDemoNeedsRoot(t *testing.T) {
 	testnet.Must(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	testnet.Must(t, os.Chmod(dir, 0o755))
-	binary, err := os.ReadFile(picot)
+	binary, err := os.ReadFile(testnet.Program(t, "picot-lab"))
 	testnet.Must(t, err)
-	testnet.WriteProgram(t, filepath.Join(dir, "picot"), binary)
-	cmd := exec.CommandContext(testnet.Within(t, time.Minute), filepath.Join(dir, "picot"), "demo")
+	testnet.WriteProgram(t, filepath.Join(dir, "picot-lab"), binary)
+	cmd := exec.CommandContext(testnet.Within(t, time.Minute), filepath.Join(dir, "picot-lab"), "demo")
 	cmd.Dir = dir
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 	out, err := cmd.CombinedOutput()

@@ -33,12 +33,12 @@ func TestDeadDatabasesNeverStopL2(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			s := newSite(t, lab.NodeOptions{})
-			args := []string{"gateway", "--node-name", s.n1.Name, "--run-dir", s.n1.RunDir(), "--manifests", s.Manifests(),
+			args := []string{"--node-name", s.n1.Name, "--run-dir", s.n1.RunDir(), "--manifests", s.Manifests(),
 				"--disable-udn-arp-ndp-flood", "--enable-network-segmentation", "--ovs-run-dir", dir}
 			for _, db := range []string{"ovs", "nb", "sb"} {
 				args = append(args, "--"+db+"-db", "unix:"+address(t, dir, db))
 			}
-			gateway := exec.CommandContext(t.Context(), picot, args...)
+			gateway := exec.CommandContext(t.Context(), testnet.Program(t, "picot-gateway"), args...)
 			s.must(gateway.Start())
 			inTrouble := func(want string) {
 				s.at(s.n1, "the gateway is in trouble, L2 is not", func(st status.Status) error {

@@ -30,7 +30,7 @@ func TestGatewayRunsNextToTheAgent(t *testing.T) {
 		pod.ns.Up(t, "eth0")
 		s.Run("ip", "-n", s.NodeNS(), "link", "set", pod.device, "up")
 	}
-	s.start("agent", "--node-name=node1", "--manifests="+s.manifests, "--run-dir="+s.runDir, "--bpffs="+testnet.BPFFS(t), "--allow-generic-xdp", "--takeover=never")
+	s.start(picot, "agent", "--node-name=node1", "--manifests="+s.manifests, "--run-dir="+s.runDir, "--bpffs="+testnet.BPFFS(t), "--allow-generic-xdp", "--takeover=never")
 	process := s.startGateway()
 	s.ready()
 
@@ -46,9 +46,9 @@ func TestGatewayRunsNextToTheAgent(t *testing.T) {
 	if flows == 0 {
 		t.Error("no steering flows on br-ex")
 	}
-	asked := s.Run(picot, "gateway", "flows", "--bridge", "br-ex", "--run-dir", s.runDir)
+	asked := s.Run(picotGateway, "flows", "--bridge", "br-ex", "--run-dir", s.runDir)
 	if n := strings.Count(asked, "\n"); n < flows {
-		t.Errorf("picot gateway flows prints %d flows, %d are installed:\n%s", n, flows, asked)
+		t.Errorf("picot-gateway flows prints %d flows, %d are installed:\n%s", n, flows, asked)
 	}
 
 	if !s.Ping("0", ovn.ExtIP4, 1) {
@@ -92,7 +92,7 @@ func TestGatewayRunsNextToTheAgent(t *testing.T) {
 	if st, err := control.Status(t.Context(), s.runDir); err != nil || !st.Ready || st.GatewayReady == nil || *st.GatewayReady {
 		t.Errorf("after a crash of the OVN gateway: %+v: %v", st, err)
 	}
-	if once := s.Run(picot, append([]string{"gateway", "flows", "--bridge", "br-ex"}, s.flags...)...); once != asked {
+	if once := s.Run(picotGateway, append([]string{"flows", "--bridge", "br-ex"}, s.flags...)...); once != asked {
 		t.Errorf("without a running OVN gateway other flows are printed:\n%s\nwith one:\n%s", once, asked)
 	}
 	process = s.startGateway()
@@ -121,7 +121,7 @@ func TestGatewayRunsNextToTheAgent(t *testing.T) {
 	})
 	ping("without the southbound database")
 
-	cleanup := slices.Concat([]string{"netns", "exec", s.NodeNS(), picot, "gateway", "cleanup"}, s.flags)
+	cleanup := slices.Concat([]string{"netns", "exec", s.NodeNS(), picotGateway, "cleanup"}, s.flags)
 	if out, err := s.Try("ip", cleanup...); err == nil || !strings.Contains(out, "is running") {
 		t.Errorf("cleanup while the OVN gateway runs: %v\n%s", err, out)
 	}
@@ -130,11 +130,11 @@ func TestGatewayRunsNextToTheAgent(t *testing.T) {
 		t.Errorf("the dead database is not reported: %v\n%s", err, out)
 	}
 	if n := steering(); n != 0 {
-		t.Errorf("%d steering flows after picot gateway cleanup", n)
+		t.Errorf("%d steering flows after picot-gateway cleanup", n)
 	}
 	s.Script("restart", "ovsdb-sb")
 	s.Run("ip", cleanup...)
 	if rows := s.rows(); strings.Contains(rows, "7069636f74") {
-		t.Errorf("copied bindings after picot gateway cleanup:\n%s", rows)
+		t.Errorf("copied bindings after picot-gateway cleanup:\n%s", rows)
 	}
 }

@@ -147,7 +147,7 @@ func (s *site) logged(p *lab.Agent, text string) {
 
 func (s *site) cleanup() string {
 	s.t.Helper()
-	return s.Run(picot, append([]string{"gateway", "cleanup"}, s.flags...)...)
+	return s.Run(picotGateway, append([]string{"cleanup"}, s.flags...)...)
 }
 
 func TestStoppedGatewayIsAsGoodAsNone(t *testing.T) {

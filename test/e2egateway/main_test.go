@@ -8,14 +8,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"picot.dev/picot/gateway"
+	"picot.dev/picot/gateway/report"
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
@@ -25,8 +24,8 @@ import (
 
 const networks = 3
 
-// picot is the path of the program under test.
-var picot string
+// These are the paths of the programs under test.
+var picot, picotGateway string
 
 func TestMain(m *testing.M) { os.Exit(run(m)) }
 
@@ -37,10 +36,11 @@ func run(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
-	picot = filepath.Join(dir, "picot")
-	if out, err := exec.Command("go", "build", "-o", picot, "../../cmd/picot").CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "building picot: %v\n%s", err, out)
-		return 1
+	for name, path := range map[string]*string{"picot": &picot, "picot-gateway": &picotGateway} {
+		if *path, err = testnet.Build(dir, name); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			return 1
+		}
 	}
 	return m.Run()
 }
@@ -51,7 +51,7 @@ type site struct {
 	t         *testing.T
 	runDir    string
 	manifests string
-	flags     []string // for "picot gateway" and its subcommands
+	flags     []string // for "picot-gateway" and its subcommands
 }
 
 func newSite(t *testing.T, o ovn.Options) *site {
@@ -96,26 +96,26 @@ metadata: {name: b}
 spec: {network: red, nodeName: node1, mac: "02:00:00:00:00:0b", addresses: [10.7.0.11], segment: 1, interface: l2b}
 `
 
-// start runs picot in the node's namespace.
-func (s *site) start(args ...string) *lab.Agent {
+// start runs a program in the node's namespace.
+func (s *site) start(program string, args ...string) *lab.Agent {
 	s.t.Helper()
 	node, err := netns.Open(netns.Path(s.NodeNS()))
 	testnet.Must(s.t, err)
 	defer node.Close()
 	process := lab.NewAgent(lab.AgentOptions{
-		Name: "picot " + args[0], Picot: picot, Namespace: node, Args: args, LogFile: filepath.Join(s.t.TempDir(), "log"),
+		Name: filepath.Base(program), Picot: program, Namespace: node, Args: args, LogFile: filepath.Join(s.t.TempDir(), "log"),
 	})
 	testnet.Must(s.t, process.Launch(s.t.Context()))
 	s.t.Cleanup(func() {
 		if _ = process.Kill(); s.t.Failed() {
-			s.t.Logf("picot %s:\n%s", args[0], process.Log())
+			s.t.Logf("%s:\n%s", program, process.Log())
 		}
 	})
 	return process
 }
 
 func (s *site) startGateway(more ...string) *lab.Agent {
-	return s.start(slices.Concat([]string{"gateway", "--manifests=" + s.manifests}, s.flags, more)...)
+	return s.start(picotGateway, slices.Concat([]string{"--manifests=" + s.manifests}, s.flags, more)...)
 }
 
 // ready waits until data path and gateway are.
@@ -131,9 +131,9 @@ func (s *site) ready() {
 }
 
 // show is picot show gateway -o json.
-func (s *site) show() gateway.Status {
+func (s *site) show() report.Status {
 	s.t.Helper()
-	var st gateway.Status
+	var st report.Status
 	if err := json.Unmarshal([]byte(s.Run(picot, "show", "gateway", "-o", "json", "--run-dir", s.runDir)), &st); err != nil {
 		s.t.Fatal(err)
 	}

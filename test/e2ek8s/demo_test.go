@@ -16,7 +16,8 @@ func TestDemo(t *testing.T) {
 	t.Parallel()
 	testnet.RequireRoot(t)
 	s := servers.Get(t)
-	out, err := exec.CommandContext(testnet.Within(t, 3*time.Minute), picot, "demo", "--kubeconfig", s.Kubeconfig, "--json").Output()
+	program := testnet.Program(t, "picot-lab")
+	out, err := exec.CommandContext(testnet.Within(t, 3*time.Minute), program, "demo", "--picot", picot, "--kubeconfig", s.Kubeconfig, "--json").Output()
 	var r struct {
 		OK     bool
 		Checks []any

@@ -41,7 +41,7 @@ func TestMain(m *testing.M) { os.Exit(run(m)) }
 func run(m *testing.M) int {
 	defer servers.Close()
 	// A virtual machine of test/lab/vm is too slow to compile. The tests that it runs need no plugin.
-	if picot = os.Getenv("PICOT_BINARY"); picot != "" {
+	if picot = os.Getenv("PICOT_BINARY"); picot != "" && os.Getenv("PICOT_TEST_KUBECONFIG") != "" {
 		return m.Run()
 	}
 	dir, err := os.MkdirTemp("", "picot-e2ek8s-")
@@ -67,7 +67,7 @@ func buildPrograms(dir string) (err error) {
 		return err
 	}
 	pluginDir = filepath.Join(dir, "cni")
-	if err := errors.Join(os.Mkdir(pluginDir, 0o755), os.Rename(plugin, filepath.Join(pluginDir, "picot"))); err != nil {
+	if err := errors.Join(os.Mkdir(pluginDir, 0o755), exec.Command("cp", plugin, filepath.Join(pluginDir, "picot")).Run()); err != nil {
 		return err
 	}
 	// Reference plugins, for chains and addresses.

@@ -67,8 +67,10 @@ func TestPackages(t *testing.T) {
 					. /etc/default/picot
 					picot version
 					picot agent \$PICOT_FLAGS --help >/dev/null
+					picot-gateway \$PICOT_GATEWAY_FLAGS --help >/dev/null
+					picot-lab demo --help >/dev/null
 					`+do.remove+` picot >&2
-					ls -d /etc/picot /usr/lib/picot /usr/bin/picot 2>/dev/null || true"'`)
+					ls -d /etc/picot /usr/lib/picot /usr/bin/picot* 2>/dev/null || true"'`)
 			if !strings.HasPrefix(out, "picot ") || strings.Count(out, "\n") != 1 {
 				t.Errorf("want the version, and nothing left:\n%s", out)
 			}

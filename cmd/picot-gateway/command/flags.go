@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package main
+package command
 
 import (
 	"errors"
@@ -11,7 +11,6 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"picot.dev/picot/agent"
 	"picot.dev/picot/gateway"
 	"picot.dev/picot/gateway/daemon"
 	"picot.dev/picot/gateway/flows"
@@ -19,7 +18,7 @@ import (
 	"picot.dev/picot/internal/control"
 )
 
-// gatewayFlags holds the values of the flags of "picot gateway" and its subcommands.
+// gatewayFlags holds the values of the flags of "picot-gateway" and its subcommands.
 type gatewayFlags struct {
 	config      daemon.Config
 	ovs, nb, sb string
@@ -65,7 +64,7 @@ func addGatewayFlags(f *pflag.FlagSet) *gatewayFlags {
 // filled in.
 func (g *gatewayFlags) parse() (c daemon.Config, err error) {
 	c = g.config
-	c.Node, err = agent.NodeName(c.Node)
+	c.Node, err = control.NodeName(c.Node)
 	remote := func(flag, text string) ovsdb.Remote {
 		r, remoteErr := ovsdb.ParseRemote(text, g.files)
 		if remoteErr != nil {

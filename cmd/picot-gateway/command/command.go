@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package main
+// Package command is the command line of picot-gateway. It is separate from package main so that the
+// generator of docs/cli.md and the man pages can import it.
+package command
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -23,9 +24,10 @@ import (
 	"picot.dev/picot/internal/control"
 )
 
-func gatewayCommand() *cobra.Command {
+// New returns the root command.
+func New() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "gateway",
+		Use:   "picot-gateway",
 		Short: "Run the OVN gateway of this node until SIGTERM",
 		Long: `Run the OVN gateway of this node until SIGTERM or SIGINT. It stops Open vSwitch from copying
 external ARP and NDP packets to the gateway routers of all OVN networks; see docs/gateway.md.
@@ -33,12 +35,15 @@ It is independent of the agent, and unrelated to spec.gateway, the router of a p
 
 If another OVN gateway runs with the same --run-dir, this one waits until the other one ends.
 When it ends, it restores flooding and removes its static bindings, unless another one is
-waiting to continue. After SIGKILL, "picot gateway cleanup" removes what is left.
+waiting to continue. After SIGKILL, "picot-gateway cleanup" removes what is left.
 
 With --in-cluster the OVN gateway is restarted inside its container after a crash, so that
 the pod of the agent stays ready.`,
-		Args: cobra.NoArgs,
+		SilenceUsage:  true,
+		SilenceErrors: true,
+		Version:       cli.ReadVersion().String(),
 	}
+	cmd.SetVersionTemplate("picot-gateway {{.Version}}\n")
 	g := addGatewayFlags(cmd.PersistentFlags())
 	var level slog.Level
 	f := cmd.Flags()
@@ -66,17 +71,18 @@ the pod of the agent stays ready.`,
 		}
 		return daemon.Run(cmd.Context(), c)
 	}
-	cmd.AddCommand(gatewayCleanupCommand(g), gatewayFlowsCommand(g))
+	cmd.AddCommand(cleanupCommand(g), flowsCommand(g))
+	cli.Suggest(cmd)
 	return cmd
 }
 
-func gatewayCleanupCommand(g *gatewayFlags) *cobra.Command {
+func cleanupCommand(g *gatewayFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cleanup",
 		Short: "Remove the flows and bindings that a stopped OVN gateway left behind",
 		Long: `Remove the flows and MAC bindings that the OVN gateway of this node wrote, and restore the
 NO_FLOOD bits that it changed. Give the same node name, directories and databases as to
-picot gateway. If a database is down, the command cleans the rest and names that database.
+picot-gateway. If a database is down, the command cleans the rest and names that database.
 
 If another program suppresses flooding on a bridge, the bindings and NO_FLOOD bits of that bridge
 stay, because the program may rely on them. The command prints how many bindings it left.`,
@@ -102,10 +108,10 @@ stay, because the program may rely on them. The command prints how many bindings
 	return cmd
 }
 
-// explainTimeout limits how long "picot gateway flows" waits for the Open vSwitch and OVN databases.
+// explainTimeout limits how long "picot-gateway flows" waits for the Open vSwitch and OVN databases.
 const explainTimeout = 30 * time.Second
 
-func gatewayFlowsCommand(g *gatewayFlags) *cobra.Command {
+func flowsCommand(g *gatewayFlags) *cobra.Command {
 	var bridge, gate string
 	cmd := &cobra.Command{
 		Use:   "flows --bridge BRIDGE",
@@ -149,13 +155,4 @@ command reads the databases itself.`,
 		return err
 	}
 	return cmd
-}
-
-// printGateway prints the OVN gateway's status for "picot show gateway".
-func printGateway(w io.Writer, body []byte) error {
-	var s gateway.Status
-	if err := json.Unmarshal(body, &s); err != nil {
-		return err
-	}
-	return s.Print(w)
 }

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package main
+// Package command is the command line of picot-lab. It is separate from package main so that the
+// generator of docs/cli.md and the man pages can import it.
+package command
 
 import (
 	"context"
@@ -13,15 +15,31 @@ import (
 	"github.com/spf13/cobra"
 
 	"picot.dev/picot/diag/demo"
+	"picot.dev/picot/internal/cli"
 	"picot.dev/picot/internal/lab"
 )
 
-// errDemo makes "picot demo" exit with status 1 after it has printed the failed checks.
+// errDemo makes "picot-lab demo" exit with status 1 after it has printed the failed checks.
 var errDemo = errors.New("some checks failed")
 
+// New returns the root command.
+func New() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:           "picot-lab",
+		Short:         "Try picot on this machine, in network namespaces",
+		SilenceUsage:  true,
+		SilenceErrors: true,
+		Version:       cli.ReadVersion().String(),
+	}
+	cmd.SetVersionTemplate("picot-lab {{.Version}}\n")
+	cmd.AddCommand(demoCommand())
+	cli.Suggest(cmd)
+	return cmd
+}
+
 func demoCommand() *cobra.Command {
-	var keep, down, asJSON, verbose bool
-	var kubeconfig string
+	var down, asJSON, verbose bool
+	var o demo.Options
 	cmd := &cobra.Command{
 		Use:   "demo [--down [CLUSTER...]]",
 		Short: "Run a demo cluster on this machine: two nodes, eight pods, two networks",
@@ -45,12 +63,13 @@ all checks pass. Needs root.`,
 			if down {
 				return demo.Down(cmd.Context(), cmd.OutOrStdout(), names)
 			}
-			return runDemo(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr(), kubeconfig, keep, asJSON, verbose)
+			return runDemo(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr(), o, asJSON, verbose)
 		},
 	}
 	f := cmd.Flags()
-	f.BoolVar(&keep, "keep", false, "leave the cluster running and print how to explore it")
-	f.StringVar(&kubeconfig, "kubeconfig", "", "kubeconfig `FILE` of an API server on this machine with picot's CRDs (default: use manifests)")
+	f.BoolVar(&o.Keep, "keep", false, "leave the cluster running and print how to explore it")
+	f.StringVar(&o.Picot, "picot", "", "the picot `PROGRAM` that runs the agents (default: the one next to this program, else in PATH)")
+	f.StringVar(&o.Kubeconfig, "kubeconfig", "", "kubeconfig `FILE` of an API server on this machine with picot's CRDs (default: use manifests)")
 	f.BoolVar(&down, "down", false, "remove the clusters that --keep left running: all, or those that are named")
 	f.BoolVar(&asJSON, "json", false, "print the result as one JSON object on stdout")
 	f.BoolVarP(&verbose, "verbose", "v", false, "log every step on stderr")
@@ -63,8 +82,7 @@ all checks pass. Needs root.`,
 	return cmd
 }
 
-func runDemo(ctx context.Context, out, errOut io.Writer, kubeconfig string, keep, asJSON, verbose bool) error {
-	o := demo.Options{Keep: keep, Kubeconfig: kubeconfig}
+func runDemo(ctx context.Context, out, errOut io.Writer, o demo.Options, asJSON, verbose bool) error {
 	if verbose {
 		o.Log = errOut
 	}
@@ -87,7 +105,7 @@ func runDemo(ctx context.Context, out, errOut io.Writer, kubeconfig string, keep
 	if kept != nil {
 		self, serr := os.Executable()
 		if serr != nil {
-			self = "picot"
+			self = "picot-lab"
 		}
 		fmt.Fprintln(hints)
 		kept.Hints(hints, self)

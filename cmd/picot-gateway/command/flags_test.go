@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package main
+package command
 
 import (
 	"io"
@@ -74,7 +74,7 @@ func TestGatewayFlagsReachTheConfig(t *testing.T) {
 
 // The OVN gateway's container sees every directory in which the gateway looks for a database.
 func TestGatewayOverlayMountsTheDatabases(t *testing.T) {
-	overlay, err := os.ReadFile("../../deploy/gateway/kustomization.yaml")
+	overlay, err := os.ReadFile("../../../deploy/gateway/kustomization.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,7 +88,7 @@ func TestGatewayOverlayMountsTheDatabases(t *testing.T) {
 
 // Users name their image in deploy/base, which does not rename the image of a container that is added later.
 func TestGatewayOverlayUsesTheAgentsImage(t *testing.T) {
-	overlay, err := os.ReadFile("../../deploy/gateway/kustomization.yaml")
+	overlay, err := os.ReadFile("../../../deploy/gateway/kustomization.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}

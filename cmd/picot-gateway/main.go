@@ -1,0 +1,25 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Command picot-gateway is the OVN gateway of a node. It stops Open vSwitch from copying external ARP and NDP
+// packets to the gateway routers of all OVN networks; see docs/gateway.md.
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"picot.dev/picot/cmd/picot-gateway/command"
+)
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := command.New().ExecuteContext(ctx)
+	stop()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "picot-gateway:", err)
+		os.Exit(1)
+	}
+}
