@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
 	"golang.org/x/sys/unix"
 )
@@ -224,24 +223,4 @@ func (o *AttachOptions) ensureProgram(dev *device, mode Mode, old *pinned, runni
 		return nil, errors.Join(fmt.Errorf("attach %s: %w", dev.name, err), keep.close())
 	}
 	return keep, nil
-}
-
-// foreignError returns an error that names the device's foreign XDP program and how to remove it.
-func foreignError(dev *device) error {
-	id := dev.programs[0]
-	name, hint := "", ""
-	if p, err := ebpf.NewProgramFromID(id); err == nil {
-		if info, err := p.Info(); err == nil {
-			name = " (" + info.Name + ")"
-			if _, ours := kindOf(info.Name); ours {
-				hint = " or stop the other picot agent that uses it,"
-			}
-		}
-		p.Close()
-	}
-	return &ForeignProgramError{
-		Cause: fmt.Sprintf("%v: %s runs XDP program %d%s, which picot did not pin", ErrForeignProgram, dev.name, id, name),
-		Remedy: fmt.Sprintf("remove it with its owner's tool,%s or with `ip link set dev %s xdp off` (xdpgeneric off if it is generic; neither works for a bpf_link)",
-			hint, dev.name),
-	}
 }

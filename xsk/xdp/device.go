@@ -15,9 +15,11 @@ import (
 
 // device is a network device and its XDP programs, as rtnetlink reports them.
 type device struct {
-	name     string
-	mode     Mode // Generic if the device has only a generic program, and otherwise Native
-	programs []ebpf.ProgramID
+	index     int
+	offloaded bool // true if the network card itself runs the XDP program
+	name      string
+	mode      Mode // Generic if the device has only a generic program, and otherwise Native
+	programs  []ebpf.ProgramID
 }
 
 // queryDevice reads a device in the network namespace of the calling thread from the kernel. Unlike
@@ -31,7 +33,7 @@ func queryDevice(ifindex int) (*device, error) {
 	if errors.Is(err, unix.ENODEV) || err == nil && len(replies) == 0 {
 		return nil, fmt.Errorf("interface index %d: %w", ifindex, ErrNoDevice)
 	}
-	d := &device{}
+	d := &device{index: ifindex}
 	if err == nil {
 		err = d.parse(replies[0][unix.SizeofIfInfomsg:])
 	}
@@ -56,6 +58,7 @@ func (d *device) parse(b []byte) error {
 	for _, a := range attrs {
 		switch a.Attr.Type {
 		case unix.IFLA_XDP_ATTACHED:
+			d.offloaded = a.Value[0] == nl.XDP_ATTACHED_HW
 			if a.Value[0] == nl.XDP_ATTACHED_SKB {
 				d.mode = Generic
 			}
