@@ -25,11 +25,13 @@ import (
 // for a packet that tc has redirected (netif_receive_generic_xdp in net/core/dev.c), and the packet stays
 // marked as redirected when it crosses a veth pair.
 
-// wantsPacket reports whether a port must use af_packet even if its device has native XDP. XDP cannot see the
+// NeedsPacket reports whether a port must use af_packet even if its device has native XDP. XDP cannot see the
 // offload state of a packet. That matters if the Network asks for offloads, and on a tap, whose guest decides
 // by itself which offloads it uses.
+func NeedsPacket(l linkmon.Link, offloads bool) bool { return l.Type == "tuntap" || offloads }
+
 func (m *Manager) wantsPacket(e model.Endpoint, l linkmon.Link) bool {
-	return l.Type == "tuntap" || m.tables.State().Networks[e.Network].Offloads
+	return NeedsPacket(l, m.tables.State().Networks[e.Network].Offloads)
 }
 
 // usesPacket reports whether the port is attached with the driver af_packet.

@@ -5,6 +5,7 @@ package ports
 import (
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"time"
 
@@ -20,15 +21,20 @@ import (
 // This file attaches and repairs a single port. For a port with the driver af_packet, a tc program
 // takes the place of the XDP program (driver.go).
 
-// checkDevice returns an error if a device must not be a workload port. It does not change the device.
-func (m *Manager) checkDevice(l linkmon.Link) error {
-	if m.tables.IsUplink(l.Name) {
+// CheckDevice returns an error if the device l must not be a workload port. all has the node's devices. CheckDevice
+// changes nothing, and any goroutine may call it.
+func CheckDevice(k device.Kernel, l linkmon.Link, all iter.Seq[linkmon.Link], isUplink bool) error {
+	if isUplink {
 		return device.RefuseWorkload("it is an uplink of this agent")
 	}
-	if err := device.CheckStack(l, m.links.All()); err != nil {
+	if err := device.CheckStack(l, all); err != nil {
 		return err
 	}
-	return m.kernel.CheckWorkload(l.Index)
+	return k.CheckWorkload(l.Index)
+}
+
+func (m *Manager) checkDevice(l linkmon.Link) error {
+	return CheckDevice(m.kernel, l, m.links.All(), m.tables.IsUplink(l.Name))
 }
 
 // closeUsedByHost closes the sockets of a port because the node itself has started to use the port's device.

@@ -166,6 +166,7 @@ func (m *Manager) row(name string, a *port, sockets []fastpath.SocketInfo) statu
 	if a.program != nil {
 		st.Mode = a.program.Mode().String()
 	}
+	st.Offloads = m.tables.State().Networks[st.Network].Offloads
 	st.Error = m.errorOf(name)
 	return st
 }

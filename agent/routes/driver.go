@@ -191,17 +191,13 @@ func checkNextHop(n NodeRoute) error {
 	return nil
 }
 
-// guardRules returns the three policy rules that let only packets with picot's mark reach a locator.
+// guardRules returns the owner's policy rules as a set.
 func (d *Driver) guardRules() map[Rule]struct{} {
-	o := d.owner
-	rule := func(offset int, not bool, table int) Rule {
-		return Rule{Priority: o.Priority + offset, Protocol: o.Protocol, Mark: o.Mark, Not: not, Table: table}
+	set := map[Rule]struct{}{}
+	for _, r := range d.owner.GuardRules() {
+		set[r] = struct{}{}
 	}
-	return map[Rule]struct{}{
-		rule(0, true, o.GuardTable):        {},
-		rule(1, false, o.Table):            {},
-		rule(2, false, unix.RT_TABLE_MAIN): {},
-	}
+	return set
 }
 
 // Apply writes the missing routes and rules, and then deletes the unwanted ones. If it cannot read the
@@ -274,7 +270,7 @@ func (d *Driver) readBack(now time.Time) error {
 // The method "missing" returns the description of a rule or "unreachable" route of picot that was in the
 // kernel at the previous read and is gone now. It returns "" if there is none.
 func (d *Driver) missing(ours map[routeKey]target, ourRules map[Rule]struct{}) string {
-	for _, r := range slices.SortedFunc(maps.Keys(d.guardRules()), Rule.compare) {
+	for _, r := range d.owner.GuardRules() {
 		if _, was := d.rules.Actual(r); was {
 			if _, is := ourRules[r]; !is {
 				return fmt.Sprintf("rule %d", r.Priority)

@@ -72,6 +72,14 @@ func (o Owner) Validate(bad func(setting, format string, args ...any)) {
 	}
 }
 
+// GuardRules returns the three policy rules that let only packets with picot's mark reach a locator, in their order.
+func (o Owner) GuardRules() []Rule {
+	rule := func(offset int, not bool, table int) Rule {
+		return Rule{Priority: o.Priority + offset, Protocol: o.Protocol, Mark: o.Mark, Not: not, Table: table}
+	}
+	return []Rule{rule(0, true, o.GuardTable), rule(1, false, o.Table), rule(2, false, unix.RT_TABLE_MAIN)}
+}
+
 // tables returns the routing tables that may contain picot's routes.
 func (o Owner) tables(rules []Rule) []int {
 	tables := []int{o.Table, o.GuardTable}

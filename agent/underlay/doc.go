@@ -15,4 +15,6 @@
 // transport. While no node is set to native SRv6, the package changes neither a device nor a route.
 //
 // Only the agent's event loop may call a Manager, except for WatchRoutes.
+//
+// The functions that only make a finding have no state. picot doctor calls them while no agent runs.
 package underlay

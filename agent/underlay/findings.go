@@ -64,24 +64,33 @@ func (m *Manager) Findings() finding.List {
 
 // missingNodes returns a finding for each SRv6Node that this node needs and that does not exist.
 func (m *Manager) missingNodes() (list finding.List) {
-	add := func(name, cause string, severity finding.Severity) {
-		remedy := "create it with the node's locator and addresses"
-		if m.config.Learns {
-			remedy = "check that picot-controller runs and that a Node has this name, or " + remedy
-		}
-		if _, refused := m.locators.refused[name]; !refused {
-			list = append(list, finding.Finding{Code: finding.SRv6NodeMissing, Object: srv6Node(name), Severity: severity, Cause: cause, Remedy: remedy})
+	add := func(f finding.Finding) {
+		if _, refused := m.locators.refused[f.Object.Name]; !refused {
+			list = append(list, f)
 		}
 	}
 	// A single host that reads manifests and has no setting for the underlay needs no SRv6Node.
 	alone := len(m.config.Uplinks) == 0 && len(m.ups.survey.peers.sample) == 0 && m.setting() == model.UDP && !m.config.Learns
 	if m.tables.Self() == nil && !alone {
-		add(m.config.NodeName, "it does not exist, so this node has no locator", finding.Unready)
+		add(OwnNodeMissing(m.config.NodeName, m.config.Learns))
 	}
 	for _, name := range m.remote.unknown {
-		add(name, "it does not exist, but FDB entries lead to that node", finding.Problem)
+		add(nodeMissing(name, "it does not exist, but FDB entries lead to that node", finding.Problem, m.config.Learns))
 	}
 	return list
+}
+
+// OwnNodeMissing returns the finding for a node that has no SRv6Node of its own. inCluster is false with manifests.
+func OwnNodeMissing(name string, inCluster bool) finding.Finding {
+	return nodeMissing(name, "it does not exist, so this node has no locator", finding.Unready, inCluster)
+}
+
+func nodeMissing(name, cause string, severity finding.Severity, inCluster bool) finding.Finding {
+	remedy := "create it with the node's locator and addresses"
+	if inCluster {
+		remedy = "check that picot-controller runs and that a Node has this name, or " + remedy
+	}
+	return finding.Finding{Code: finding.SRv6NodeMissing, Object: srv6Node(name), Severity: severity, Cause: cause, Remedy: remedy}
 }
 
 func (m *Manager) uplinkFindings() (list finding.List) {

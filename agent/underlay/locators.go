@@ -151,8 +151,7 @@ func (m *Manager) accept(n *model.Node, connections func() []routes.InUse) bool 
 	}
 	switch {
 	case covered != "":
-		x.fault.Cause = fmt.Sprintf("locator %s is refused on node %s: it covers %s", n.Locator, m.config.NodeName, covered)
-		x.fault.Remedy = "choose a prefix that nothing else uses"
+		x.fault = LocatorCovers(n, m.config.NodeName, covered)
 	case n.Unusable:
 		x.fault = settingRefused(n)
 	case isNew && l.readErr != nil:
@@ -164,6 +163,16 @@ func (m *Manager) accept(n *model.Node, connections func() []routes.InUse) bool 
 	}
 	l.refused[n.Name] = x
 	return false
+}
+
+// LocatorCovers returns the finding for a locator that covers an address which the node self needs. covered is the
+// result of [routes.Covered].
+func LocatorCovers(n *model.Node, self, covered string) finding.Finding {
+	return finding.Finding{
+		Code: finding.LocatorRefused, Object: srv6Node(n.Name), Severity: finding.Problem,
+		Cause:  fmt.Sprintf("locator %s is refused on node %s: it covers %s", n.Locator, self, covered),
+		Remedy: "choose a prefix that nothing else uses",
+	}
 }
 
 // keepLocator is called for a node n whose new locator is refused. It returns n with its previous locator, or

@@ -77,7 +77,7 @@ func (m *Manager) nodeStatus(name string) status.Node {
 	path := m.Path(name)
 	st := status.Node{
 		Node: name, Locator: m.tables.State().Nodes[name].Locator.String(), Alive: m.tables.Alive(name),
-		NextHops: []string{}, PathMTU: path.PathMTU,
+		NextHops: []string{}, PathMTU: path.PathMTU, Via: m.tables.State().Nodes[name].Via,
 	}
 	if len(path.NextHops) == 0 {
 		st.Error = cmp.Or(m.nodes.faults[name].Cause, "this node cannot send to it: see picot show status")

@@ -109,15 +109,22 @@ func (u *udpTransport) sync(now time.Time) (next time.Time, changed bool) {
 	return manager.Earliest(u.backoff.Due(), u.closeAt), u.ipv4 != hadIPv4 || u.ipv6 != hadIPv6
 }
 
+// PortUnavailable returns the finding for an error that keeps a node from opening its UDP port.
+func PortUnavailable(node string, port uint16, err error) finding.Finding {
+	remedy := "run picot doctor on the node to check the agent's rights and limits"
+	if errors.Is(err, udp.ErrPortInUse) {
+		remedy = fmt.Sprintf("stop that process (ss -ulpn sport = %d shows it), or choose another --udp-port", port)
+	}
+	return finding.Finding{Code: finding.UDPPortUnavailable, Object: finding.Node(node), Severity: finding.Problem, Cause: err.Error(), Remedy: remedy}
+}
+
 // findings returns the faults of the UDP port. A port that cannot be opened has the given severity.
 func (u *udpTransport) findings(closed finding.Severity) (list finding.List) {
 	self := finding.Node(u.config.NodeName)
 	if err := u.backoff.Err(); err != nil {
-		remedy := "run picot doctor on the node to check the agent's rights and limits"
-		if errors.Is(err, udp.ErrPortInUse) {
-			remedy = fmt.Sprintf("stop that process (ss -ulpn sport = %d shows it), or choose another --udp-port", u.config.UDPPort)
-		}
-		list = append(list, finding.Finding{Code: finding.UDPPortUnavailable, Object: self, Severity: closed, Cause: err.Error(), Remedy: remedy})
+		f := PortUnavailable(u.config.NodeName, u.config.UDPPort, err)
+		f.Severity = closed
+		list = append(list, f)
 	}
 	if err := u.guards.err; err != nil {
 		list = append(list, finding.Finding{

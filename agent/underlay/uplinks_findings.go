@@ -7,7 +7,10 @@ import (
 	"fmt"
 	"slices"
 
+	"golang.org/x/sys/unix"
+
 	"picot.dev/picot/agent/device"
+	"picot.dev/picot/agent/linkmon"
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/internal/finding"
@@ -48,14 +51,14 @@ func (u *uplinks) fault(x *uplink, native bool) (f finding.Finding, found bool) 
 	needed := native || u.setting() == u.config.Transport
 	switch l := u.links.Get(x.name); {
 	case u.isDown(x) && !l.Admin:
-		f.Code, f.Severity = finding.UplinkDown, unreadyIf(!u.working())
-		f.Cause, f.Remedy = "the uplink is set down", fmt.Sprintf("ip link set dev %s up", x.name)
+		f = Down(l)
+		f.Severity = unreadyIf(!u.working())
 	case x.backoff.Err() != nil:
 		f = u.attachFault(x, x.backoff.Err())
 		f.Severity = unreadyIf(needed)
 	case u.isDown(x):
-		f.Code, f.Severity = finding.UplinkNoCarrier, unreadyIf(!u.working())
-		f.Cause, f.Remedy = "the uplink has no carrier", "check its cable and the port at its other end"
+		f = Down(l)
+		f.Severity = unreadyIf(!u.working())
 	case x.program == nil:
 	case x.stalled:
 		// The agent stays ready: local traffic continues, a new agent could not repair the device, and an unready
@@ -66,9 +69,8 @@ func (u *uplinks) fault(x *uplink, native bool) (f finding.Finding, found bool) 
 		f.Remedy = fmt.Sprintf("check dmesg for a transmit timeout, ethtool -S %s for pause frames, "+
 			"and the switch port or traffic shaper behind the device", x.name)
 	case u.setting() == model.Native && !u.survey.hasIPv6(l):
-		f.Code, f.Severity = finding.UplinkUnsuitable, unreadyIf(needed && !u.receivesNative())
-		f.Cause = "the uplink has no IPv6 address, not even a link-local one"
-		f.Remedy = fmt.Sprintf("sysctl -w net/ipv6/conf/%s/disable_ipv6=0", x.name) + orUDP
+		f = WithoutIPv6(x.name)
+		f.Severity = unreadyIf(needed && !u.receivesNative())
 	case x.unserved != nil:
 		f = u.attachFault(x, x.unserved)
 	}
@@ -77,15 +79,44 @@ func (u *uplinks) fault(x *uplink, native bool) (f finding.Finding, found bool) 
 
 // attachFault returns the finding for an error from finding or attaching an uplink.
 func (u *uplinks) attachFault(x *uplink, err error) finding.Finding {
-	f := finding.Finding{Object: finding.Device(x.name), Severity: finding.Problem, Cause: u.describe(x, err).Error()}
+	if errors.Is(err, device.ErrNoMatch) && !x.selector.IsSet() {
+		return finding.Finding{
+			Code: finding.UplinkMissing, Object: finding.Node(u.config.NodeName), Severity: finding.Problem,
+			Cause: "no device leads to the other nodes", Remedy: "add a route to them, or set --uplink",
+		}
+	}
+	return AttachFailed(x.name, u.settingName(), u.config.Queues[x.number], u.describe(x, err))
+}
+
+// Down returns the finding for an uplink that is set down or has no carrier.
+func Down(l linkmon.Link) finding.Finding {
+	f := finding.Finding{Object: finding.Device(l.Name), Severity: finding.Problem}
+	if l.Admin {
+		f.Code, f.Cause, f.Remedy = finding.UplinkNoCarrier, "the uplink has no carrier", "check its cable and the port at its other end"
+	} else {
+		f.Code, f.Cause, f.Remedy = finding.UplinkDown, "the uplink is set down", "ip link set dev "+l.Name+" up"
+	}
+	return f
+}
+
+// WithoutIPv6 returns the finding for a native uplink that has no IPv6 address.
+func WithoutIPv6(name string) finding.Finding {
+	return finding.Finding{
+		Code: finding.UplinkUnsuitable, Object: finding.Device(name), Severity: finding.Problem,
+		Cause:  "the uplink has no IPv6 address, not even a link-local one",
+		Remedy: fmt.Sprintf("sysctl -w net/ipv6/conf/%[1]s/disable_ipv6=0 (if it is 0 already: ip -6 addr add ADDRESS/64 dev %[1]s)", name) + orUDP,
+	}
+}
+
+// AttachFailed returns the finding for an error that keeps the named device from being an uplink. setting names the
+// setting that selects the device, and queues is the number of queues for which the agent has memory.
+func AttachFailed(name, setting string, queues int, err error) finding.Finding {
+	f := finding.Finding{Object: finding.Device(name), Severity: finding.Problem, Cause: err.Error()}
 	var foreign *xdp.ForeignProgramError
 	var unsuitable *routes.UplinkError
 	switch {
-	case errors.Is(err, device.ErrNoMatch) && x.selector.IsSet():
-		f.Code, f.Remedy = finding.UplinkMissing, "create it, or correct "+u.settingName()
 	case errors.Is(err, device.ErrNoMatch):
-		f.Code, f.Object = finding.UplinkMissing, finding.Node(u.config.NodeName)
-		f.Cause, f.Remedy = "no device leads to the other nodes", "add a route to them, or set --uplink"
+		f.Code, f.Remedy = finding.UplinkMissing, "create it, or correct "+setting
 	case errors.As(err, &unsuitable):
 		f.Code, f.Remedy = finding.UplinkUnsuitable, unsuitable.Remedy
 		f.Cause = unsuitable.Device + ": " + routes.ErrUplink.Error()
@@ -96,7 +127,9 @@ func (u *uplinks) attachFault(x *uplink, err error) finding.Finding {
 	case errors.Is(err, device.ErrTooManyQueues):
 		f.Code = finding.UplinkHasTooManyQueues
 		f.Remedy = fmt.Sprintf("ethtool -L %s combined %d, or stop the agent and start it again, which reserves up to %d queues",
-			x.name, u.config.Queues[x.number], device.MaxUplinkQueues)
+			name, queues, device.MaxUplinkQueues)
+	case errors.Is(err, unix.EBUSY):
+		f.Code, f.Remedy = finding.UplinkQueueBusy, "stop the process that has an AF_XDP socket on the device (picot doctor names it)"+orUDP
 	default:
 		f.Code, f.Remedy = finding.UplinkAttachFailed, "run picot doctor on the node to check its kernel and the agent's limits"+orUDP
 	}

@@ -27,6 +27,8 @@ const (
 	UplinkUnsuitable Code = "UplinkUnsuitable"
 	// UplinkHasForeignProgram means that another XDP program keeps the agent from attaching to an uplink.
 	UplinkHasForeignProgram Code = "UplinkHasForeignProgram"
+	// UplinkQueueBusy means that another process has an AF_XDP socket on an uplink.
+	UplinkQueueBusy Code = "UplinkQueueBusy"
 	// UplinkHasTooManyQueues means that an uplink has more receive queues than the agent has reserved memory for.
 	UplinkHasTooManyQueues Code = "UplinkHasTooManyQueues"
 	// UplinkAttachFailed means that the kernel refused the XDP program or an AF_XDP socket of an uplink.

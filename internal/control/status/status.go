@@ -5,6 +5,7 @@
 package status
 
 import (
+	"net/netip"
 	"slices"
 
 	"picot.dev/picot/internal/finding"
@@ -150,6 +151,8 @@ type Port struct {
 	Traffic  `json:"traffic"`
 	Sockets  []Socket `json:"sockets,omitempty"`
 
+	// Offloads is true if the port's Network has spec.offloads.
+	Offloads bool `json:"offloads,omitempty"`
 	// IngressLimit and EgressLimit are the port's rate limits in bits per second, or 0 if there is none.
 	IngressLimit uint64 `json:"ingressLimit,omitempty"`
 	EgressLimit  uint64 `json:"egressLimit,omitempty"`
@@ -182,6 +185,8 @@ type Node struct {
 	Node    string `json:"node"`
 	Locator string `json:"locator"`
 	Alive   bool   `json:"alive"`
+	// Via is spec.via of the node's SRv6Node.
+	Via []netip.Addr `json:"via,omitempty"`
 	// Transport is the transport that carries packets to the other node: "native" or "udp". It is empty if
 	// no transport has a next hop to the node.
 	Transport string `json:"transport"`
