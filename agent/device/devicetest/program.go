@@ -35,7 +35,7 @@ func (k *Kernel) Attach(o xdp.AttachOptions) (device.Program, error) {
 	old := k.pins[o.Name]
 	switch {
 	case old != nil && (old.foreign || old.exchanged && old.ifindex == o.IfIndex):
-		return nil, fmt.Errorf("attach %s: %w", o.Name, xdp.ErrForeignProgram)
+		return nil, fmt.Errorf("attach %s: %w", o.Name, &xdp.ForeignProgramError{Cause: "foreign XDP program", Remedy: "remove it"})
 	case old != nil && old.ifindex != 0 && old.ifindex != o.IfIndex:
 		return nil, fmt.Errorf("attach %s: %w", o.Name, xdp.ErrPinBusy)
 	case d.noNative && o.Mode == xdp.Native:
@@ -43,7 +43,7 @@ func (k *Kernel) Attach(o xdp.AttachOptions) (device.Program, error) {
 	case old != nil && old.ifindex != 0:
 		return k.takeOver(o, old)
 	case d.link != nil:
-		return nil, fmt.Errorf("attach %s: %w", o.Name, xdp.ErrForeignProgram)
+		return nil, fmt.Errorf("attach %s: %w", o.Name, &xdp.ForeignProgramError{Cause: "foreign XDP program", Remedy: "remove it"})
 	}
 	delete(k.pins, o.Name)
 	l := k.newLink(o, currentVersion)

@@ -1,0 +1,320 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package underlay
+
+import (
+	"encoding/binary"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/agent/linkmon"
+	"picot.dev/picot/agent/manager"
+	"picot.dev/picot/agent/routes"
+	"picot.dev/picot/agent/routes/routestest"
+	"picot.dev/picot/fastpath/walk"
+	"picot.dev/picot/internal/model"
+)
+
+// meshIndex is the index of a device that cannot be an uplink, such as that of WireGuard.
+const meshIndex = 77
+
+var (
+	peer4, peer6  = netip.MustParseAddr("192.0.2.2"), netip.MustParseAddr("fd00:a::2")
+	peerLinkLocal = netip.MustParseAddr("fe80::2")
+	router        = netip.MustParseAddr("fd00::fe")
+
+	onLink       = routes.Path{Link: uplinkIndex, MTU: 1500, OnLink: true}
+	behindRouter = routes.Path{Link: uplinkIndex, MTU: 1500}
+	overMesh     = routes.Path{Link: meshIndex, MTU: 1420, OnLink: true}
+)
+
+// pair is an agent with open UDP sockets and one other node. The other node has an IPv4 address on the uplink's
+// link and receives both transports. The kernel has a resolved route to its locator.
+type pair struct {
+	*rig
+	kernel     *routestest.Kernel
+	self, peer *model.Node
+	now        time.Time
+}
+
+func newPair(t *testing.T, transport model.Transport) *pair {
+	t.Helper()
+	r, kernel, _ := cluster(t, 1)
+	r.config.Transport = transport
+	r.onDesired(model.Delta{Secrets: model.Secrets{Current: 1}})
+	p := &pair{rig: r, kernel: kernel, self: bigNode(0), peer: bigNode(1), now: time.Now()}
+	p.peer.NextHop, p.peer.Addresses = netip.Addr{}, []netip.Addr{peer4}
+	p.peer.Receives = &model.Receives{Native: true, LinkLocal: peerLinkLocal, UDP: []netip.AddrPort{netip.AddrPortFrom(peer4, 4000)}}
+	kernel.SetPath(peer4, onLink)
+	reachable(t, kernel, p.peer)
+	return p
+}
+
+// lookUp gives the agent both nodes, and returns the path that it finds to the other node.
+func (p *pair) lookUp() Path {
+	p.onDesired(p.Admit(model.Delta{Nodes: map[string]*model.Node{p.self.Name: p.self, p.peer.Name: p.peer}}))
+	return p.after(0)
+}
+
+// after returns the path to the other node when the time d has passed.
+func (p *pair) after(d time.Duration) Path {
+	p.now = p.now.Add(d)
+	p.apply(p.now)
+	return p.Path(p.peer.Name)
+}
+
+// toLocator sets the result of the kernel's route lookup for the other node's locator.
+func (p *pair) toLocator(hops ...routes.Hop) {
+	p.kernel.SetHops(p.nodes.targets(map[string]bool{p.peer.Name: true})[p.peer.Name], hops...)
+	p.onRoutes()
+}
+
+// ownRoute returns picot's route to the other node's locator, or the zero value.
+func (p *pair) ownRoute() routes.Route {
+	list, _ := p.kernel.Routes(p.config.Owner.Table)
+	for _, r := range list {
+		if r.Prefix == p.peer.Locator {
+			return r
+		}
+	}
+	return routes.Route{}
+}
+
+// publish sets the addresses at which the other node receives UDP.
+func (p *pair) publish(addresses ...netip.Addr) {
+	p.peer.Receives.UDP = nil
+	for _, a := range addresses {
+		p.peer.Receives.UDP = append(p.peer.Receives.UDP, netip.AddrPortFrom(a, 4000))
+	}
+}
+
+func (p *pair) plantMainRoute(prefix string, unreachable bool) {
+	p.kernel.PlantRoute(routes.Route{Table: unix.RT_TABLE_MAIN, Prefix: netip.MustParsePrefix(prefix), Unreachable: unreachable})
+}
+
+func TestUDPGoesToTheFirstUsableAddress(t *testing.T) {
+	via := func(p *pair) { p.peer.Via = []netip.Addr{netip.MustParseAddr("2001:db8:ff::1")} }
+	for _, c := range []struct {
+		name   string
+		change func(*pair)
+		to     string
+		mtu    int
+		why    string
+	}{
+		{name: "published address", change: func(*pair) {}, to: "192.0.2.2:4000", mtu: 1460},
+		{name: "nothing published", change: func(p *pair) { p.peer.Receives = nil }, to: "192.0.2.2:4754", mtu: 1460},
+		{name: "IPv6 preferred", change: func(p *pair) { p.publish(peer6, peer4); p.kernel.SetPath(peer6, onLink) }, to: "[fd00:a::2]:4000", mtu: 1440},
+		{name: "no IPv6 route", change: func(p *pair) { p.publish(peer6, peer4) }, to: "192.0.2.2:4000", mtu: 1460},
+		{name: "over a mesh", change: func(p *pair) { p.kernel.SetPath(peer4, overMesh) }, to: "192.0.2.2:4000", mtu: 1380},
+		{name: "via", change: via, to: "192.0.2.2:4000", mtu: 1460},
+		{name: "peer receives none", change: func(p *pair) { p.publish() }, why: "does not receive UDP"},
+		{name: "no address", change: func(p *pair) { p.peer.Receives, p.peer.Addresses = nil, nil }, why: "no spec.addresses"},
+		{name: "no route", change: func(p *pair) { p.kernel.SetPath(peer4, routes.Path{}) }, why: "route to 192.0.2.2"},
+		{name: "own address", change: func(p *pair) { p.self.Addresses = []netip.Addr{peer4} }, why: "belongs to this node"},
+		{name: "own address by a typo", to: "192.0.2.2:4000", mtu: 1460, change: func(p *pair) {
+			p.self.Addresses, p.self.Receives = []netip.Addr{peer4}, &model.Receives{UDP: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:4754")}}
+		}},
+		{name: "tiny MTU", change: func(p *pair) { p.kernel.SetPath(peer4, routes.Path{Link: uplinkIndex, MTU: 68}) }, why: "MTU of only 68"},
+		{name: "address in a locator", why: "lies in a locator", change: func(p *pair) {
+			p.publish(p.self.Locator.Addr().Next())
+			p.kernel.SetPath(p.self.Locator.Addr().Next(), onLink)
+		}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			p := newPair(t, model.UDP)
+			c.change(p)
+			got := p.lookUp()
+			if c.why != "" {
+				if len(got.NextHops) > 0 || got.UDP.IsValid() || !strings.Contains(p.problems(), c.why) {
+					t.Errorf("got %+v, want no UDP because of %q", got, c.why)
+				}
+				return
+			}
+			if len(got.NextHops) != 1 || got.UDP.String() != c.to || p.problems() != "" {
+				t.Fatalf("got %+v, want UDP to %s", got, c.to)
+			}
+			if h := got.NextHops[0]; h.MTU != c.mtu || h.Uplink != 1 || h.Encap.Overhead() != model.SRv6Overhead {
+				t.Errorf("got MTU %d, uplink %d, overhead %d; want MTU %d", h.MTU, h.Uplink, h.Encap.Overhead(), c.mtu)
+			}
+		})
+	}
+}
+
+func TestRouteToALocatorIsChosenForEachNode(t *testing.T) {
+	other := netip.MustParseAddr("fe80::9")
+	for _, c := range []struct {
+		name    string
+		change  func(*pair)
+		gateway netip.Addr // the zero value if picot must leave the locator to the main table
+		link    int
+	}{
+		{"on the link", func(*pair) {}, peerLinkLocal, uplinkIndex},
+		{"on the link, nothing published", func(p *pair) {
+			p.peer.Receives, p.peer.Addresses = nil, []netip.Addr{peer4, peer6}
+			p.kernel.SetPath(peer6, onLink)
+		}, peer6, uplinkIndex},
+		{"on the link, only IPv4 known", func(p *pair) { p.peer.Receives = nil }, netip.Addr{}, 0},
+		{"behind a router", func(p *pair) { p.kernel.SetPath(peer4, behindRouter) }, netip.Addr{}, 0},
+		{"receives no native SRv6", func(p *pair) { p.peer.Receives.Native = false }, netip.Addr{}, 0},
+		{"route of the user", func(p *pair) { p.plantMainRoute("2001:db8::/48", false) }, netip.Addr{}, 0},
+		{"default routes", func(p *pair) { p.plantMainRoute("::/0", false); p.plantMainRoute("2000::/3", false) }, peerLinkLocal, uplinkIndex},
+		{"blackhole for the pool", func(p *pair) { p.plantMainRoute("2001:db8::/48", true) }, peerLinkLocal, uplinkIndex},
+		{"next hop", func(p *pair) { p.peer.NextHop = router; p.kernel.SetPath(router, onLink) }, router, 0},
+		{"next hop behind a router", func(p *pair) { p.peer.NextHop = router; p.kernel.SetPath(router, behindRouter) }, netip.Addr{}, 0},
+		{"next hop without a route", func(p *pair) { p.peer.NextHop = peer6 }, netip.Addr{}, 0},
+		{"link-local next hop", func(p *pair) { p.peer.NextHop = other }, other, uplinkIndex},
+		{"link-local next hop, no address", func(p *pair) { p.peer.NextHop, p.peer.Receives, p.peer.Addresses = other, nil, nil }, other, uplinkIndex},
+		{"link-local next hop behind a router", func(p *pair) { p.peer.NextHop = other; p.kernel.SetPath(peer4, behindRouter) }, netip.Addr{}, 0},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			p := newPair(t, model.Native)
+			c.change(p)
+			got := p.lookUp()
+			if r := p.ownRoute(); r.Gateway != c.gateway || r.Link != c.link {
+				t.Errorf("picot's route is %+v, want the gateway %s on link %d", r, c.gateway, c.link)
+			}
+			if native := p.peer.Receives == nil || p.peer.Receives.Native; len(got.NextHops) != 1 || (got.Transport == model.Native) != native {
+				t.Errorf("got %+v, want a native next hop: %t", got, native)
+			}
+			if n := p.nodes; n.failed != nil || n.refused != nil || len(n.badHops) > 0 {
+				t.Errorf("faults: %v, %v, %v", n.failed, n.refused, n.badHops)
+			}
+		})
+	}
+}
+
+func TestGuardExistsOnlyWhileANodeMayReceiveNative(t *testing.T) {
+	for _, c := range []struct {
+		name      string
+		transport model.Transport
+		change    func(*pair)
+		guard     bool
+	}{
+		{"native, no other node is", model.Native, func(p *pair) { p.peer.Receives.Native = false }, true},
+		{"udp, peer is about to receive native", model.UDP, func(p *pair) { p.peer.Receives.Native, p.peer.Transport = false, model.Native }, true},
+		{"udp, IPv6 disabled", model.UDP, func(p *pair) { p.kernel.SetLinkAddresses(routestest.Loopback); p.kernel.SetLinkAddresses(uplinkIndex) }, false},
+		{"udp, peer receives native", model.UDP, func(*pair) {}, true},
+		{"udp, no node receives native", model.UDP, func(p *pair) { p.peer.Receives.Native = false }, false},
+		{"udp, peer published nothing", model.UDP, func(p *pair) { p.peer.Receives = nil }, false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			p := newPair(t, c.transport)
+			p.self.Receives = &model.Receives{}
+			c.change(p)
+			if got := p.lookUp(); len(got.NextHops) != 1 || p.problems() != "" {
+				t.Errorf("got %+v with the faults %q", got, p.problems())
+			}
+			guards, _ := p.kernel.Routes(p.config.Owner.GuardTable)
+			if changes := p.kernel.Mutations(); c.guard && len(guards) != 2 || !c.guard && len(changes) > 0 {
+				t.Errorf("changes of the kernel: %q, want the guard: %t", changes, c.guard)
+			}
+			if c.transport == model.UDP && (p.kernel.Count(routestest.Manage) > 0 || p.ownRoute().Gateway.IsValid()) {
+				t.Error("the agent prepared native next hops")
+			}
+		})
+	}
+}
+
+func TestGuardFollowsAChangeOfOneNode(t *testing.T) {
+	p := newPair(t, model.UDP)
+	p.peer.Receives.Native = false
+	p.lookUp()
+	for _, native := range []bool{true, false} {
+		peer := *p.peer
+		peer.Receives = &model.Receives{Native: native}
+		p.onDesired(model.Delta{Nodes: map[string]*model.Node{peer.Name: &peer}})
+		p.after(0)
+		p.after(nativeLinger)
+		if rules, _ := p.kernel.Rules(); len(rules) != 3 {
+			t.Errorf("the rules are %v while the node still receives native SRv6", rules)
+		}
+		p.after(time.Second)
+		rules, _ := p.kernel.Rules()
+		guards, _ := p.kernel.Routes(p.config.Owner.GuardTable)
+		if native && (len(rules) != 3 || len(guards) != 2) || !native && len(rules)+len(guards) > 0 {
+			t.Errorf("peer receives native: %t; rules %v, routes %v", native, rules, guards)
+		}
+	}
+}
+
+func TestUDPMTUFollowsTheKernel(t *testing.T) {
+	p := newPair(t, model.UDP)
+	p.lookUp()
+	snapshot := p.tables.Last()
+	node, _ := snapshot.NodeBySource(binary.BigEndian.Uint64(p.peer.Locator.Addr().AsSlice()))
+	tooLong := func() { p.nodes.onPathMTU(p.now, snapshot, walk.PathMTU{Node: node, UDP: true}) }
+	for _, step := range []struct {
+		what         string
+		kernel, want int
+		event        func()
+		wait         time.Duration
+	}{
+		{"the kernel refuses a packet", 1400, 1360, tooLong, 0},
+		{"it refuses another one at once", 1373, 1360, tooLong, 0},
+		{"the rate limit ends", 1373, 1333, func() {}, askKernelEvery},
+		{"the kernel's path MTU expires", 1420, 1380, func() { p.OnUpdate(&manager.Update{Refresh: true}) }, 0},
+		{"the device's MTU changes", 1374, 1334, func() {
+			p.OnUpdate(&manager.Update{Links: []linkmon.Event{{Kind: linkmon.MTUChanged, Link: linkmon.Link{Index: meshIndex, Name: "wg0"}}}})
+		}, 0},
+	} {
+		p.kernel.SetPath(peer4, routes.Path{Link: meshIndex, MTU: step.kernel})
+		step.event()
+		if got := p.after(step.wait); got.NextHops[0].MTU != step.want || got.PathMTU != 0 {
+			t.Errorf("%s: got %+v, want the MTU %d", step.what, got, step.want)
+		}
+		if got := p.nodes.limit; got.MTU != step.want+model.UDPOverhead4 || got.MaxPacket() != step.want-model.SRv6Overhead {
+			t.Errorf("%s: the limit is %+v", step.what, got)
+		}
+	}
+	if !p.locators.overlaps(netip.MustParsePrefix("192.0.2.0/24")) || p.locators.overlaps(netip.MustParsePrefix("10.244.0.7/32")) {
+		t.Error("the agent must watch the route to the node's address, and no route to a pod")
+	}
+}
+
+func TestAgentWaitsBrieflyForASourceAddress(t *testing.T) {
+	p := newPair(t, model.UDP)
+	p.kernel.SetPath(peer4, routes.Path{Err: routes.ErrNoSource})
+	p.lookUp()
+	p.kernel.SetPath(peer4, onLink)
+	if got := p.after(sourceEvery); len(got.NextHops) != 1 {
+		t.Errorf("after duplicate address detection: %+v", got)
+	}
+	p.kernel.SetPath(peer4, routes.Path{Err: routes.ErrNoSource})
+	p.lookUp()
+	if p.after(sourceFor); !p.nodes.next.IsZero() {
+		t.Error("the agent keeps asking for a source address that does not come")
+	}
+}
+
+func TestUDPSkipsAnIPv6AddressOnAKernelWithoutIPv6(t *testing.T) {
+	p := newPair(t, model.UDP)
+	p.syncUDP(p.now)
+	p.devices.UDPSockets()[0].IPv6 = false
+	p.publish(peer6)
+	p.kernel.SetPath(peer6, onLink)
+	if got := p.lookUp(); len(got.NextHops) > 0 || !strings.Contains(p.problems(), "no IPv6") {
+		t.Errorf("got %+v and %q", got, p.problems())
+	}
+}
+
+// While a network has IPv6 prefixes, no Packet Too Big lowers a path below what 1280 bytes inside need.
+func TestReportsLeaveRoomForTheSmallestIPv6Packet(t *testing.T) {
+	for _, c := range []struct {
+		prefix         string
+		reported, want int
+	}{{"10.0.0.0/8", 1280, 1280}, {"fd00:1::/64", 1400, 1400}, {"fd00:1::/64", 1334, 1334}, {"fd00:1::/64", 1333, 1334}} {
+		p := newPair(t, model.Native)
+		red := &model.Network{Name: "red", ID: 1, Prefixes: []netip.Prefix{netip.MustParsePrefix(c.prefix)}}
+		p.onDesired(model.Delta{Networks: map[string]*model.Network{"red": red}})
+		p.lookUp()
+		node, _ := p.tables.Last().NodeBySource(binary.BigEndian.Uint64(p.peer.Locator.Addr().AsSlice()))
+		p.OnUpdate(&manager.Update{Now: p.now, PathMTU: &walk.PathMTU{Node: node, MTU: c.reported}})
+		if got, later := p.after(0).PathMTU, p.after(pathMTUFor).PathMTU; got != c.want || later != 0 {
+			t.Errorf("%+v: the path MTU is %d, and later %d", c, got, later)
+		}
+	}
+}
