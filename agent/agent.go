@@ -10,16 +10,19 @@ import (
 	"log/slog"
 	"os"
 	"slices"
+	"sync/atomic"
 
 	"picot.dev/picot/agent/checkpoint"
 	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/dhcp"
+	"picot.dev/picot/agent/health"
 	"picot.dev/picot/agent/linkmon"
 	"picot.dev/picot/agent/metrics"
 	"picot.dev/picot/agent/reconcile"
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/agent/upgrade"
 	"picot.dev/picot/fastpath"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/learning/learner"
 	"picot.dev/picot/xsk/xdp"
@@ -27,16 +30,15 @@ import (
 
 // Agent is the agent of one node. Create it with [New], then call [Agent.Run] once.
 type Agent struct {
-	config      Config
-	log         *slog.Logger
-	engine      *fastpath.Engine
-	node        *reconcile.Reconciler
-	dhcp        *dhcp.Server
-	owner       *upgrade.Owner
-	queues      []int // the number of queues of each uplink
-	base        platform
-	healthState *healthState
-	timings     metrics.Timings
+	config  Config
+	log     *slog.Logger
+	engine  *fastpath.Engine
+	node    *reconcile.Reconciler
+	dhcp    *dhcp.Server
+	owner   *upgrade.Owner
+	queues  []int // the number of queues of each uplink
+	base    platform
+	timings metrics.Timings
 
 	// The agent changes nothing in the kernel until it has listed both the node's network devices and the
 	// objects of the desired state once.
@@ -49,16 +51,9 @@ type Agent struct {
 	// held contains the updates of the desired state that the agent has not applied yet, because they delete
 	// objects and the deletions look accidental.
 	held delayed
-	// pinDirError is the reason why the directory of the BPF pins is missing. It is empty if the directory exists.
-	pinDirError string
-	// problems has one message for each API object or manifest that the agent rejected.
-	problems []string
-	// secretProblem tells why the Secret of the UDP transport is unusable. It is empty if the Secret is usable.
-	secretProblem string
-	// sourceErrors holds the errors of listing or watching API objects that make the agent unready.
-	sourceErrors []string
-	// failing holds an error for each list or watch of API objects whose latest attempt failed.
-	failing []string
+	// These fields hold the findings about the pin directory, about the objects and their source, and about
+	// the Secret of the UDP transport.
+	pinFindings, sourceFindings, secretFindings finding.List
 
 	// kube is the agent's connection to the API server. It is nil if the agent reads manifests instead.
 	kube *kube
@@ -72,8 +67,12 @@ type Agent struct {
 	// trial is non-nil from the moment this agent takes over from an old agent until this agent is ready.
 	trial *trial
 	// ready is true if the agent was ready at its last health report.
-	ready         bool
-	configProblem string
+	ready bool
+
+	// Any goroutine may read the next three fields.
+	reported finding.Latest // the event loop's findings at its last health report
+	steps    atomic.Uint64  // counts the event loop's progress for the watchdog
+	watchdog health.Watchdog
 
 	// Other goroutines send messages to the event loop through these channels.
 	links    chan []linkmon.Event
@@ -166,8 +165,8 @@ type platform struct {
 // assemble creates an Agent and its components, except for the data path.
 func assemble(base platform, c Config, queues []int, owner *upgrade.Owner) (*Agent, error) {
 	a := &Agent{
-		config: c, log: c.Log, base: base, healthState: newHealthState(), owner: owner, queues: queues, timings: metrics.NewTimings(),
-		incoming: model.NewState(), checkpoint: checkpoint.New(c.RunDir, c.NodeName, c.Log),
+		config: c, log: c.Log, base: base, owner: owner, queues: queues, timings: metrics.NewTimings(),
+		incoming: model.NewState(), checkpoint: checkpoint.New(c.RunDir, c.NodeName),
 		links: make(chan []linkmon.Event, 16), desired: make(chan update, 16),
 		routes: make(chan struct{}, 1), unpinned: make(chan string, 16), rewatch: make(chan struct{}, 1), requests: make(chan request), failed: make(chan error, 4),
 		reload: make(chan struct{}, 1), dhcp: dhcp.New(c.Log),
@@ -181,6 +180,7 @@ func assemble(base platform, c Config, queues []int, owner *upgrade.Owner) (*Age
 		Alive: a.alive, Published: a.onPublished, AttachTook: a.timings.Attach.Observe, ChangeTook: a.timings.Change.Observe,
 		NodeDown: a.nodeDown, Unready: a.podUnready,
 	})
+	a.reported.Set(a.loopFindings()...)
 	if !c.fromManifests() {
 		var err error
 		if a.kube, err = newKube(&a.config, a.timings); err != nil {

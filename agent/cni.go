@@ -31,7 +31,7 @@ func newCNI(c *Config, k *kube) *cniserver.Server {
 	})
 }
 
-// podReport returns the problems of the node's pods. Any goroutine may call it.
+// podReport returns the findings about the node's pods. Any goroutine may call it.
 func (a *Agent) podReport() cniserver.Report {
 	if a.kube == nil || a.kube.cni == nil {
 		return cniserver.Report{}
@@ -44,12 +44,13 @@ func (a *Agent) podUnready(e model.EndpointKey) bool {
 	return a.kube != nil && a.kube.cni != nil && a.kube.cni.Unready(e)
 }
 
-// startUntainting starts a goroutine that removes the Node's startup taint when the agent is ready. It does
-// nothing without --remove-startup-taint.
+// startUntainting starts a goroutine that removes the Node's startup taint when the agent and install-cni are
+// ready. It does nothing without --remove-startup-taint.
 func (a *Agent) startUntainting(ctx context.Context) (stop func(), err error) {
 	var group sync.WaitGroup
 	if a.config.RemoveStartupTaint {
-		group.Go(func() { a.kube.cni.RemoveTaint(ctx, func() bool { return len(unready(a.healthState.Reports())) == 0 }) })
+		ready := func() bool { return a.findings().Ready() && a.installerFindings().Ready() }
+		group.Go(func() { a.kube.cni.RemoveTaint(ctx, ready) })
 	}
 	return group.Wait, nil
 }

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"picot.dev/picot/agent/cpus"
 	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/agent/upgrade"
@@ -14,6 +15,7 @@ import (
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/control"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/learning/learner"
 )
@@ -41,7 +43,7 @@ type Config struct {
 	StateDir    string // the directory for files that must survive a reboot; may be empty
 	MetricsAddr string // the host:port of the metrics server; empty disables the server
 
-	// Workers is the number of worker threads, or [AutoWorkers].
+	// Workers is the number of worker threads, or [cpus.Auto].
 	Workers int
 	// CPUs lists the CPU that each worker is pinned to. If it is nil, [Config.PlaceWorkers] decides.
 	CPUs     []int
@@ -87,13 +89,13 @@ type Config struct {
 	InSync func()
 	// Ready, if set, is called once, from another goroutine, when the agent first becomes ready.
 	Ready func()
-	// NotReady, if not empty, keeps the agent unready, and is reported as the reason. The agent still
-	// forwards frames.
-	NotReady string
+	// Findings, if set, returns the findings about the settings, which the agent reports as its own. Any
+	// goroutine may call it.
+	Findings func() finding.List
 	Log      *slog.Logger
 
-	maxMTU    int       // the largest MTU that the running kernel supports on AF_XDP sockets
-	placement Placement // the result of PlaceWorkers, which Validate stores
+	maxMTU    int            // the largest MTU that the running kernel supports on AF_XDP sockets
+	placement cpus.Placement // the result of PlaceWorkers, which Validate stores
 }
 
 // defaultLocatorPool is the default of [Config.LocatorPool]. It is a unique local prefix (RFC 4193) that
@@ -133,7 +135,7 @@ func DefaultConfig() Config {
 	engine := fastpath.DefaultConfig()
 	return Config{
 		BPFFS: "/sys/fs/bpf/picot", RunDir: control.DefaultRunDir, StateDir: "/var/lib/picot",
-		Workers: AutoWorkers, MaxPorts: engine.MaxPorts, Limits: engine.Limits,
+		Workers: cpus.Auto, MaxPorts: engine.MaxPorts, Limits: engine.Limits,
 		LocatorPool: defaultLocatorPool, Transport: model.Auto, UDPPort: model.DefaultUDPPort,
 		Function: srv6.DefaultFunction, Owner: routes.DefaultOwner(),
 		CNI: true, Takeover: upgrade.Auto, Learning: learner.DefaultConfig(), Leases: defaultLeases(),
@@ -157,3 +159,8 @@ func (c *Config) pinDir() string { return c.ownership().PinDir() }
 // LastSettings returns the path of the file with the settings that last worked on a node. The file is named
 // after the node, so that a cloned disk does not start with another node's settings.
 func LastSettings(stateDir, node string) string { return filepath.Join(stateDir, node+".yaml") }
+
+// PlaceWorkers returns the number of workers and their CPUs, for these settings and the calling process.
+func (c *Config) PlaceWorkers() cpus.Placement {
+	return cpus.Settings{Node: c.NodeName, Workers: c.Workers, CPUs: c.CPUs, Polling: c.Polling}.Place()
+}

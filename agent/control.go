@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"picot.dev/picot/fastpath/table"
-	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/learning/learner"
 )
@@ -61,8 +60,7 @@ func (a *Agent) handleState(mux *http.ServeMux) {
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, r *http.Request) {
 		var s status.Status
 		if a.runForRequest(w, r, func() { s = a.status() }) {
-			s.Learning = a.learner.Status(r.Context())
-			addGatewayHealth(&s, control.ReadGatewayHealth(r.Context(), a.config.RunDir))
+			a.completeStatus(r.Context(), &s)
 			reply(w, http.StatusOK, s)
 		}
 	})

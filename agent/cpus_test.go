@@ -30,8 +30,8 @@ func TestCPUsAreTriedBeforeAnythingElse(t *testing.T) {
 		"one":       {[]int{good}, true},
 		"twice":     {[]int{good, good}, true},
 		"negative":  {[]int{-100}, false},
-		"too large": {[]int{maxCPUs}, false},
-		"not there": {[]int{good, maxCPUs - 1}, set.IsSet(maxCPUs - 1)},
+		"too large": {[]int{1024}, false},
+		"not there": {[]int{good, 1023}, set.IsSet(1023)},
 	} {
 		c := optiontest.Override(DefaultConfig(), Config{NodeName: "node1", Manifests: "m", CPUs: test.cpus, Workers: max(1, len(test.cpus))})
 		err := c.Validate()

@@ -11,7 +11,7 @@
 //
 // The agent changes nothing in the kernel until it has listed the links and either listed the objects or
 // loaded a checkpoint. If it cannot close a port, it exits, so that the kernel closes the sockets.
-// control.go, health.go and metrics.go report the agent's state.
+// control.go, findings.go and metrics.go report the agent's state.
 //
 // The goroutine that calls [Agent.Run] runs the event loop and owns the agent's state. Other goroutines, such
 // as the HTTP handlers, send it messages through channels.

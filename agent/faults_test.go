@@ -154,7 +154,7 @@ func TestFailingRouteStopsNoOther(t *testing.T) {
 					t.Errorf("pins %v", ids)
 				}
 				w.ask(func() {
-					logged := strings.Join(append(w.agent.waiting(), w.agent.allProblems()...), "\n")
+					logged := strings.Join(w.agent.status().Findings.Strings(), "\n")
 					if !strings.Contains(logged, "injected failure") && op != routestest.Manage { // no upkeep is no outage
 						t.Errorf("not named: %s", logged)
 					}

@@ -14,7 +14,8 @@ import (
 
 	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/device/devicetest"
-	"picot.dev/picot/agent/reconcile"
+	"picot.dev/picot/agent/health"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/xsk/xdp"
 )
 
@@ -54,11 +55,11 @@ func TestHungLoopIsSeen(t *testing.T) {
 
 		release := make(chan struct{})
 		go func() { _ = w.agent.ask(context.Background(), func() { <-release }) }()
-		w.pass(hungAfter - tick - time.Second)
+		w.pass(health.HungAfter - tick - time.Second)
 		w.probes("slow", good200, good200)
 		w.pass(tick + 2*time.Second)
 		w.probes("hung", bad503, bad503)
-		if _, body := w.probe("/livez"); !strings.Contains(body, "loop: hangs") {
+		if _, body := w.probe("/livez"); !strings.Contains(body, "the event loop has made no progress") {
 			t.Errorf("not named: %s", body)
 		}
 		close(release)
@@ -82,7 +83,7 @@ func (k slowKernel) Attach(o xdp.AttachOptions) (device.Program, error) {
 func TestSlowApplyIsNoHang(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.start()
-		slow := slowKernel{w.devices, hungAfter - time.Second}
+		slow := slowKernel{w.devices, health.HungAfter - time.Second}
 		w.kernel.Kernel = slow
 		began := time.Now()
 		w.listLinks()
@@ -93,13 +94,13 @@ func TestSlowApplyIsNoHang(t *testing.T) {
 				t.Fatalf("after %v: %s", time.Since(began), body)
 			}
 		}
-		if took := time.Since(began); took < 2*hungAfter {
+		if took := time.Since(began); took < 2*health.HungAfter {
 			t.Errorf("took only %v", took)
 		}
 	})
 }
 
-// Each resource in trouble is named, by part.
+// Each resource in trouble is named.
 func TestHealthDetailNamesEachResource(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.devices.Fail("attach v2", -1)
@@ -109,27 +110,12 @@ func TestHealthDetailNamesEachResource(t *testing.T) {
 		w.say(all(good()))
 		w.pass(time.Second)
 		_, body := w.probe("/healthz")
-		var detail struct {
-			Ready bool
-			Parts []struct {
-				Name        string
-				Live, Ready bool
-				Problems    []string
-			}
-		}
+		var detail finding.Report
 		if err := json.Unmarshal([]byte(body), &detail); err != nil {
 			t.Fatal(err)
 		}
-		bad := map[string]string{}
-		for _, p := range detail.Parts {
-			if !p.Live {
-				t.Errorf("%s hangs", p.Name)
-			}
-			if !p.Ready {
-				bad[p.Name] = strings.Join(p.Problems, "\n")
-			}
-		}
-		if detail.Ready || len(bad) != 2 || !strings.Contains(bad[reconcile.PartPorts], "v2") || !strings.Contains(bad[reconcile.PartUplinks], uplinkName) {
+		bad := detail.Findings.Only(finding.Unready).Strings()
+		if text := strings.Join(bad, "\n"); detail.Ready || len(bad) != 2 || !strings.Contains(text, "v2") || !strings.Contains(text, uplinkName) {
 			t.Errorf("ready %v, bad %q", detail.Ready, bad)
 		}
 		w.probes("in trouble", good200, bad503)
@@ -145,7 +131,7 @@ func TestFailingWatchMakesTheAgentNotReady(t *testing.T) {
 		w.say(all(good()))
 		w.pass(time.Second)
 		w.probes("in sync", good200, good200)
-		w.agent.desired <- update{synced: true, sourceErrors: []string{"networks.picot.dev: forbidden: install picot's roles, deploy/rbac"}}
+		w.agent.desired <- update{synced: true, findings: finding.List{{Code: finding.APIForbidden, Severity: finding.Unready, Remedy: "install picot's roles, deploy/rbac"}}}
 		w.pass(time.Second)
 		w.probes("failing watch", good200, bad503)
 		if _, body := w.probe("/readyz"); !strings.Contains(body, "deploy/rbac") {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 )
 
@@ -25,12 +26,16 @@ type delayed struct {
 	hosted map[string]bool
 }
 
-// text tells "picot show status" which deletions are delayed, until when and why. It returns "" if none are.
-func (h *delayed) text() string {
+// findings reports which deletions are delayed, until when and why.
+func (h *delayed) findings(self model.Ref) finding.List {
 	if h.until.IsZero() {
-		return ""
+		return nil
 	}
-	return fmt.Sprintf("%v deleted, delayed until %s: %s", h.lost, h.until.Format(time.RFC3339), h.why)
+	return finding.List{{
+		Code: finding.DeletionsHeld, Object: self, Severity: finding.Note,
+		Cause:  fmt.Sprintf("%v deleted, delayed until %s: %s", h.lost, h.until.Format(time.RFC3339), h.why),
+		Remedy: "restore the objects if this is an accident",
+	}}
 }
 
 // hold returns the changes of the desired state that should be applied now. Normally these are the changes in
@@ -48,7 +53,7 @@ func (a *Agent) hold(now time.Time, u *update) model.Delta {
 			return u.delta
 		}
 		*h = delayed{delta: model.Delta{}, until: now.Add(a.config.DeletionHold), why: why, file: len(u.truncated) > 0, lost: lost}
-		a.log.Warn("deletions delayed: they look like an accident", "deleted", lost.String(), "until", h.until.Format(time.RFC3339), "why", why)
+		a.reportHealth()
 	}
 	h.hosted = u.hosted
 	h.delta.Merge(u.delta)
@@ -99,6 +104,7 @@ func (a *Agent) applyExpiredHold(now time.Time) {
 func (a *Agent) endHold() model.Delta {
 	d := a.held.delta
 	a.held = delayed{}
+	a.reportHealth()
 	return d
 }
 

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/resolve"
 )
@@ -47,7 +48,7 @@ func (w *world) lose(left model.State, u update) {
 
 func (w *world) heldText() (text string) {
 	w.t.Helper()
-	w.ask(func() { text = w.agent.status().Held })
+	w.ask(func() { text = strings.Join(w.agent.findings().WithCode(finding.DeletionsHeld).Strings(), "") })
 	return text
 }
 

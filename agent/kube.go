@@ -7,7 +7,6 @@ import (
 	"crypto/rand"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,6 +15,7 @@ import (
 
 	"picot.dev/picot/agent/metrics"
 	"picot.dev/picot/agent/reconcile"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/bindings"
 	"picot.dev/picot/k8s/client"
@@ -124,26 +124,16 @@ func (k *kube) connectBindings(c *Config, took metrics.Timings, wall func() time
 	k.writer = writer.New[source.Object](writer.Options{API: k.api, Observe: k.writes.observe, Log: c.Log})
 	k.source = source.New(source.Options{Client: k.api, Node: c.NodeName, SecretNamespace: systemNamespace, Feedback: feed.Add, Log: c.Log})
 	k.static = bindings.NewStatic(bindings.StaticOptions{
-		Source: k.source, Queue: k.writer, Node: c.NodeName, Port: k.portStates.port, Closed: k.portStates.closed, Refused: k.refused,
+		Source: k.source, Queue: k.writer, Node: c.NodeName, Port: k.portStates.port, Closed: k.portStates.closed,
 	})
 	k.learned = bindings.NewLearned(bindings.LearnedOptions{
 		API: k.api, Source: k.source, Queue: k.writer, Feedback: feed.Add, Took: took.Learn.Observe,
 	})
 	k.learner, err = learner.New(learner.Options{
 		Node: c.NodeName, Config: c.Learning, Write: k.learned.Write, Feed: feed, Migrated: k.static.Migrated, Announced: k.static.Announced,
-		Event: newLearningEvents(k.events, k.source.NetworkUID, c.Log).report, Wall: wall, Log: c.Log,
+		Event: k.recordMove, Wall: wall, Log: c.Log,
 	})
 	return err
-}
-
-// refused reports why an endpoint or a binding was rejected: it logs each problem and records it as a
-// Kubernetes Event.
-func (k *kube) refused(ref model.Ref, problems []model.Problem) {
-	e, _ := k.source.Endpoint(model.EndpointKey{Namespace: ref.Namespace, Name: ref.Name})
-	for _, p := range problems {
-		k.log.Warn("object rejected", "object", ref.String(), "field", p.Field, "reason", p.Reason, "remedy", p.Remedy)
-		k.events.Object(ref, e.UID, true, "Refused", "%s: %s: %s", p.Field, p.Reason, p.Remedy)
-	}
 }
 
 // warn records a warning Event.
@@ -179,22 +169,17 @@ func (k *kube) run(ctx context.Context, send func(update)) {
 			opening = allListed(here, &delta, &gates)
 			opened = opening
 		}
-		u := update{delta: delta, synced: opened, failing: k.source.WatchErrors(0), hosted: gates.Hosted, explicitDeletes: explicitDeletes(&delta, k.source)}
-		if u.sourceErrors = u.failing; opened {
-			// Once all objects have been listed, a failing watch makes the agent unready only if it keeps
-			// failing.
-			u.sourceErrors = k.source.WatchErrors(source.WatchFailureTimeout)
-		}
+		u := update{delta: delta, synced: opened, hosted: gates.Hosted, explicitDeletes: explicitDeletes(&delta, k.source)}
 		if n := k.source.Relists(); n != relists {
 			relists, u.relisted = n, true
 		}
+		u.findings, u.secret = k.source.WatchFindings(opened), k.source.SecretFindings()
 		for _, list := range k.source.Problems() {
 			for _, p := range list {
-				u.problems = append(u.problems, p.Error())
+				u.findings, u.rejected = append(u.findings, finding.Of(p)), true
 			}
 		}
-		slices.Sort(u.problems)
-		u.secretProblem = k.source.SecretProblem()
+		u.findings = u.findings.Sorted()
 		send(u)
 		if opening {
 			k.static.Resync()

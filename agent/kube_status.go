@@ -4,13 +4,12 @@ package agent
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"sync"
 
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/k8s/ipam"
-	"picot.dev/picot/k8s/source"
 	"picot.dev/picot/k8s/writer"
 )
 
@@ -34,7 +33,7 @@ func (w *writes) observe(resource string, v writer.Verb, result string) {
 // status returns the counts of this node's API writes, the lengths of its write queues, and the usage of the
 // address pools.
 func (k *kube) status() *status.API {
-	s := &status.API{FailingWatches: len(k.source.WatchErrors(source.WatchFailureTimeout)), Queued: map[string]int{
+	s := &status.API{FailingWatches: len(k.source.WatchFindings(true).Only(finding.Unready)), Queued: map[string]int{
 		"static": k.writer.Len(writer.Static), "learned": k.writer.Len(writer.Learned), "refresh": k.writer.Len(writer.Refresh),
 	}}
 	for _, u := range k.pools() {
@@ -61,14 +60,4 @@ func (k *kube) pools() []ipam.Usage {
 		return nil
 	}
 	return *k.usage.Load()
-}
-
-// fullPools returns a problem for each pool without a free address.
-func (k *kube) fullPools() (texts []string) {
-	for _, u := range k.pools() {
-		if err := u.Err(); err != nil {
-			texts = append(texts, fmt.Sprintf("Network %s: %v", u.Network, err))
-		}
-	}
-	return texts
 }

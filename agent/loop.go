@@ -4,7 +4,6 @@ package agent
 
 import (
 	"context"
-	"regexp"
 	"slices"
 	"time"
 
@@ -33,6 +32,7 @@ const (
 )
 
 func (a *Agent) loop(ctx context.Context) error {
+	a.watchdog.Watch("the event loop", a.steps.Load)
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	// last is when the previous call of Agent.apply ended, and due is when the next call is due.
@@ -132,16 +132,14 @@ func (a *Agent) sleep(now, due, refresh, probe time.Time) time.Duration {
 }
 
 func (a *Agent) onDesired(u update) {
-	if !slices.Equal(a.sourceErrors, u.sourceErrors) || !slices.Equal(a.failing, u.failing) || !slices.Equal(a.problems, u.problems) ||
-		a.secretProblem != u.secretProblem {
-		a.sourceErrors, a.failing, a.secretProblem = u.sourceErrors, u.failing, u.secretProblem
+	if !a.desiredSynced || !slices.Equal(a.sourceFindings, u.findings) || !slices.Equal(a.secretFindings, u.secret) {
+		a.sourceFindings, a.secretFindings = u.findings, u.secret
 		defer a.reportHealth()
 	}
 	if !a.desiredSynced {
 		a.incoming.Apply(u.delta)
 		a.notifyLearner(u.delta, &u)
 		if !u.synced {
-			a.logRejected(u.problems)
 			return
 		}
 		d := model.Diff(*a.node.State(), a.incoming)
@@ -160,8 +158,7 @@ func (a *Agent) onDesired(u update) {
 	if u.relisted {
 		a.node.OnListed()
 	}
-	a.node.OnSource(u.positions, len(u.problems) > 0)
-	a.logRejected(u.problems)
+	a.node.OnSource(u.positions, u.rejected)
 }
 
 // take passes a change of the desired state to the checkpoint and the reconciler. It first removes any
@@ -171,29 +168,6 @@ func (a *Agent) take(d model.Delta) { a.takeAdmitted(a.node.Admit(d)) }
 func (a *Agent) takeAdmitted(d model.Delta) {
 	a.checkpoint.Note(d, a.node.State())
 	a.node.OnDesired(d)
-}
-
-// lineOf matches the "file:line: " prefix of a manifest error. The line number is ignored when errors are
-// compared, because it changes with any edit above the object.
-var lineOf = regexp.MustCompile(`^(\S+):\d+: `)
-
-// logRejected logs the objects that are newly rejected and the objects that are accepted again.
-func (a *Agent) logRejected(problems []string) {
-	known := map[string]string{}
-	for _, p := range a.problems {
-		known[lineOf.ReplaceAllString(p, "$1: ")] = p
-	}
-	for _, p := range problems {
-		key := lineOf.ReplaceAllString(p, "$1: ")
-		if _, is := known[key]; !is {
-			a.log.Error("object rejected", "error", p)
-		}
-		delete(known, key)
-	}
-	for _, p := range known {
-		a.log.Info("object accepted again", "was", p)
-	}
-	a.problems = problems
 }
 
 // apply reconciles the kernel and the tables with the desired state, and returns when it must run again. It

@@ -21,7 +21,7 @@ func (a *Agent) collector() prometheus.Collector {
 		if err := a.ask(ctx, func() { s = a.status() }); err != nil {
 			return status.Status{}, err
 		}
-		s.Learning = a.learner.Status(ctx)
+		a.completeStatus(ctx, &s)
 		return s, nil
 	}, a.timings)
 }

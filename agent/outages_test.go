@@ -5,7 +5,6 @@ package agent
 import (
 	"encoding/json"
 	"net/netip"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -67,11 +66,11 @@ func (w *world) told() map[string][]string {
 		all["status"] = s.Findings.AtLeast(finding.Problem).Strings()
 	})
 	_, body := w.probe("/readyz")
-	var readyz struct{ Waiting, Problems []string }
+	var readyz finding.Report
 	if err := json.Unmarshal([]byte(body), &readyz); err != nil {
 		w.t.Fatal(err)
 	}
-	all["/readyz"] = slices.Concat(readyz.Waiting, readyz.Problems)
+	all["/readyz"] = readyz.Findings.AtLeast(finding.Problem).Strings()
 	r := prometheus.NewRegistry()
 	r.MustRegister(w.agent.collector())
 	families, err := r.Gather()
@@ -81,8 +80,8 @@ func (w *world) told() map[string][]string {
 	all["metrics"] = nil
 	for _, f := range families {
 		for _, m := range f.GetMetric() {
-			if f.GetName() == "picot_problem" {
-				all["metrics"] = append(all["metrics"], m.GetLabel()[1].GetValue())
+			if f.GetName() == "picot_finding" && m.GetLabel()[1].GetValue() != string(finding.Note) {
+				all["metrics"] = append(all["metrics"], m.GetLabel()[2].GetValue())
 			}
 		}
 	}
@@ -134,7 +133,9 @@ func TestDeadTrafficIsNamedEverywhere(t *testing.T) {
 			func(w *world) { w.say(model.Diff(good(), wide())) }, func(w *world) { w.say(model.Diff(wide(), good())) }},
 		{"API server gone", "networks.picot.dev: connection refused: check that the API server runs", true,
 			func(w *world) {
-				w.agent.desired <- update{synced: true, failing: []string{"networks.picot.dev: connection refused: check that the API server runs"}}
+				w.agent.desired <- update{synced: true, findings: finding.List{{
+					Code: finding.APIUnreachable, Severity: finding.Problem, Cause: "networks.picot.dev: connection refused", Remedy: "check that the API server runs",
+				}}}
 			},
 			func(w *world) { w.agent.desired <- update{synced: true} }},
 	} {
@@ -199,16 +200,16 @@ func TestLogOfManifestsSaysWhatChanged(t *testing.T) {
 			return n
 		}
 		for _, at := range []string{"/m/a.yaml:4: ", "/m/a.yaml:5: "} {
-			w.agent.desired <- update{synced: true, problems: []string{at + "Network blue: spec.mtu: 9 is too small"}}
-			w.pass(time.Second)
+			w.agent.desired <- update{synced: true, findings: finding.List{finding.Of(model.Problem{Reason: at + "9 is too small"})}}
+			w.pass(time.Minute)
 			w.problem(at, true)
 		}
-		if n, again := lines("object rejected"), lines("accepted again"); n != 1 || again != 0 {
+		if n, again := lines("9 is too small"), lines("finding cleared"); n != 1 || again != 0 {
 			t.Errorf("logged %d times as rejected, %d as accepted, want 1 and 0", n, again)
 		}
 		w.agent.desired <- update{synced: true}
-		w.pass(time.Second)
-		if n := lines("accepted again"); n != 1 {
+		w.pass(time.Minute)
+		if n := lines("finding cleared"); n != 1 {
 			t.Errorf("logged %d times as accepted, want 1", n)
 		}
 		w.say(model.Diff(good(), changed(func(c *resolve.Candidates) { c.Networks[0].ID = 101 })))

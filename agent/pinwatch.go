@@ -10,6 +10,7 @@ import (
 
 	"github.com/fsnotify/fsnotify"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/xsk/xdp"
 )
 
@@ -70,14 +71,12 @@ func (a *Agent) keepPinDir() {
 	if !lost {
 		return
 	}
-	text := ""
-	if err != nil {
-		text = "pin directory: " + err.Error()
-	}
-	if text != a.pinDirError && err != nil {
-		a.log.Error("pin directory is missing and cannot be recreated: the ports will open when the agent ends", "dir", a.config.pinDir(), "error", err)
-	}
-	if a.pinDirError = text; err != nil {
+	if a.pinFindings = nil; err != nil {
+		a.pinFindings = finding.List{{
+			Code: finding.PinDirectoryLost, Object: finding.File(a.config.pinDir()), Severity: finding.Unready,
+			Cause:  "the pin directory is missing, so the ports will open when the agent ends: " + err.Error(),
+			Remedy: "mount a writable bpffs for --bpffs " + a.config.BPFFS,
+		}}
 		a.reportHealth()
 		return
 	}

@@ -72,7 +72,7 @@ func (a *Agent) compareWithOld(ctx context.Context) error {
 // result of the previous call, or nil in the first call. After the first call, only endpoints that are also
 // in "last" are returned.
 func (a *Agent) stillLost(old *status.Status, last []string) []string {
-	if slices.ContainsFunc(old.Findings.Only(finding.Unready), func(f finding.Finding) bool { return strings.HasPrefix(f.Cause, partDesired) }) {
+	if old.OutOfSync {
 		// The old agent's desired state is out of date, so it may have ports for endpoints that no longer
 		// exist. Do not report these endpoints as missing in this agent.
 		return nil
@@ -111,6 +111,18 @@ type trial struct {
 	oldStandsBy bool
 }
 
+// findings keeps the agent unready until another node has answered it. The receiver may be nil.
+func (t *trial) findings(self model.Ref) finding.List {
+	if t == nil || len(t.nodes) == 0 {
+		return nil
+	}
+	return finding.List{{
+		Code: finding.TakeoverUnconfirmed, Object: self, Severity: finding.Unready,
+		Cause:  "no node has answered this agent yet, but " + t.nodes[0] + " answered the previous one",
+		Remedy: "if this stays, undo the change of settings or version",
+	}}
+}
+
 // probeEvery returns the interval between probes of other nodes. The interval is shorter just after this
 // agent has replaced an old one, because this agent is not ready until another node has answered.
 func (a *Agent) probeEvery() time.Duration {
@@ -131,7 +143,7 @@ func (a *Agent) checkTrial(now time.Time) error {
 		t.nodes = nil
 	}
 	a.reportHealth()
-	waiting := a.waiting()
+	waiting := a.findings().Only(finding.Unready).Strings()
 	switch {
 	case len(waiting) == 0:
 		a.trial = nil
@@ -142,15 +154,6 @@ func (a *Agent) checkTrial(now time.Time) error {
 		return fmt.Errorf("%w: %s", ErrTrialFailed, strings.Join(waiting, "; "))
 	}
 	return nil
-}
-
-// SetConfigProblem records why the configuration file was not applied; "" clears the problem. It is safe for
-// concurrent use and fails only if ctx ends.
-func (a *Agent) SetConfigProblem(ctx context.Context, text string) error {
-	return a.ask(ctx, func() {
-		a.configProblem = text
-		a.reportHealth()
-	})
 }
 
 // WasReady reports whether the agent was ready at its last health update. Call it after Run has returned.

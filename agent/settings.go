@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"path/filepath"
 
+	"picot.dev/picot/agent/cpus"
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/internal/model"
 )
@@ -20,11 +21,11 @@ type Settings struct {
 	Transport  model.Transport `json:"transport"`
 	UDPPort    uint16          `json:"udpPort"`
 
-	Placement   Placement `json:"placement"`
-	Polling     bool      `json:"polling"`
-	FixedSource bool      `json:"fixedSource"`
-	MaxPorts    int       `json:"maxPorts"`
-	HugePages   bool      `json:"hugePages"`
+	Placement   cpus.Placement `json:"placement"`
+	Polling     bool           `json:"polling"`
+	FixedSource bool           `json:"fixedSource"`
+	MaxPorts    int            `json:"maxPorts"`
+	HugePages   bool           `json:"hugePages"`
 	// OnNormalPages is true if the frames are not on huge pages, regardless of the setting HugePages.
 	OnNormalPages bool `json:"onNormalPages"`
 }

@@ -10,6 +10,7 @@ import (
 
 	"picot.dev/picot/agent/linkmon"
 	"picot.dev/picot/agent/manifests"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/retry"
 	"picot.dev/picot/k8s/resolve"
@@ -21,13 +22,12 @@ type update struct {
 	delta    model.Delta
 	synced   bool // true if all objects have been listed at least once
 	relisted bool // true if the objects were listed from the API server again; such a list may be stale
-	problems []string
-	// secretProblem tells why the Secret of the UDP transport is unusable. It is empty if the Secret is usable.
-	secretProblem string
-	// sourceErrors holds the errors of listing or watching objects that make the agent unready. Once all
-	// objects have been listed, it holds only errors that persist.
-	sourceErrors []string
-	failing      []string // an error for each list or watch of API objects whose latest attempt failed
+	// findings reports the rejected objects and the faults of their source. One with the severity Unready means
+	// that the desired state is missing or out of date.
+	findings finding.List
+	rejected bool // true if any object or manifest is rejected
+	// secret reports an unusable Secret, which matters only to a node that needs the UDP transport.
+	secret finding.List
 	// positions holds the manifest file and line of each object. It is nil if the objects come from the API
 	// server.
 	positions map[model.Ref]manifests.Position
@@ -39,8 +39,8 @@ type update struct {
 	explicitDeletes int
 }
 
-// watch starts the goroutines that watch links, routes, pins and the desired state. After ctx has ended, the
-// returned function waits for them to exit.
+// watch starts the goroutines that watch links, routes, pins, the desired state and the findings. After ctx has
+// ended, the returned function waits for them to exit.
 func (a *Agent) watch(ctx context.Context) (wait func(), err error) {
 	monitor, err := linkmon.New(linkmon.Options{OnError: func(err error) { a.log.Warn("link monitor restarted", "error", err) }})
 	if err != nil {
@@ -82,6 +82,7 @@ func (a *Agent) watch(ctx context.Context) (wait func(), err error) {
 		}
 	})
 	source("desired state", func() error { return a.follow(ctx) })
+	running.Go(func() { a.publishFindings(ctx) })
 	return running.Wait, nil
 }
 
@@ -91,20 +92,25 @@ func (a *Agent) follow(ctx context.Context) error {
 		a.kube.run(ctx, func(u update) { send(ctx, a.desired, u) })
 		return nil
 	}
-	last := model.NewState()
+	last, listed := model.NewState(), false
 	return manifests.Watch(ctx, a.config.Manifests, func(s manifests.State, errs []manifests.Error) {
 		// Report the objects as completely listed only once the manifest directory itself could be read.
 		u := update{delta: model.Diff(last, s.State), positions: s.Positions, truncated: s.Cut}
-		listed := true
+		u.synced, u.rejected = true, len(errs) > 0
 		for _, e := range errs {
-			u.problems = append(u.problems, e.Error())
-			listed = listed && e.File != a.config.Manifests
+			f := e.Finding()
+			if e.File == a.config.Manifests && !listed {
+				u.synced, f.Severity = false, finding.Unready
+			}
+			u.findings = append(u.findings, f)
 		}
-		u.synced = listed
+		listed = u.synced
 		if s.Secrets == (model.Secrets{}) && last.Secrets != s.Secrets {
 			s.Secrets = last.Secrets
-			u.secretProblem = "Secret " + resolve.SecretName + " is no longer in " + a.config.Manifests +
-				", so its last value stays in effect until the agent restarts: restore its manifest"
+			u.secret = finding.List{{
+				Code: finding.SecretManifestRemoved, Object: model.Ref{Kind: resolve.KindSecret, Name: resolve.SecretName}, Severity: finding.Problem,
+				Cause: "it is no longer in " + a.config.Manifests + ", so its last value stays in effect until the agent restarts", Remedy: "restore its manifest",
+			}}
 		}
 		last = s.State
 		send(ctx, a.desired, u)

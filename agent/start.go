@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"picot.dev/picot/agent/upgrade"
+	"picot.dev/picot/internal/finding"
 )
 
 // begin starts the workers. If an old agent is running, begin takes over its sockets. If that is not
@@ -85,6 +86,7 @@ func (a *Agent) followUntil(ctx context.Context, oldEnded, done func() bool) err
 		case e := <-a.links:
 			a.node.OnLinks(e)
 			a.linksSynced = true
+			a.reportHealth()
 		case u := <-a.desired:
 			a.onDesired(u)
 		case <-poll.C:
@@ -92,7 +94,7 @@ func (a *Agent) followUntil(ctx context.Context, oldEnded, done func() bool) err
 				return upgrade.ErrOldEnded
 			}
 		case <-warn.C:
-			a.log.Warn("takeover delayed: the sources are not in sync; the old agent keeps forwarding", "waiting", a.waiting())
+			a.log.Warn("takeover delayed: the sources are not in sync; the old agent keeps forwarding", "findings", a.loopFindings().Only(finding.Unready).Strings())
 		}
 	}
 	return nil

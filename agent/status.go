@@ -4,60 +4,30 @@ package agent
 
 import (
 	"cmp"
+	"context"
 	"slices"
 
 	"picot.dev/picot/fastpath/table"
-	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/finding"
 )
 
-// status returns the agent's status, except for the information about address learning. Only the event loop
-// may call it.
+// status returns the part of the agent's status that the event loop knows. Only the loop may call it.
 func (a *Agent) status() status.Status {
 	s := a.node.Status()
-	s.Applies, s.Held = a.applies, a.held.text()
-	problems := a.allProblems()
+	s.Applies, s.OutOfSync = a.applies, !a.desiredSynced || !a.sourceFindings.Ready()
+	s.Findings = slices.Concat(a.loopFindings(), a.concurrentFindings())
+	s.Ready = s.Findings.Ready()
 	if a.kube != nil {
 		s.API = a.kube.status()
-		problems = append(problems, a.kube.fullPools()...)
 	}
-	pods := a.podReport()
-	s.PodsMissingInterfaces, problems = pods.Missing, append(problems, pods.Problems...)
-	s.Findings = slices.Concat(s.Findings, finding.Unconverted(s.Node, finding.Unready, a.waiting()...), finding.Unconverted(s.Node, finding.Problem, problems...)).Sorted()
-	s.Ready = s.Findings.Ready()
 	return s
 }
 
-// addGatewayHealth adds the health of the node's OVN gateway, if there is one, to the status. The OVN
-// gateway is a separate process and does not affect s.Ready.
-func addGatewayHealth(s *status.Status, h *control.GatewayHealth) {
-	if h == nil {
-		return
-	}
-	s.GatewayReady = &h.Ready
-	s.Findings = append(s.Findings, finding.Unconverted(s.Node, finding.Problem, slices.Concat(h.Waiting, h.Problems)...)...)
-}
-
-// allProblems returns the event loop's problems that do not make the agent unready, sorted.
-func (a *Agent) allProblems() []string {
-	all := append(a.node.Problems(), a.problems...)
-	if p := a.config.placement.Throttled; p != "" {
-		all = append(all, p+": "+ThrottledRemedy)
-	}
-	if a.configProblem != "" {
-		all = append(all, a.configProblem)
-	}
-	if a.secretProblem != "" && a.node.NeedsSecret() {
-		all = append(all, a.secretProblem)
-	}
-	for _, text := range a.failing {
-		if !slices.Contains(a.sourceErrors, text) {
-			all = append(all, "desired state: "+text)
-		}
-	}
-	slices.Sort(all)
-	return slices.Compact(all)
+// completeStatus adds the parts of the status for which the event loop must not wait.
+func (a *Agent) completeStatus(ctx context.Context, s *status.Status) {
+	s.Learning = a.learner.Status(ctx)
+	others, gatewayReady := a.otherPrograms(ctx)
+	s.Findings, s.GatewayReady = append(s.Findings, others...).Sorted(), gatewayReady
 }
 
 func fdbStatus(s *table.Snapshot) []status.FDBEntry {

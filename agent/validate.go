@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"picot.dev/picot/agent/cpus"
 	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/upgrade"
 	"picot.dev/picot/fastpath"
@@ -43,7 +44,7 @@ func (c *Config) Validate() error {
 	if c.sources() == 0 {
 		errs.add(sourceFlags, "none given: set exactly one")
 	}
-	if err := TryCPUs(c.CPUs); err != nil {
+	if err := cpus.Try(c.CPUs); err != nil {
 		errs.add("--cpus", "%v", err)
 	}
 	return errors.Join(append(errs, c.ValidateValues())...)
@@ -142,14 +143,14 @@ func (c *Config) validateDataPath(errs *configErrors) {
 }
 
 func (c *Config) validateWorkers(errs *configErrors) {
-	if c.Workers == AutoWorkers {
-		if len(c.CPUs) > maxWorkers {
-			errs.add("--cpus", "%d CPUs: list at most %d", len(c.CPUs), maxWorkers)
+	if c.Workers == cpus.Auto {
+		if len(c.CPUs) > cpus.MaxWorkers {
+			errs.add("--cpus", "%d CPUs: list at most %d", len(c.CPUs), cpus.MaxWorkers)
 		}
 		return
 	}
-	if c.Workers < 1 || c.Workers > maxWorkers {
-		errs.add("--workers", "%d: give 1 to %d, or auto", c.Workers, maxWorkers)
+	if c.Workers < 1 || c.Workers > cpus.MaxWorkers {
+		errs.add("--workers", "%d: give 1 to %d, or auto", c.Workers, cpus.MaxWorkers)
 	}
 	if c.CPUs != nil && len(c.CPUs) != c.Workers {
 		errs.add("--cpus", "%d CPUs for %d workers: list one CPU per worker", len(c.CPUs), c.Workers)

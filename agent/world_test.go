@@ -23,6 +23,7 @@ import (
 	"picot.dev/picot/agent/upgrade"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/optiontest"
 	"picot.dev/picot/internal/packet"
@@ -183,6 +184,7 @@ func (w *world) run() {
 	var ctx context.Context
 	ctx, w.cancel = context.WithCancel(context.Background())
 	w.end = make(chan error, 1)
+	go w.agent.publishFindings(ctx)
 	go func() { w.end <- w.agent.loop(ctx) }()
 }
 
@@ -231,7 +233,7 @@ func (w *world) started() {
 
 func (w *world) waiting() (list []string) {
 	w.t.Helper()
-	w.ask(func() { list = w.agent.waiting() })
+	w.ask(func() { list = w.agent.status().Findings.Only(finding.Unready).Sorted().Strings() })
 	return list
 }
 

@@ -75,7 +75,7 @@ func TestLabLeavesTheWorkToAnotherOwner(t *testing.T) {
 	before = r.allStatic()
 	r.Script("flows", "gate-on")
 	r.until("picot stands down again", func() error {
-		if st := r.c.Status(); st.StaticLeft != 1 || len(st.Problems) != 0 {
+		if st := r.c.Status(); st.StaticLeft != 1 || len(st.Findings) != 0 {
 			return fmt.Errorf("%+v", st)
 		}
 		return nil
@@ -212,7 +212,7 @@ func TestLabVLANIsKeptWithoutTheAPI(t *testing.T) {
 	reachable("without picot")
 	r.run(Inputs{})
 	r.until("the missing VLAN is reported", func() error {
-		if health := fmt.Sprint(r.c.Health()); !strings.Contains(health, "VLAN") {
+		if health := fmt.Sprint(r.c.Findings()); !strings.Contains(health, "VLAN") {
 			return fmt.Errorf("health %s", health)
 		}
 		return nil
@@ -321,7 +321,7 @@ func TestLabCleanupLeavesAllAsFound(t *testing.T) {
 				if after < 0 { // own mode is not ready alongside flows that flood, but installs its own
 					r.until("flows and rows", func() error {
 						if !r.c.topology.applied.Load() {
-							return fmt.Errorf("%v", r.c.Health())
+							return fmt.Errorf("%v", r.c.Findings())
 						}
 						if mode == flows.Overlay && gate {
 							if now := r.state(); now["NB"] == before["NB"] || now["SB"] == before["SB"] {
@@ -434,7 +434,7 @@ func TestLabNamesWhatKeepsItFromWorking(t *testing.T) {
 		t.Helper()
 		r.run(labNodes())
 		r.until(what, func() error {
-			text := strings.Join(r.c.Status().Problems, "\n")
+			text := strings.Join(r.c.Status().Findings.Strings(), "\n")
 			for _, w := range words {
 				if !strings.Contains(text, w) || r.c.Ready() {
 					return fmt.Errorf("ready %v, problems %q", r.c.Ready(), text)

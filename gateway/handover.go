@@ -12,6 +12,7 @@ import (
 	"picot.dev/picot/gateway/flows"
 	db "picot.dev/picot/gateway/ovsdb"
 	"picot.dev/picot/gateway/static"
+	"picot.dev/picot/internal/finding"
 )
 
 // Release makes the bridges flood ARP and NDP again and removes picot's static bindings, so that the routers
@@ -87,12 +88,13 @@ func (s *staticReconciler) withhold(g *groups, plan static.Input, ops []static.O
 	if s.left.Swap(left) == 0 && left > 0 {
 		s.c.cfg.Log.Warn("static bindings of picot are left to the program that now suppresses flooding", "rows", left)
 	}
-	var problem error
+	var problem finding.List
 	withheld := func(op static.Op) bool { return theirs[op.Port] }
 	// If static bindings are turned off, picot plans to remove every row, even a correct one. Report none then.
 	if i := slices.IndexFunc(ops, withheld); i >= 0 && s.c.cfg.DisableUDNARPNDPFlood && g.useStatic {
-		problem = fmt.Errorf("a binding that picot left to another program does not match the Nodes: "+
-			"unless that program corrects it, run ovn-nbctl static-mac-binding-del %s %s", ops[i].Port, ops[i].IP)
+		problem = failed(finding.GatewayBindingOutdated, finding.Node(s.c.cfg.Node),
+			errors.New("a binding that picot left to another program does not match the Nodes"),
+			fmt.Sprintf("unless that program corrects it, run ovn-nbctl static-mac-binding-del %s %s", ops[i].Port, ops[i].IP))
 	}
 	s.c.health.set("static bindings of another program", problem)
 	return slices.DeleteFunc(ops, withheld)

@@ -50,7 +50,7 @@ func (r *labRig) start(in Inputs) {
 	r.run(in)
 	r.until("ready", func() error {
 		if !r.c.Ready() {
-			return fmt.Errorf("%v", r.c.Health())
+			return fmt.Errorf("%v", r.c.Findings())
 		}
 		return nil
 	})
@@ -122,7 +122,7 @@ func (r *labRig) everyFollower(what, ip, mac string, networks ...string) {
 		rows := r.sb()
 		for _, n := range networks {
 			if rows[gr(n)+" "+ip] != mac {
-				return fmt.Errorf("%s has %q for %s, want %s (%v)", gr(n), rows[gr(n)+" "+ip], ip, mac, r.c.Health())
+				return fmt.Errorf("%s has %q for %s, want %s (%v)", gr(n), rows[gr(n)+" "+ip], ip, mac, r.c.Findings())
 			}
 		}
 		return nil
@@ -438,7 +438,7 @@ func TestLabRestarts(t *testing.T) {
 	r.Script("restart", "ovsdb-sb")
 	r.until("new sessions", func() error {
 		if r.c.nb.Stats().Sessions.Load() < 2 || r.c.sb.Stats().Sessions.Load() < 2 || !r.c.Ready() {
-			return fmt.Errorf("%v", r.c.Health())
+			return fmt.Errorf("%v", r.c.Findings())
 		}
 		return nil
 	})
@@ -469,7 +469,7 @@ func TestLabRestarts(t *testing.T) {
 			}
 		}
 		if src := ports[ovn.PatchName("br-ex", "0")]; steering != 4 || st.Ports[src].NoFlood {
-			return fmt.Errorf("%d steering flows, NO_FLOOD on the source %v (%v)", steering, st.Ports[src].NoFlood, r.c.Health())
+			return fmt.Errorf("%d steering flows, NO_FLOOD on the source %v (%v)", steering, st.Ports[src].NoFlood, r.c.Findings())
 		}
 		return nil
 	})

@@ -92,7 +92,7 @@ func (m *mirrorReconciler) reconcile(ctx context.Context, _ bool) error {
 	if refused == nil {
 		m.wakeAt(m.mirror.Totals().Next)
 	}
-	c.health.set("mirror", refused)
+	c.health.set("mirror", writeRefused(db.Southbound, refused))
 	old := m.last.Swap(&mirrorPass{m.mirror.GroupTotals(in)})
 	if old == nil || slices.ContainsFunc(in.Groups, func(g mirror.Group) bool { return !old.covers(g.Source) }) {
 		// Wake the topology reconciler, which waits for the MAC bindings to be copied before it installs the

@@ -73,7 +73,7 @@ func (s *staticReconciler) reconcile(ctx context.Context, _ bool) error {
 	held := static.Held(plan.Rows)
 	s.share(g, plan.Rows, held)
 	s.notify(held)
-	c.health.set("static", refused)
+	c.health.set("static", writeRefused(db.Northbound, refused))
 	if err != nil {
 		return err
 	}

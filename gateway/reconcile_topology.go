@@ -21,6 +21,7 @@ import (
 	"picot.dev/picot/gateway/flows"
 	"picot.dev/picot/gateway/static"
 	"picot.dev/picot/gateway/topology"
+	"picot.dev/picot/internal/finding"
 )
 
 // topologyReconciler groups the gateway routers by bridge, publishes the groups to the other reconcilers, and
@@ -58,8 +59,8 @@ type managedBridge struct {
 
 var (
 	errMirrorFirst = errors.New("the flows wait until bindings are mirrored")
-	errFlooded     = errors.New("another program floods ARP and NDP on this bridge: use --mode auto")
-	errVLAN        = errors.New("the VLAN of the gateway is not known: set --vlan, or check the annotation k8s.ovn.org/l3-gateway-config of this node")
+	errFlooded     = errors.New("another program floods ARP and NDP on this bridge")
+	errVLAN        = errors.New("the VLAN of the gateway is not known")
 )
 
 func newTopologyReconciler(c *Controller) *topologyReconciler {
@@ -90,7 +91,7 @@ func (t *topologyReconciler) reconcile(ctx context.Context, periodic bool) error
 		return nil
 	}
 	in := c.inputs.Load()
-	c.health.set("nodes", errors.Join(t.nodes.SetNodes(in.Nodes)...))
+	c.health.set("nodes", failed(finding.GatewayAnnotationInvalid, finding.Node(c.cfg.Node), errors.Join(t.nodes.SetNodes(in.Nodes)...), "correct the annotation"))
 
 	view := readOVS(ovs)
 	read := t.readExistingFlows(ctx, view.bridges)
@@ -148,15 +149,13 @@ func (t *topologyReconciler) publish(state topology.State) {
 	// has no usable router at the moment, so that the bridge gets the same router again afterwards.
 	maps.Copy(t.designated, designated)
 
-	problems := make([]error, len(state.Problems))
-	for i, p := range state.Problems {
-		problems[i] = p
-	}
+	self := finding.Node(c.cfg.Node)
+	problems := slices.Concat(state.Findings, failed(finding.GatewayAgingTooFast, self, t.checkAgeThresholds(state), "raise that threshold"))
 	if len(state.Groups) == 0 {
-		problems = append(problems, fmt.Errorf("no bridge has gateway routers of node %s; the northbound database has those of %s: check --node-name and ovn-bridge-mappings",
-			c.cfg.Node, cmp.Or(strings.Join(t.gateways, ", "), "no node")))
+		cause := fmt.Errorf("no bridge has gateway routers of this node; the northbound database has those of %s", cmp.Or(strings.Join(t.gateways, ", "), "no node"))
+		problems = append(problems, failed(finding.GatewayWithoutRouters, self, cause, "check --node-name and ovn-bridge-mappings")...)
 	}
-	c.health.set("topology", errors.Join(append(problems, t.checkAgeThresholds(state))...))
+	c.health.set("topology", problems)
 	if old := c.groups.Load(); old != nil && reflect.DeepEqual(old, next) {
 		return
 	}
@@ -200,14 +199,15 @@ func (t *topologyReconciler) flows(ctx context.Context, view ovsView, state topo
 		// Install no flows until picot has finished its first copy of the MAC bindings between the routers.
 		// With the flows, only one router receives ARP and NDP. The other routers then know their neighbours
 		// only from the copied bindings.
-		t.c.health.set("flows", fmt.Errorf("%w: %w", errMirrorFirst, cmp.Or(t.c.sb.Err(), errors.New("its first pass is under way"))))
+		t.c.health.set("flows", starting(finding.Node(t.c.cfg.Node), errMirrorFirst))
 		return nil
 	}
 	vlan := t.c.groups.Load().vlan
 	if vlan < 0 && len(state.Groups) > 0 {
 		// The VLAN ID of the gateway routers is not known yet. Install no flows, because flows without the
 		// right VLAN ID would cut the host off from the network.
-		t.c.health.set("flows", errVLAN)
+		t.c.health.set("flows", failed(finding.GatewayVLANUnknown, finding.Node(t.c.cfg.Node), errVLAN,
+			"set --vlan, or check the annotation k8s.ovn.org/l3-gateway-config of this node"))
 		return nil
 	}
 	t.c.health.set("flows", nil)
@@ -216,16 +216,15 @@ func (t *topologyReconciler) flows(ctx context.Context, view ovsView, state topo
 	for _, g := range state.Groups {
 		want[g.Bridge] = true
 		if t.mustKeepFlooding(g) {
-			t.c.health.set("flows "+g.Bridge, errMirrorFirst)
+			t.c.health.set("flows "+g.Bridge, starting(finding.Device(g.Bridge), errMirrorFirst))
 			waits = true
 			continue
 		}
 		err := t.apply(ctx, g.Bridge, t.c.flowInput(g, vlan, t.c.cfg.DisableUDNARPNDPFlood), periodic)
 		if err != nil {
-			err = fmt.Errorf("bridge %s: %w", g.Bridge, err)
-			errs = append(errs, err)
+			errs = append(errs, fmt.Errorf("bridge %s: %w", g.Bridge, err))
 		}
-		t.c.health.set("flows "+g.Bridge, err)
+		t.c.health.set("flows "+g.Bridge, flowsFailed(g.Bridge, err))
 	}
 	// Remove picot's flows from every bridge that has no gateway routers.
 	for _, br := range view.bridges {
@@ -276,7 +275,7 @@ func (t *topologyReconciler) apply(ctx context.Context, br string, in flows.Inpu
 	if in.Mode == flows.Own && in.Gate && done.Flooded && !done.StoodDown {
 		problem = errFlooded
 	}
-	t.c.health.set("mode on "+br, problem)
+	t.c.health.set("mode on "+br, failed(finding.GatewayStillFlooded, finding.Device(br), problem, "use --mode auto"))
 	if frame, ok := flows.Probe(in); ok && !done.StoodDown {
 		n, _ := d.driver.Resubmits(ctx, frame)
 		t.c.cost.Store(br, n)
@@ -304,9 +303,8 @@ func (t *topologyReconciler) clean(ctx context.Context, br string) error {
 		t.forget(br)
 		t.cleaned[br] = true
 	default:
-		err = fmt.Errorf("bridge %s: %w", br, err)
-		t.c.health.set("flows "+br, err)
-		return err
+		t.c.health.set("flows "+br, flowsFailed(br, err))
+		return fmt.Errorf("bridge %s: %w", br, err)
 	}
 	return nil
 }

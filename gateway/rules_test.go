@@ -4,7 +4,6 @@ package gateway
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/netip"
 	"os"
@@ -20,6 +19,7 @@ import (
 	"picot.dev/picot/gateway/mirror"
 	db "picot.dev/picot/gateway/ovsdb"
 	"picot.dev/picot/gateway/topology"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab/testnet"
 )
 
@@ -80,8 +80,8 @@ func TestFlowsWaitForTheMirror(t *testing.T) {
 	r.SB.Kill()
 	r.start(nodes())
 	testnet.Eventually(t, 0, "the flows wait", func() error {
-		if !strings.Contains(fmt.Sprint(r.c.Health()), errMirrorFirst.Error()) {
-			return fmt.Errorf("%v", r.c.Health())
+		if !strings.Contains(fmt.Sprint(r.c.Status().Findings), errMirrorFirst.Error()) {
+			return fmt.Errorf("%v", r.c.Findings())
 		}
 		return nil
 	})
@@ -91,7 +91,7 @@ func TestFlowsWaitForTheMirror(t *testing.T) {
 	r.do(r.SB.Start())
 	testnet.Eventually(t, 0, "flows", func() error {
 		if !strings.Contains(asked(), "add-flows") {
-			return fmt.Errorf("%v", r.c.Health())
+			return fmt.Errorf("%v", r.c.Findings())
 		}
 		return nil
 	})
@@ -107,7 +107,7 @@ func TestFlowsOfALaterBridgeWaitForTheMirror(t *testing.T) {
 	r.start(nodes())
 	testnet.Eventually(t, 0, "ready mirror", func() error {
 		if r.c.mirror.last.Load() == nil {
-			return fmt.Errorf("%v", r.c.Health())
+			return fmt.Errorf("%v", r.c.Findings())
 		}
 		return nil
 	})
@@ -116,15 +116,15 @@ func TestFlowsOfALaterBridgeWaitForTheMirror(t *testing.T) {
 	is := func(want, not error) {
 		t.Helper()
 		testnet.Eventually(t, 0, want.Error(), func() error {
-			for _, h := range r.c.Health() {
-				if h.Object == "flows br-up1" && errors.Is(h.Err, not) {
-					t.Fatal(h.Err)
+			for _, h := range r.c.Findings() {
+				if h.Object == finding.Device("br-up1") && strings.Contains(h.Cause, not.Error()) {
+					t.Fatal(h)
 				}
-				if h.Object == "flows br-up1" && errors.Is(h.Err, want) {
+				if h.Object == finding.Device("br-up1") && strings.Contains(h.Cause, want.Error()) {
 					return nil
 				}
 			}
-			return fmt.Errorf("%v", r.c.Health())
+			return fmt.Errorf("%v", r.c.Findings())
 		})
 	}
 	is(errMirrorFirst, bridge.ErrUnreachable) // there is no switch: this is how a change of the bridge ends
@@ -141,10 +141,10 @@ func TestProblemsOfABridgeEndWithIt(t *testing.T) {
 	testnet.Must(t, err)
 	c.groups.Store(&groups{})
 	c.topology.bridges["br-gone"] = &managedBridge{cancel: func() {}}
-	c.health.set("flows br-gone", bridge.ErrUnreachable)
-	c.health.set("mode on br-gone", errFlooded)
+	c.health.set("flows br-gone", flowsFailed("br-gone", bridge.ErrUnreachable))
+	c.health.set("mode on br-gone", finding.List{{Code: finding.GatewayStillFlooded}})
 	testnet.Must(t, c.topology.flows(t.Context(), ovsView{}, topology.State{}, false))
-	if problems := c.Status().Problems; len(problems) > 0 {
+	if problems := c.Status().Findings; len(problems) > 0 {
 		t.Error(problems)
 	}
 }
@@ -181,7 +181,7 @@ func TestRowThatWakesNorthdIsRemovedSilently(t *testing.T) {
 		r.has("removed", r.Static, map[string]string{})
 		testnet.Eventually(t, 0, "the reconciler has seen the result", func() error {
 			if held := r.c.staticAddrs.Load(); held == nil || len(*held) > 0 {
-				return fmt.Errorf("%v", r.c.Health())
+				return fmt.Errorf("%v", r.c.Findings())
 			}
 			return nil
 		})
@@ -200,7 +200,7 @@ func TestRefusedRowsAreTriedWithTheNewDatapath(t *testing.T) {
 	r.start(nodes())
 	testnet.Eventually(t, 0, "ready mirror", func() error {
 		if r.c.mirror.last.Load() == nil {
-			return fmt.Errorf("%v", r.c.Health())
+			return fmt.Errorf("%v", r.c.Findings())
 		}
 		return nil
 	})

@@ -126,7 +126,7 @@ func (w *world) step() string {
 // wrong gives what is not as it must be at rest.
 func (w *world) wrong() error {
 	if !w.c.Ready() {
-		return fmt.Errorf("not ready: %v", w.c.Health())
+		return fmt.Errorf("not ready: %v", w.c.Findings())
 	}
 	ours, theirs := map[string]string{}, map[string]string{}
 	for line := range strings.Lines(w.allStatic()) {

@@ -18,6 +18,7 @@ import (
 	db "picot.dev/picot/gateway/ovsdb"
 	"picot.dev/picot/gateway/static"
 	"picot.dev/picot/gateway/topology"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab/testnet"
 )
 
@@ -301,12 +302,12 @@ func TestMirroringConvergesAfterOutageWithRowsDeletedMeanwhile(t *testing.T) {
 	before := r.has("before", r.Dynamic, want)
 	r.SB.Kill()
 	testnet.Eventually(t, 0, "health names the database", func() error {
-		for _, h := range r.c.Health() {
-			if h.Object == db.Southbound && h.Err != nil {
+		for _, h := range r.c.Findings() {
+			if h.Object == database(db.Southbound) && h.Code == finding.GatewayDatabaseDown {
 				return nil
 			}
 		}
-		return fmt.Errorf("%v", r.c.Health())
+		return fmt.Errorf("%v", r.c.Findings())
 	})
 	r.do(r.SB.Start())
 	testnet.Eventually(t, 0, "rows are deleted by a new session", func() error {

@@ -4,7 +4,6 @@ package gateway
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
@@ -24,9 +23,7 @@ func (c *Controller) Status() report.Status {
 		}
 		st.Databases = append(st.Databases, ds)
 	}
-	for _, h := range c.health.all() {
-		st.Problems = append(st.Problems, fmt.Sprintf("%s: %v", h.Object, h.Err))
-	}
+	st.Findings = c.health.all()
 	g := c.groups.Load()
 	if g == nil {
 		return st

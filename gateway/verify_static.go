@@ -4,7 +4,6 @@ package gateway
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -16,6 +15,7 @@ import (
 	db "picot.dev/picot/gateway/ovsdb"
 	"picot.dev/picot/gateway/static"
 	"picot.dev/picot/gateway/topology"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 )
@@ -122,7 +122,7 @@ func (s *staticReconciler) verify(ctx context.Context) time.Duration {
 	if s.learnedChanged.Swap(false) || g != s.verifiedFor {
 		learned, s.verifiedFor = learnedBindings(sb), g
 	}
-	var problems []error
+	var problems finding.List
 	for _, t := range g.Groups {
 		v := s.verified[t.Bridge]
 		if v == nil || t.Source == nil {
@@ -138,15 +138,11 @@ func (s *staticReconciler) verify(ctx context.Context) time.Duration {
 			continue
 		}
 		if g.useStatic {
-			problems = append(problems, v.problems(t.Bridge)...)
+			problems = append(problems, v.findings(t.Bridge)...)
 		}
 		s.ask(ctx, t, uint16(g.vlan), s.requests(g, t, v))
 	}
-	var problem error
-	if len(problems) > 0 {
-		problem = warning{errors.Join(problems[:min(len(problems), 3)]...)}
-	}
-	c.health.set("node addresses", problem)
+	c.health.set("node addresses", problems)
 	return verifyInterval
 }
 
@@ -165,17 +161,23 @@ func (s *staticReconciler) requests(g *groups, t topology.Group, v *verifiedBrid
 	return append(due, v.Requests(time.Now(), t.Source.MaxAge, maxRequests-len(due), (*held)[t.Source.Port])...)
 }
 
-// problems explains why addresses of other nodes have no static binding on a bridge.
-func (v *verifiedBridge) problems(bridge string) (out []error) {
+// findings reports the first few addresses on the bridge that get no static binding because they are contested.
+func (v *verifiedBridge) findings(bridge string) finding.List {
+	var causes []string
 	for _, c := range v.contested {
-		out = append(out, fmt.Errorf("the nodes %s claim the same address %s on bridge %s, so picot copies the learned binding: delete or correct the outdated Node or UplinkState",
-			strings.Join(c.Nodes, " and "), c.IP, bridge))
+		causes = append(causes, fmt.Sprintf("the nodes %s claim the same address %s", strings.Join(c.Nodes, " and "), c.IP))
 	}
 	for _, a := range v.Contradicted() {
-		out = append(out, fmt.Errorf("%s answers from %s on bridge %s, which is not its node's MAC address, so picot copies the learned binding: delete or correct the Node or UplinkState with this address",
-			a.IP, a.MAC, bridge))
+		causes = append(causes, fmt.Sprintf("%s answers from %s, which is not its node's MAC address", a.IP, a.MAC))
 	}
-	return out
+	if len(causes) == 0 {
+		return nil
+	}
+	return finding.List{{
+		Code: finding.GatewayAddressContested, Object: finding.Device(bridge), Severity: finding.Problem,
+		Cause:  strings.Join(causes[:min(len(causes), 3)], "; ") + ", so picot copies the learned binding",
+		Remedy: "delete or correct the outdated Node or UplinkState",
+	}}
 }
 
 // learnedBindings returns the MAC addresses that the sources have learned, by router port.

@@ -29,7 +29,7 @@ func (r *labRig) firstAnswer(network, address string) time.Duration {
 func (r *labRig) problem(words ...string) {
 	r.t.Helper()
 	r.until("the problem is reported", func() error {
-		text := strings.Join(r.c.Status().Problems, "\n")
+		text := strings.Join(r.c.Status().Findings.Strings(), "\n")
 		for _, w := range words {
 			if !strings.Contains(text, w) || !r.c.Ready() {
 				return fmt.Errorf("ready %t, problems %q, want %q", r.c.Ready(), text, w)
@@ -97,7 +97,7 @@ func TestLabARPWinsOverWrongNodes(t *testing.T) {
 	r.c.SetInputs(in)
 	r.until("the right binding is in effect", r.hasStatic("172.18.0.14", ovn.ExtMAC))
 	r.until("corrected Nodes are no problem", func() error {
-		if p := r.c.Status().Problems; len(p) > 0 {
+		if p := r.c.Status().Findings; len(p) > 0 {
 			return fmt.Errorf("%q", p)
 		}
 		return nil
@@ -164,7 +164,7 @@ func TestLabSecondGatewayBridgeAndUnknownRouter(t *testing.T) {
 	r.forget()
 
 	r.start(labNodes())
-	if st := r.c.Status(); len(st.Groups) != 1 || len(st.Problems) != 0 {
+	if st := r.c.Status(); len(st.Groups) != 1 || len(st.Findings) != 0 {
 		t.Errorf("%+v", st)
 	}
 	if own, ports := r.ownFlows("br-up1"), r.Run("ovs-ofctl", "dump-ports-desc", "unix:"+r.Mgmt("br-up1")); own != "" || strings.Contains(ports, "NO_FLOOD") {

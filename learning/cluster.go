@@ -116,6 +116,7 @@ func (c *Core) setBinding(e *entry, b *model.Binding) {
 	if !had || old.FrozenUntil != b.FrozenUntil {
 		if thaw := c.freezeEnd(b.FrozenUntil); thaw != e.frozenUntil {
 			c.local(e).frozenUntil = thaw
+			c.frozenKeys[e.key] = true
 		}
 	}
 	c.unindex(e)

@@ -54,6 +54,7 @@ type Core struct {
 	held         map[model.EndpointKey]map[*entry]bool // the bindings that this node manages, grouped by local endpoint
 	bound        map[model.Key]map[packet.IP]bool      // for each MAC, the IP addresses of the learned Neighbors that point to it
 	wanted       map[table.PortID]map[*entry]bool      // for each port, the MACs and IP addresses seen on it whose bindings are not stored yet
+	frozenKeys   map[model.Key]bool                    // includes all frozen bindings; Findings removes the others
 	timers       timers
 	refresh      []*entry // queue of the bindings whose lastObserved time is due to be written to the API server
 	budget       budget
@@ -78,9 +79,13 @@ type port struct {
 	// The array "reported" prevents repeated Events about the same limit of this port. It is indexed by the
 	// kind of Event. An element is 0 until the Event is sent, and then holds the value of the limit.
 	reported [numEventKinds]int
+	// limitedMAC is the last MAC whose address was refused because of a limit.
+	limitedMAC packet.MAC
 	// rateReported is the monotonic time of the last Event which said that the port exceeds its limit of
 	// observations per second.
 	rateReported int64
+	// rateExceeded is the monotonic time at which the port last exceeded that limit.
+	rateExceeded int64
 	// changesPaid is a monotonic time that implements the port's rate limit for changes of bindings. Each
 	// change advances it by changeEvery. Further changes are refused while it is too far ahead of the current
 	// time.
@@ -200,7 +205,7 @@ func NewCore(node string, o Options) (*Core, error) {
 		ports: map[table.PortID]*port{}, portOf: map[model.EndpointKey]*port{},
 		entries: map[model.Key]*entry{}, staticClaims: map[model.Key][]model.EndpointKey{},
 		unbound: &model.Binding{}, noState: &localState{}, deadNodes: map[string]bool{}, held: map[model.EndpointKey]map[*entry]bool{}, bound: map[model.Key]map[packet.IP]bool{},
-		wanted: map[table.PortID]map[*entry]bool{}, outside: map[string]*port{},
+		wanted: map[table.PortID]map[*entry]bool{}, outside: map[string]*port{}, frozenKeys: map[model.Key]bool{},
 	}
 	c.SetNodes(1)
 	return c, nil
@@ -325,6 +330,7 @@ func (c *Core) ObservationsDropped(id table.PortID, limit int, now Now) {
 	if p == nil {
 		return
 	}
+	p.rateExceeded = now.Mono
 	if p.reported[EventRateLimit] != 0 && now.Mono-p.rateReported < 600*second {
 		return
 	}

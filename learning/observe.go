@@ -223,6 +223,7 @@ func (c *Core) observeIP(p *port, ep *model.Endpoint, n *model.Network, o *obser
 		return
 	case c.atAddressLimit(p, n, e, o.MAC):
 		c.stats.AddressLimit++
+		p.limitedMAC = o.MAC
 		c.reportLimit(p, EventAddressLimit, model.MACKey(n.Name, o.MAC), c.addressLimit(p, n))
 		return
 	case (e == nil || e.want.class == arpnd.None || !e.wantedBy(p, o.MAC)) && !c.mayChange(p, n):

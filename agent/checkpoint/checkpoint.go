@@ -22,13 +22,13 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"picot.dev/picot/internal/atomicfile"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 )
 
@@ -36,10 +36,9 @@ import (
 type File struct {
 	path string
 	node string
-	log  *slog.Logger
 	next time.Time
-	// failing is true if the last write of the checkpoint file failed.
-	failing bool
+	// failure is the error of the last write of the checkpoint file, or nil.
+	failure error
 	// writing is non-nil while a background goroutine writes the checkpoint. During that time only that
 	// goroutine may use the fields file and encoder.
 	writing chan error
@@ -93,8 +92,8 @@ type change[K comparable, V any] struct {
 }
 
 // New returns the checkpoint of a node in its run directory. It opens nothing yet.
-func New(dir, node string, log *slog.Logger) *File {
-	return &File{path: Path(dir), node: node, log: log}
+func New(dir, node string) *File {
+	return &File{path: Path(dir), node: node}
 }
 
 // Path returns the path of the checkpoint file in a run directory.
@@ -202,17 +201,23 @@ func (c *File) Flush(s model.State) error {
 	return err
 }
 
-// finishWrite records and logs the result of writing the checkpoint file. After an error, the next write
+// Findings reports a failure of the last write.
+func (c *File) Findings() finding.List {
+	if c.failure == nil {
+		return nil
+	}
+	return finding.List{{
+		Code: finding.CheckpointNotWritten, Object: finding.File(c.path), Severity: finding.Problem,
+		Cause:  "if the agent restarts while the API server is down, it uses an older checkpoint or forwards nothing: " + c.failure.Error(),
+		Remedy: "make --run-dir writable, and free space there",
+	}}
+}
+
+// finishWrite records the result of writing the checkpoint file. After an error, the next write
 // replaces the whole file.
 func (c *File) finishWrite(err error) {
 	c.writing = nil
-	switch {
-	case err != nil && !c.failing:
-		c.log.Error("write checkpoint failed: if the agent restarts while the API server is down, it uses an older checkpoint or forwards nothing", "error", err)
-	case err == nil && c.failing:
-		c.log.Info("checkpoint is written again")
-	}
-	if c.failing = err != nil; c.failing {
+	if c.failure = err; err != nil {
 		c.close()
 		c.created, c.rewrite, c.changes = false, true, model.Delta{}
 	}

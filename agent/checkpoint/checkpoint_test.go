@@ -21,7 +21,7 @@ import (
 )
 
 func testCheckpoint(dir string) *File {
-	return New(dir, "node1", slog.New(slog.DiscardHandler))
+	return New(dir, "node1")
 }
 
 // manyEntries are hosts of another node, each with an address of either family.
@@ -123,7 +123,7 @@ func TestCheckpointOfAnotherNodeIsNotTaken(t *testing.T) {
 	c.change(t, &s, manyEntries(0, 3))
 	c.close()
 	mustLoad(t, dir)
-	other := New(dir, "node2", slog.New(slog.DiscardHandler))
+	other := New(dir, "node2")
 	if got, ok, err := other.Load(); ok || err != nil || len(got.FDB) != 0 {
 		t.Errorf("node2 takes node1's: %d entries, %t, %v", len(got.FDB), ok, err)
 	}
@@ -230,7 +230,7 @@ func TestCheckpointThatCannotBeWritten(t *testing.T) {
 		t.Errorf("%d entries, want %d", len(got.FDB), len(s.FDB))
 	}
 
-	c = New(filepath.Join(dir, "none"), "node1", slog.New(slog.DiscardHandler))
+	c = New(filepath.Join(dir, "none"), "node1")
 	c.Note(manyEntries(0, 1), &s)
 	now := time.Now()
 	c.Sync(now, s)
@@ -265,14 +265,14 @@ func TestCheckpointOnAFullDisk(t *testing.T) {
 	before := len(s.FDB)
 	for _, d := range []model.Delta{manyEntries(10, 320), manyEntries(320, 1000)} { // appended, then written whole
 		c.change(t, &s, d)
-		if got := len(mustLoad(t, dir).FDB); !c.failing || got < before || len(Incomplete(dir)) > 0 {
-			t.Fatalf("failing: %t, %d entries of %d before, left over: %v", c.failing, got, before, Incomplete(dir))
+		if got := len(mustLoad(t, dir).FDB); len(c.Findings()) != 1 || got < before || len(Incomplete(dir)) > 0 {
+			t.Fatalf("findings: %q, %d entries of %d before, left over: %v", c.Findings(), got, before, Incomplete(dir))
 		}
 	}
 	testnet.Must(t, unix.Mount("", dir, "", unix.MS_REMOUNT, "size=4m"))
 	c.change(t, &s, model.Delta{})
-	if got := len(mustLoad(t, dir).FDB); c.failing || got != len(s.FDB) {
-		t.Errorf("failing: %t, %d of %d entries", c.failing, got, len(s.FDB))
+	if got := len(mustLoad(t, dir).FDB); len(c.Findings()) > 0 || got != len(s.FDB) {
+		t.Errorf("findings: %q, %d of %d entries", c.Findings(), got, len(s.FDB))
 	}
 }
 

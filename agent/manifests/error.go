@@ -3,8 +3,11 @@
 package manifests
 
 import (
+	"errors"
+	"fmt"
 	"strconv"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 )
 
@@ -36,3 +39,19 @@ func (e Error) Unwrap() error { return e.Is }
 
 // String returns the same text as Error. Without this method, an Error would print only its Position.
 func (e Error) String() string { return e.Error() }
+
+// Finding returns the error as a finding about its object, or about its file if it concerns no single object.
+func (e Error) Finding() finding.Finding {
+	f := finding.Of(e.Problem)
+	if e.Object.Name != "" {
+		f.Cause = e.Position.String() + ": " + f.Cause
+		return f
+	}
+	f.Object = finding.File(e.File)
+	if e.Line > 0 {
+		f.Cause = fmt.Sprintf("line %d: %s", e.Line, f.Cause)
+	} else if !errors.Is(e.Is, model.ErrInvalid) {
+		f.Code = finding.ManifestUnreadable
+	}
+	return f
+}

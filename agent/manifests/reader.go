@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/resolve"
@@ -47,9 +48,9 @@ func (s *State) At(ref model.Ref) string {
 // file and line.
 //
 // When two objects conflict, the older one wins, but the files do not show which one is older. If an agent is
-// running on dir, pass its problem messages in the argument "reported". Load then chooses the same winner as
+// running on dir, pass its findings in the argument "reported". Load then chooses the same winner as
 // the agent.
-func Load(dir string, reported ...string) (State, []Error) {
+func Load(dir string, reported ...finding.Finding) (State, []Error) {
 	r := newReader(dir)
 	r.reported = reported
 	return r.read()
@@ -62,9 +63,9 @@ type reader struct {
 	last  State            // the desired state that the last read of the directory returned
 
 	resolver resolve.Standalone
-	// reported holds the problems that the running agent reports. They show which objects lost a conflict in
+	// reported holds the findings that the running agent reports. They show which objects lost a conflict in
 	// that agent, so that Load can choose the same winners.
-	reported []string
+	reported finding.List
 }
 
 // file holds the last contents that were read from one manifest file.
@@ -271,11 +272,8 @@ func (r *reader) refusedNetworks(objects map[model.Ref]*object) (names []string)
 // lostConflict returns 1 if the running agent reports that it rejected the object because of a conflict with
 // another object, and 0 otherwise. The result is a sort key that puts such objects last.
 func (r *reader) lostConflict(o *object) int {
-	for _, text := range r.reported {
-		_, rest, _ := strings.Cut(text, ": "+o.ref.String()+": ")
-		if strings.Contains(rest, " is used by ") || strings.Contains(rest, " overlaps ") {
-			return 1
-		}
+	if len(r.reported.About(o.ref).WithCode(finding.ObjectConflict)) > 0 {
+		return 1
 	}
 	return 0
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/finding/publish"
 )
 
 //go:generate go test -run TestMetricsDocument -update
@@ -35,10 +35,11 @@ type collector struct {
 	frames, bytes, drops, kernel, xdp, icmp, marked *prometheus.Desc
 	up, ready, snapshot, rounds, handed             *prometheus.Desc
 	fdb, neighbors, nextHops, rtt, probes           *prometheus.Desc
-	problems, problem, fill, udp, routerAlive       *prometheus.Desc
-	portsUsed, portsMax, podsMissing                *prometheus.Desc
+	fill, udp, routerAlive                          *prometheus.Desc
+	portsUsed, portsMax                             *prometheus.Desc
 	learning                                        learningMetrics
 	api                                             apiMetrics
+	findings                                        publish.Metrics
 }
 
 // describe creates the description of a metric, and adds the prefix picot_ to its name.
@@ -52,6 +53,7 @@ func newCollector(desc describe) *collector {
 	return &collector{
 		learning:  newLearningMetrics(desc),
 		api:       newAPIMetrics(desc),
+		findings:  publish.NewMetrics(desc),
 		frames:    desc("port_frames_total", "Frames by port and kind: rx and tx; each rx frame also counts as one of local, remote, answered or dropped.", "device", "network", "kind"),
 		bytes:     desc("port_bytes_total", "Bytes received and sent by port.", "device", "network", "kind"),
 		drops:     desc("drops_total", "Dropped frames by port and reason, see docs/drop-reasons.md. The sum over all reasons equals kind=dropped of picot_port_frames_total.", "device", "network", "reason"),
@@ -71,13 +73,10 @@ func newCollector(desc describe) *collector {
 		udp:       desc("node_udp", "1 if packets to a node use the UDP transport, 0 if they use native SRv6.", "node"),
 		rtt:       desc("node_rtt_seconds", "Round-trip time of the last answered probe of a node.", "node"),
 		probes:    desc("node_probes_total", "Probes of a node on the transport in use, by result: answered or lost.", "node", "result"),
-		problems:  desc("problems", "Problems that do not keep the agent from being ready."),
-		problem:   desc("problem", "Each problem with its remedy, as picot show status and /readyz have it. Ready is false if it keeps the agent from being ready. The first 100.", "text", "ready"),
 
 		portsUsed:   desc("ports_used", "Workload ports that the node's endpoints ask for."),
 		portsMax:    desc("ports_max", "Workload ports that the node can have: --max-ports."),
 		routerAlive: desc("route_next_hop_alive", "1 if a next hop of a Network's routes is alive, 0 if it is down or absent. picot show routes gives the reason.", "network", "address"),
-		podsMissing: desc("pods_missing_interfaces", "Running pods that lack an interface they asked for, or whose interface does not work."),
 	}
 }
 
@@ -180,20 +179,11 @@ func (m *collector) Collect(ch chan<- prometheus.Metric) {
 	gauge(m.neighbors, float64(s.Neighbors))
 	gauge(m.portsUsed, float64(s.PortsUsed))
 	gauge(m.portsMax, float64(s.MaxPorts))
-	gauge(m.podsMissing, float64(s.PodsMissingInterfaces))
-	gauge(m.problems, float64(len(s.Findings.Only(finding.Problem))))
-	for i, text := range s.Findings.AtLeast(finding.Problem).Strings() {
-		if i < maxProblems {
-			gauge(m.problem, 1, text, strconv.FormatBool(i >= len(s.Findings.Only(finding.Unready))))
-		}
-	}
+	m.findings.Collect(ch, s.Findings)
 	m.api.collect(s.API, counter, gauge)
 	m.learning.collect(s.Learning, counter, gauge)
 	m.took.collect(ch)
 }
-
-// maxProblems limits the number of time series of the metric picot_problem.
-const maxProblems = 100
 
 func number(b bool) float64 {
 	if b {

@@ -5,7 +5,6 @@ package settings
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 
@@ -103,7 +102,5 @@ func (s *Settings) FallBackIf(cause error) {
 	if who, _ := control.FindRunningAgent(); who != nil {
 		return
 	}
-	reason := fmt.Sprintf("forwarding with the last settings that worked: %v: correct the ConfigMap picot and restart the DaemonSet", cause)
-	s.Log.Error("wrong settings", "error", reason)
-	s.Log.Error("the last settings that worked are not used", "error", supervise.Reexec(fallbackKey+"="+reason))
+	s.Log.Error("the last settings that worked are not used", "error", supervise.Reexec(fallbackKey+"="+cause.Error()))
 }

@@ -5,15 +5,16 @@ package settings
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
 	"github.com/spf13/pflag"
 
 	"picot.dev/picot/agent"
+	"picot.dev/picot/internal/finding"
 )
 
 // reloadable lists the settings that a running agent applies without a restart.
@@ -72,16 +73,29 @@ func (s *Settings) reload(ctx context.Context, a *agent.Agent, newFlags func(*Se
 		err = a.SetLimits(ctx, next.Limits)
 	}
 	if err != nil {
-		s.Log.Error("configuration not reloaded; the old settings stay", "error", err)
-		// SetConfigProblem fails only while the agent shuts down, so its error can be ignored.
-		_ = a.SetConfigProblem(ctx, fmt.Sprintf("%v: correct the file; the old settings stay", err))
+		s.reloaded.Set(finding.Finding{
+			Code: finding.SettingsNotReloaded, Object: finding.File(s.File), Severity: finding.Problem,
+			Cause: "the old settings stay: " + err.Error(), Remedy: "correct the file",
+		})
 		return
 	}
-	_ = a.SetConfigProblem(ctx, "")
+	s.reloaded.Set(s.needsRestart(next)...)
+	s.Log.Info("configuration reloaded", "file", s.File)
+}
+
+// needsRestart returns a finding if next differs from s in settings that cannot be reloaded.
+func (s *Settings) needsRestart(next *Settings) finding.List {
+	var changed []string
 	next.flags.VisitAll(func(f *pflag.Flag) {
 		if !slices.Contains(reloadable, f.Name) && f.Value.String() != s.flags.Lookup(f.Name).Value.String() {
-			s.Log.Warn("setting changed: restart the agent to apply it (on Kubernetes: kubectl rollout restart)", "setting", f.Name)
+			changed = append(changed, f.Name)
 		}
 	})
-	s.Log.Info("configuration reloaded", "file", s.File)
+	if len(changed) == 0 {
+		return nil
+	}
+	return finding.List{{
+		Code: finding.RestartNeeded, Object: finding.File(s.File), Severity: finding.Note,
+		Cause: "the change of " + strings.Join(changed, ", ") + " is not in effect", Remedy: "restart the agent (on Kubernetes: kubectl rollout restart)",
+	}}
 }

@@ -18,6 +18,7 @@ import (
 	"picot.dev/picot/agent"
 	"picot.dev/picot/internal/cli"
 	"picot.dev/picot/internal/control"
+	"picot.dev/picot/internal/finding"
 )
 
 // Settings holds everything that the agent's flags and configuration file can set.
@@ -41,6 +42,8 @@ type Settings struct {
 	// worked is true if the current settings equal the last ones with which an agent on this node became
 	// ready.
 	worked bool
+	// reloaded holds the findings of the last attempt to reload the configuration file.
+	reloaded finding.Latest
 }
 
 // Default returns the default settings.
@@ -52,13 +55,26 @@ func Default() *Settings {
 // flags must already be parsed. The settings come from the configuration file, or from a saved copy of the
 // last working settings. s.Log is usable even if Load returns an error.
 func (s *Settings) Load(flags *pflag.FlagSet) error {
-	s.flags, s.NotReady = flags, os.Getenv(fallbackKey)
+	s.flags, s.Findings = flags, s.findings
 	node, _ := control.NodeName(s.NodeName) // if the host name cannot be determined, agent.New reports the error later
 	s.nodeFile = agent.LastSettings(s.StateDir, node)
 	err := cmp.Or(s.readCopyOrFile(), setLevel(&s.level, s.LogLevel))
 	log, logErr := cli.NewLog(s.LogFormat, &s.level)
 	s.Log = cmp.Or(log, s.Log)
 	return cmp.Or(err, logErr)
+}
+
+// findings reports where the running agent's settings differ from those that the operator asked for.
+func (s *Settings) findings() finding.List {
+	cause := os.Getenv(fallbackKey)
+	if cause == "" {
+		return s.reloaded.Get()
+	}
+	node, _ := control.NodeName(s.NodeName) // the agent would not run without a name
+	return finding.List{{
+		Code: finding.SettingsFallback, Object: finding.Node(node), Severity: finding.Unready,
+		Cause: "forwarding with the last settings that worked: " + cause, Remedy: "correct the ConfigMap picot and restart the DaemonSet",
+	}}
 }
 
 // read sets the flags from a configuration file, or skips that step if the file name is empty. It then

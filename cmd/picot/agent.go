@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"picot.dev/picot/agent"
+	"picot.dev/picot/agent/cpus"
 	"picot.dev/picot/agent/settings"
 	"picot.dev/picot/agent/supervise"
 )
@@ -67,7 +68,7 @@ func runAgent(ctx context.Context, s *settings.Settings) error {
 	s.InSync, s.Ready = agent.ReduceMemory, s.Keep
 	signals := catchSignals()
 	placement := s.PlaceWorkers()
-	if err := agent.ReserveCPUs(placement.Workers, placement.CPUs); err != nil {
+	if err := cpus.Reserve(placement.Workers, placement.CPUs); err != nil {
 		s.FallBackIf(err)
 		return err
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"picot.dev/picot/agent"
+	"picot.dev/picot/agent/cpus"
 	"picot.dev/picot/agent/settings"
 	"picot.dev/picot/agent/upgrade"
 	"picot.dev/picot/internal/control"
@@ -35,7 +35,7 @@ type workersValue int
 func (*workersValue) Type() string { return "N" }
 
 func (v *workersValue) String() string {
-	if *v == agent.AutoWorkers {
+	if *v == cpus.Auto {
 		return "auto"
 	}
 	return strconv.Itoa(int(*v))
@@ -45,7 +45,7 @@ func (v *workersValue) Set(text string) error {
 	n, err := strconv.ParseInt(text, 10, 32)
 	switch {
 	case text == "auto":
-		*v = agent.AutoWorkers
+		*v = cpus.Auto
 	case err != nil:
 		return errors.New("expected a number, or auto")
 	default:

@@ -161,9 +161,6 @@ func (f *facts) addAgent(r *report, a answer, owners map[string]string) {
 	for _, text := range s.Findings.AtLeast(finding.Problem).Strings() {
 		r.problem(a.node, text)
 	}
-	if s.Held != "" {
-		r.note(a.node, s.Held)
-	}
 	name := func(endpoint string) string { return cmp.Or(owners[endpoint], "NetworkEndpoint "+endpoint) }
 	for _, p := range s.Ports {
 		if !p.Up && p.Error == "" {

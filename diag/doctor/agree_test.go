@@ -130,7 +130,7 @@ func inCluster(t *testing.T, c conflict) (agent, doctor outcome) {
 		}
 		time.Sleep(10 * time.Second)
 
-		state, file := model.NewState(), checkpoint.New(config.RunDir, config.Node, nil)
+		state, file := model.NewState(), checkpoint.New(config.RunDir, config.Node)
 		delta, _ := s.Take()
 		state.Apply(delta)
 		file.Note(delta, &state)
@@ -220,7 +220,7 @@ func TestDoctorAgreesWithAnAgentThatReadsManifests(t *testing.T) {
 			config, agent := &Config{Node: "node1", Manifests: t.TempDir()}, &Agent{}
 			_, errs := inManifests(t, config.Manifests, c)
 			for _, e := range errs {
-				agent.Status.Findings = append(agent.Status.Findings, finding.Finding{Severity: finding.Problem, Cause: e.Error()})
+				agent.Status.Findings = append(agent.Status.Findings, e.Finding())
 			}
 			w := readDesired(t.Context(), config, agent)
 			if len(errs) != 1 || !slices.EqualFunc(w.Problems, errs, func(p ObjectProblem, e manifests.Error) bool { return p.Object == e.Object && p.Holder == e.Holder }) {

@@ -48,17 +48,6 @@ func agentChecks(c *Config, f *Facts) []Check {
 	for _, p := range s.Findings.Only(finding.Problem).Strings() {
 		out = append(out, a.warn("problem", "follow the text; picot show status shows whether the problem is gone", "%s", p))
 	}
-	for _, h := range g.Health {
-		b := subject{"agent", h.Name}
-		switch {
-		case !h.Live:
-			out = append(out, b.fail("health", "save the agent's log and restart the agent", "it has not responded for %v", h.Age))
-		case !h.Ready:
-			out = append(out, b.fail("health", "follow the text", "%s", strings.Join(h.Problems, "; ")))
-		default:
-			out = append(out, b.ok("health", "healthy"))
-		}
-	}
 	if c.ownerUnknown(f) {
 		return append(out, a.none("leftovers", "the pins in %s do not belong to the agent at %s", c.PinDir(), c.RunDir))
 	}

@@ -7,7 +7,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/agent"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/xsk"
 )
@@ -52,8 +51,8 @@ func pollingCheck(a subject, c *Config, h *Host) Check {
 	switch {
 	case !c.Polling:
 		return a.none(name, "not used: --polling is not given")
-	case c.Throttled != "":
-		return a.warn(name, agent.ThrottledRemedy, "%s", c.Throttled)
+	case len(c.Throttled) > 0:
+		return a.warn(name, c.Throttled[0].Remedy, "%s", c.Throttled[0].Cause)
 	case len(c.CPUs) == 0:
 		return a.warn(name, "set the kubelet's cpuManagerPolicy to static, give every container of the pod limits that equal its requests, and request one whole CPU more than there are workers; without Kubernetes, give --cpus",
 			"the workers poll, but have no CPUs to themselves")

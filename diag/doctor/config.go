@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/agent"
+	"picot.dev/picot/agent/cpus"
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/agent/upgrade"
 	"picot.dev/picot/internal/control"
@@ -61,8 +62,8 @@ func NewConfig(ctx context.Context, a agent.Config, workloads []string, given fu
 	return c, nil
 }
 
-func (c *Config) setPlacement(p agent.Placement) {
-	c.Workers, c.CPUs, c.Throttled = p.Workers, p.CPUs, p.Throttled
+func (c *Config) setPlacement(p cpus.Placement) {
+	c.Workers, c.CPUs, c.Throttled = p.Workers, p.CPUs, p.Findings
 }
 
 // askRunningAgent asks the agent in this network namespace for its node name and directories, and makes

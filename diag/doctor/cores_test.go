@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/xsk"
 )
@@ -22,7 +23,7 @@ func TestFaultsOfDedicatedCores(t *testing.T) {
 	}{
 		"no fault":            {func(*Config, *Host, *RSS) {}, "", ""},
 		"shared CPUs":         {func(c *Config, _ *Host, _ *RSS) { c.CPUs = nil }, "polling", "cpuManagerPolicy"},
-		"a CPU limit":         {func(c *Config, _ *Host, _ *RSS) { c.Throttled = "too low" }, "polling", "raise the CPU limit"},
+		"a CPU limit":         {func(c *Config, _ *Host, _ *RSS) { c.Throttled = finding.List{{Remedy: "raise the CPU limit"}} }, "polling", "raise the CPU limit"},
 		"another process":     {func(_ *Config, h *Host, _ *RSS) { h.WorkerWaiting = 0.4 }, "polling", "move other processes"},
 		"sleeping workers":    {func(c *Config, h *Host, _ *RSS) { c.Polling, c.CPUs, h.WorkerWaiting = false, nil, 0.4 }, "", ""},
 		"normal pages":        {func(c *Config, _ *Host, _ *RSS) { c.OnNormalPages = true }, "huge pages", "hugepages-2Mi: 40Mi"},

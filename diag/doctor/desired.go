@@ -31,11 +31,7 @@ const parallelGets = 16
 func readDesired(ctx context.Context, c *Config, agent *Agent) *Desired {
 	switch {
 	case c.Manifests != "":
-		var reported []string
-		for _, f := range agent.Status.Findings {
-			reported = append(reported, f.Cause)
-		}
-		state, errs := manifests.Load(c.Manifests, reported...)
+		state, errs := manifests.Load(c.Manifests, agent.Status.Findings...)
 		w := &Desired{State: state.State}
 		for _, e := range errs {
 			w.add(e.Error(), e.Problem)
@@ -77,7 +73,7 @@ func fromServer(ctx context.Context, c *Config) (*Desired, error) {
 func resolveCluster(ctx context.Context, c *Config, api *client.Client) (*Desired, error) {
 	s := resolve.NewSnapshot(c.Node)
 	// Ignore a checkpoint file that cannot be read, because the agent also works without its checkpoint.
-	if last, ok, _ := checkpoint.New(c.RunDir, c.Node, nil).LoadObjects(); ok {
+	if last, ok, _ := checkpoint.New(c.RunDir, c.Node).LoadObjects(); ok {
 		s.Remember(last)
 	}
 	if err := listObjects(ctx, api, c.Node, s); err != nil {

@@ -6,10 +6,10 @@ import (
 	"errors"
 	"net/netip"
 
-	"picot.dev/picot/agent/health"
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/xsk/xdp"
 )
@@ -40,7 +40,7 @@ type Config struct {
 	FixedSource  bool
 	Ping         Ping
 	// Throttled is not empty if a CPU limit is too low for the polling workers. It describes the fault.
-	Throttled string
+	Throttled finding.List
 	// OnNormalPages is true if the running agent has reported that its frames are not on huge pages.
 	OnNormalPages bool
 	// Living describes the agent that is running in this network namespace. It is nil if there is none.
@@ -279,7 +279,6 @@ type Agent struct {
 	Build     string
 	SameBuild bool
 	Status    status.Status
-	Health    []health.Report
 	Leftovers []string // descriptions of picot's BPF pins and other resources that no running agent uses
 	LeftErr   error
 }

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/agent"
+	"picot.dev/picot/agent/cpus"
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/xsk"
@@ -100,7 +101,7 @@ func readHost(c *Config, f *Facts) Host {
 	h.NeedFiles = uint64(c.MaxPorts*perPort + total*perPort + otherFiles)
 	h.Available, h.HugePages = memory()
 	if c.tryCPUs && len(c.CPUs) > 0 {
-		h.CPUs = agent.TryCPUs(c.CPUs)
+		h.CPUs = cpus.Try(c.CPUs)
 	}
 	h.WorkerWaiting = workerWaiting(os.DirFS(fmt.Sprint("/proc/", f.Agent.PID)))
 	if _, err := os.Stat("/sys/kernel/btf/vmlinux"); err != nil {

@@ -5,7 +5,6 @@ package doctor
 import (
 	"context"
 	"debug/buildinfo"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -15,7 +14,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/agent/health"
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/xsk/xdp"
@@ -39,14 +37,6 @@ func readAgent(ctx context.Context, c *Config) Agent {
 	a := Agent{Runs: true, Err: err, Status: s}
 	if err != nil && ctx.Err() != nil {
 		a.Err = context.Cause(ctx)
-	}
-	if body, err := control.Get(ctx, c.RunDir, "/healthz"); len(body) > 0 || err == nil {
-		var h struct {
-			Parts []health.Report `json:"parts"`
-		}
-		if json.Unmarshal(body, &h) == nil {
-			a.Health = h.Parts
-		}
 	}
 	a.PID = peer(control.Socket(c.RunDir))
 	a.Build, a.SameBuild = builds(a.PID)

@@ -9,12 +9,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/agent/device"
-	"picot.dev/picot/agent/health"
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/control/status"
@@ -72,7 +70,7 @@ func well() (*Config, *Facts) {
 			Hops: []Hop{{Device: "up0", Gateway: netip.MustParseAddr("fe80::2"), MAC: "02:00:00:00:00:02", Usable: true}},
 		}},
 	}
-	f.Agent = Agent{Runs: true, PID: 1, Build: "v1", SameBuild: true, Health: []health.Report{{Name: "loop", Live: true, Ready: true}}, Status: status.Status{
+	f.Agent = Agent{Runs: true, PID: 1, Build: "v1", SameBuild: true, Status: status.Status{
 		Node: "node1", Ready: true, Locator: "2001:db8:0:1::/64",
 		Ports: []status.Port{{Device: "veth-a", Sockets: []status.Socket{{}}}},
 		Uplinks: []status.Uplink{
@@ -294,10 +292,6 @@ func TestEachFaultTurnsItsCheck(t *testing.T) {
 		{"a problem", func(_ *Config, f *Facts) {
 			f.Agent.Status.Findings = finding.List{{Severity: finding.Problem, Cause: "a collision"}}
 		}, Warn, "agent /problem", "a collision", "picot show status"},
-		{"a part hangs", func(_ *Config, f *Facts) { f.Agent.Health[0].Live, f.Agent.Health[0].Age = false, time.Minute }, Fail, "agent loop/health", "not responded for 1m0s", "restart"},
-		{"a part complains", func(_ *Config, f *Facts) {
-			f.Agent.Health[0].Ready, f.Agent.Health[0].Problems = false, []string{"broken"}
-		}, Fail, "agent loop/health", "broken", "text"},
 		{"leftovers", func(_ *Config, f *Facts) { f.Agent.Leftovers = []string{"pin of workload device x"} }, Warn, "agent /leftovers", "device x", "picot cleanup"},
 		{"leftovers not told", func(_ *Config, f *Facts) { f.Agent.LeftErr = unix.EIO }, Warn, "agent /leftovers", "could not be checked: input/output error", "fix the reported error"},
 		{"a build that cannot be seen", func(_ *Config, f *Facts) { f.Agent.Build = "" }, Warn, "agent /build", "not visible", "PID namespace"},

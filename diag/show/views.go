@@ -230,10 +230,7 @@ func printStatus(w io.Writer, s status.Status) {
 			fmt.Fprintf(w, "external port\t%s: %s holds %s in term %d\n", x.Network, x.Holder, x.Link, x.Term)
 		}
 	}
-	if s.Held != "" {
-		fmt.Fprintf(w, "held\t%s\n", s.Held)
-	}
 	for _, f := range s.Findings {
-		fmt.Fprintf(w, "%s\t%s\n", f.Severity, f)
+		fmt.Fprintf(w, "%s\t%s [%s]\n", f.Severity, cli.OneLine(f.String()), f.Code)
 	}
 }

@@ -13,20 +13,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"k8s.io/client-go/dynamic"
 
 	"picot.dev/picot/gateway"
 	"picot.dev/picot/gateway/flows"
 	"picot.dev/picot/gateway/ovnkube"
-	"picot.dev/picot/internal/control"
-	"picot.dev/picot/internal/retry"
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/finding/publish"
 	"picot.dev/picot/k8s/client"
 )
 
@@ -78,7 +75,7 @@ func Run(ctx context.Context, c Config) error {
 		return err
 	}
 	d := &daemon{config: c, controller: controller}
-	d.update(ovnkube.Update{Waiting: "nodes: not in sync with their source yet"})
+	d.update(ovnkube.Update{})
 	watch, err := d.newSource()
 	if err != nil {
 		return err
@@ -101,7 +98,9 @@ func Run(ctx context.Context, c Config) error {
 	c.Log.Info("OVN gateway started", "node", c.Node, "suppress_flooding", c.DisableUDNARPNDPFlood, "mode", c.Mode.String())
 	var group sync.WaitGroup
 	group.Go(func() { watch(ctx) })
-	group.Go(func() { logHealth(ctx, c.Log, d.health) })
+	// The container has no probes, so only the log shows an unreachable database to "kubectl logs".
+	publisher := publish.New(publish.Options{Log: c.Log, Starting: []finding.Code{finding.GatewayStarting}})
+	group.Go(func() { publisher.Run(ctx, d.findings) })
 	controller.Run(ctx)
 	group.Wait()
 	return nil
@@ -129,48 +128,14 @@ func (d *daemon) update(u ovnkube.Update) {
 	d.controller.SetInputs(u.Inputs)
 }
 
-// health returns whether the OVN gateway is ready, with the reasons if it is not.
-func (d *daemon) health() control.GatewayHealth {
-	const prefix = "OVN gateway: "
-	var h control.GatewayHealth
-	for _, c := range d.controller.Health() {
-		if c.Err != nil {
-			h.Problems = append(h.Problems, fmt.Sprintf(prefix+"%s: %v", c.Object, c.Err))
-		}
-	}
+// findings returns the faults of the controller and of its inputs.
+func (d *daemon) findings() finding.List {
 	source := d.source.Load()
-	if source.Waiting != "" && d.config.Role != flows.DPUHost {
-		h.Waiting = append(h.Waiting, prefix+source.Waiting)
+	if d.config.Role == flows.DPUHost { // it does not need the Nodes
+		return d.controller.Findings(source.Findings.Only(finding.Problem)...)
 	}
-	h.Ready = len(h.Waiting) == 0 && d.controller.Ready()
-	if !h.Ready && len(h.Waiting)+len(h.Problems) == 0 {
-		h.Waiting = append(h.Waiting, prefix+"the first flows are not installed yet")
+	if !source.Synced && source.Findings.Ready() {
+		return d.controller.Findings(d.controller.AwaitingInputs()...)
 	}
-	for _, p := range source.Problems {
-		h.Problems = append(h.Problems, prefix+p)
-	}
-	return h
-}
-
-// logHealthEvery is the interval at which the OVN gateway checks whether it has new problems to log. It is
-// longer than a normal start, so that a start logs no problems.
-const logHealthEvery = 5 * time.Second
-
-// logHealth logs the OVN gateway's problems whenever they have changed, until ctx ends. The container has
-// no probes, so without these lines "kubectl logs" would show nothing of an unreachable database.
-func logHealth(ctx context.Context, log *slog.Logger, health func() control.GatewayHealth) {
-	var logged []string
-	for retry.Sleep(ctx, logHealthEvery) {
-		h := health()
-		problems := slices.Concat(h.Waiting, h.Problems)
-		for _, p := range problems {
-			if !slices.Contains(logged, p) {
-				log.Warn("problem found", "error", p)
-			}
-		}
-		if len(problems) == 0 && len(logged) > 0 {
-			log.Info("all problems resolved")
-		}
-		logged = problems
-	}
+	return d.controller.Findings(source.Findings...)
 }

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -79,36 +78,13 @@ func TestNewGatewayWaitsForTheOldOne(t *testing.T) {
 	}
 	stopOld()
 	answers("new")
-	if h := control.ReadGatewayHealth(t.Context(), runDir); h == nil || h.Ready {
+	if h := control.ReadGatewayHealth(t.Context(), runDir, "node1"); h == nil || h.Ready {
 		t.Errorf("health without databases: %+v", h)
 	}
 	stopNew()
-	if h := control.ReadGatewayHealth(t.Context(), runDir); h != nil {
+	if h := control.ReadGatewayHealth(t.Context(), runDir, "node1"); h != nil {
 		t.Errorf("health after an orderly end: %+v", h)
 	}
-}
-
-func TestEachProblemIsLoggedOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		checks := []control.GatewayHealth{
-			{Waiting: []string{"no-nodes"}}, {Problems: []string{"no-database"}}, {Problems: []string{"no-database"}}, {}, {},
-		}
-		var out strings.Builder
-		logHealth(ctx, slog.New(slog.NewTextHandler(&out, nil)), func() control.GatewayHealth {
-			h := checks[0]
-			if checks = checks[1:]; len(checks) == 0 {
-				cancel()
-			}
-			return h
-		})
-		for _, text := range []string{"no-nodes", "no-database", "resolved"} {
-			if strings.Count(out.String(), text) != 1 {
-				t.Errorf("want %q once:\n%s", text, &out)
-			}
-		}
-	})
 }
 
 func TestEverySampleIsADescribedMetric(t *testing.T) {

@@ -34,7 +34,7 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	ready := gateway.Sample{Name: "ready"}
-	if c.daemon.health().Ready {
+	if c.daemon.findings().Ready() {
 		ready.Value = 1
 	}
 	for _, s := range append(c.daemon.controller.Samples(), ready) {

@@ -3,7 +3,6 @@
 package ovnkube
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -21,6 +20,8 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"picot.dev/picot/gateway/static"
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/retry"
 	"picot.dev/picot/k8s/client"
 )
@@ -53,7 +54,7 @@ type watcher struct {
 	log    *slog.Logger
 	report func(Update)
 
-	mu       sync.Mutex // guards the fields "objects" and "waiting" of each of this watcher's resources
+	mu       sync.Mutex // guards the fields "objects", "listed" and "failure" of each of this watcher's resources
 	nodes    *resource[static.Node]
 	uplinks  *resource[static.Uplink]
 	networks []*resource[Network]
@@ -65,11 +66,12 @@ type resource[T any] struct {
 	name    string
 	parse   func(raw []byte) (T, error)
 	objects map[string]T // the parsed objects by name; the key of a namespaced object also includes its namespace
-	waiting string       // the reason why the informer has not listed all objects yet; empty once it has
+	listed  bool         // true once the informer has listed all objects
+	failure finding.List // the reason why the first list fails, if it does
 }
 
 func newResource[T any](w *watcher, name string, parse func([]byte) (T, error)) *resource[T] {
-	return &resource[T]{watcher: w, name: name, parse: parse, objects: map[string]T{}, waiting: name + ": not listed yet"}
+	return &resource[T]{watcher: w, name: name, parse: parse, objects: map[string]T{}}
 }
 
 func newWatcher(api dynamic.Interface, log *slog.Logger, report func(Update)) *watcher {
@@ -86,8 +88,8 @@ func newWatcher(api dynamic.Interface, log *slog.Logger, report func(Update)) *w
 // Update.Synced does not wait for the list of user-defined networks. These objects only warn early that a
 // network is being deleted, and the controller notices that anyway when the network's router disappears.
 func (w *watcher) reportLocked() {
-	u := Update{Waiting: cmp.Or(w.nodes.waiting, w.uplinks.waiting)}
-	u.Synced, u.Nodes, u.Uplinks = u.Waiting == "", sortedValues(w.nodes.objects), sortedValues(w.uplinks.objects)
+	u := Update{Findings: slices.Concat(w.nodes.failure, w.uplinks.failure)}
+	u.Synced, u.Nodes, u.Uplinks = w.nodes.listed && w.uplinks.listed, sortedValues(w.nodes.objects), sortedValues(w.uplinks.objects)
 	for _, networks := range w.networks {
 		for _, n := range networks.objects {
 			if n.Deleting {
@@ -184,12 +186,12 @@ func (r *resource[T]) store(o *unstructured.Unstructured, deleted bool) {
 func (r *resource[T]) change(f func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if f(); r.waiting == "" {
+	if f(); r.listed {
 		r.reportLocked()
 	}
 }
 
-func (r *resource[T]) setListed() { r.change(func() { r.waiting = "" }) }
+func (r *resource[T]) setListed() { r.change(func() { r.listed, r.failure = true, nil }) }
 
 // noteError reports err as the reason why the informer is still waiting for its first list of objects. After
 // that list has arrived, noteError does nothing, because the cached objects stay usable while the informer
@@ -197,8 +199,9 @@ func (r *resource[T]) setListed() { r.change(func() { r.waiting = "" }) }
 func (r *resource[T]) noteError(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err != nil && r.waiting != "" {
-		r.waiting = r.name + ": " + err.Error()
+	if err != nil && !r.listed {
+		r.failure = finding.List{unreadable(model.Ref{Kind: "Resource", Name: r.name}, finding.Unready, err.Error(),
+			"check that the OVN gateway reaches the API server, and may list and watch this resource")}
 		r.reportLocked()
 	}
 }

@@ -40,7 +40,7 @@ func TestGatewayFollowsTheNodesOfTheAPI(t *testing.T) {
 	report := func(u Update) {
 		mu.Lock()
 		defer mu.Unlock()
-		last, why = u.Inputs, u.Waiting
+		last, why = u.Inputs, strings.Join(u.Findings.Strings(), "; ")
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})

@@ -19,6 +19,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"picot.dev/picot/gateway/static"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/retry"
 )
 
@@ -53,18 +54,21 @@ type manifest struct {
 }
 
 func (r *dirReader) read() (u Update) {
+	dir, remedy := finding.File(r.dir), "correct the OVN gateway's manifests"
 	if entries, err := os.ReadDir(r.dir); err == nil {
 		r.readFiles(entries)
 	} else if r.files == nil {
-		return Update{Waiting: "nodes: " + err.Error()}
+		return Update{Findings: finding.List{unreadable(dir, finding.Unready, err.Error(), remedy)}}
 	} else {
-		u.Problems = append(u.Problems, err.Error())
+		u.Findings = append(u.Findings, unreadable(dir, finding.Problem, err.Error(), remedy))
 	}
 	nodes, uplinks := map[string]static.Node{}, map[string]static.Uplink{}
 	for _, m := range sortedValues(r.files) {
 		maps.Copy(nodes, m.nodes)
 		maps.Copy(uplinks, m.uplinks)
-		u.Problems = append(u.Problems, m.problems...)
+		for _, cause := range m.problems {
+			u.Findings = append(u.Findings, unreadable(dir, finding.Problem, cause, remedy))
+		}
 	}
 	u.Synced, u.Nodes, u.Uplinks = true, sortedValues(nodes), sortedValues(uplinks)
 	return u

@@ -44,7 +44,7 @@ func TestDirectoryIsRead(t *testing.T) {
 	for name, text := range map[string]string{"documents": foreign + "---\n---\napiVersion: picot.dev/v1alpha1\nkind: Network\n", "list": list} {
 		r := &dirReader{dir: t.TempDir()}
 		u := readDir(t, r, text)
-		if got := fmt.Sprintf("%+v", u); !u.Synced || len(u.Problems) > 0 || !strings.Contains(got, "{Name:node2 InternalIPs:[172.18.0.3] L3Gateway:{") ||
+		if got := fmt.Sprintf("%+v", u); !u.Synced || len(u.Findings) > 0 || !strings.Contains(got, "{Name:node2 InternalIPs:[172.18.0.3] L3Gateway:{") ||
 			!strings.Contains(got, "{Name:fast Node:node2 Bridge:br-up1 MAC:06:38:d6:00:00:03 Addresses:[172.19.0.3/16]}") {
 			t.Errorf("%s: got %s", name, got)
 		}
@@ -55,7 +55,7 @@ func TestDirectoryIsRead(t *testing.T) {
 }
 
 func TestMissingDirectoryRemovesNothing(t *testing.T) {
-	if u := (&dirReader{dir: filepath.Join(t.TempDir(), "missing")}).read(); u.Synced || u.Waiting == "" {
+	if u := (&dirReader{dir: filepath.Join(t.TempDir(), "missing")}).read(); u.Synced || u.Findings.Ready() {
 		t.Errorf("before the first read: %+v", u)
 	}
 	r := &dirReader{dir: t.TempDir()}
@@ -63,7 +63,7 @@ func TestMissingDirectoryRemovesNothing(t *testing.T) {
 	if err := os.RemoveAll(r.dir); err != nil {
 		t.Fatal(err)
 	}
-	if u := r.read(); !u.Synced || len(u.Nodes) != 1 || len(u.Problems) != 1 {
+	if u := r.read(); !u.Synced || len(u.Nodes) != 1 || len(u.Findings) != 1 {
 		t.Errorf("after the first read: %+v", u)
 	}
 }
@@ -81,8 +81,8 @@ func TestInvalidManifestKeepsItsLastValidState(t *testing.T) {
 		r := &dirReader{dir: t.TempDir()}
 		readDir(t, r, foreign)
 		u := readDir(t, r, strings.Replace(foreign, c.old, c.new, 1))
-		if len(u.Problems) != 1 || !strings.Contains(u.Problems[0], c.where) || !strings.Contains(u.Problems[0], c.want) {
-			t.Errorf("problems %q, want %s and %s", u.Problems, c.where, c.want)
+		if len(u.Findings) != 1 || !strings.Contains(u.Findings[0].Cause, c.where) || !strings.Contains(u.Findings[0].Cause, c.want) {
+			t.Errorf("problems %q, want %s and %s", u.Findings, c.where, c.want)
 		}
 		if len(u.Nodes) != 1 || len(u.Uplinks) != 1 || u.Nodes[0].InternalIPs[0].String() != "172.18.0.3" {
 			t.Errorf("%s: the last valid state is gone: %+v", c.want, u)

@@ -9,11 +9,19 @@
 // functions are safe for concurrent use.
 package ovnkube
 
-import "picot.dev/picot/gateway"
+import (
+	"picot.dev/picot/gateway"
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
+)
 
 // Update is the complete state that [WatchAPI] or [WatchDir] reports after each change.
 type Update struct {
 	gateway.Inputs
-	Waiting  string   // the reason why not all Nodes and UplinkStates have been read; empty once Inputs.Synced is true
-	Problems []string // one message for each manifest that is invalid or cannot be read
+	// Findings reports the objects that cannot be read. The severity is Unready if that keeps Inputs.Synced false.
+	Findings finding.List
+}
+
+func unreadable(object model.Ref, s finding.Severity, cause, remedy string) finding.Finding {
+	return finding.Finding{Code: finding.GatewayNodesUnreadable, Object: object, Severity: s, Cause: cause, Remedy: remedy}
 }

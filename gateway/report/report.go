@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io"
 	"text/tabwriter"
+
+	"picot.dev/picot/internal/finding"
 )
 
 // Status is the state that "picot show gateway" prints.
@@ -19,7 +21,7 @@ type Status struct {
 	Static     bool             `json:"staticNodeBindings"`
 	Databases  []DatabaseStatus `json:"databases,omitempty"`
 	Groups     []GroupStatus    `json:"groups,omitempty"`
-	Problems   []string         `json:"problems,omitempty"`
+	Findings   finding.List     `json:"findings,omitempty"`
 	// StaticLeft is the number of static bindings that picot wrote and has left to another program, which
 	// now suppresses flooding.
 	StaticLeft int64 `json:"staticLeftToAnotherProgram,omitempty"`
@@ -102,8 +104,8 @@ func (s Status) Print(out io.Writer) error {
 	if s.StaticLeft > 0 {
 		fmt.Fprintf(w, "note: %d static bindings of picot are left to the other program, which must maintain them\n", s.StaticLeft)
 	}
-	for _, p := range s.Problems {
-		fmt.Fprintf(w, "problem\t%s\n", p)
+	for _, f := range s.Findings {
+		fmt.Fprintf(w, "%s\t%s [%s]\n", f.Severity, f, f.Code)
 	}
 	return w.Flush()
 }

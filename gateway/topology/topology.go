@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"picot.dev/picot/internal/finding"
 )
 
 // Interface is one device of a bridge port. OFPort is 0 until ovs-vswitchd has assigned a number, and -1 if
@@ -111,18 +113,15 @@ func (g Group) Members() []Member {
 	return append([]Member{*g.Source}, g.Followers...)
 }
 
-// Problem is a misconfiguration that an operator must fix. It does not affect other bridges.
-type Problem struct {
-	Object string
-	Reason string
+// unusable returns the finding about a bridge on which picot cannot suppress flooding.
+func unusable(bridge, cause, remedy string) finding.Finding {
+	return finding.Finding{Code: finding.GatewayBridgeUnusable, Object: finding.Device(bridge), Severity: finding.Unready, Cause: cause, Remedy: remedy}
 }
-
-func (p Problem) Error() string { return p.Object + ": " + p.Reason }
 
 // State is the result of Compute. Callers must not modify it.
 type State struct {
 	Groups   []Group // the gateway routers of each bridge, sorted by bridge name
-	Problems []Problem
+	Findings finding.List
 }
 
 // Designated maps each bridge, except the default network's, to the network whose router was chosen to
@@ -157,7 +156,7 @@ func Compute(in Input) State {
 		}
 		var problem string
 		if g.Uplinks, problem = uplinks(br, in.HostPort); problem != "" {
-			st.Problems = append(st.Problems, Problem{"bridge " + br.Name, problem})
+			st.Findings = append(st.Findings, unusable(br.Name, problem, "set external_ids:bridge-uplink to the physical port"))
 		}
 		src := source(in, g, members)
 		for i := range members {
@@ -168,7 +167,7 @@ func Compute(in Input) State {
 			g.Followers = append(g.Followers, members[i])
 		}
 		if g.Source == nil {
-			st.Problems = append(st.Problems, Problem{"bridge " + br.Name, "no gateway router can be the source of its group yet"})
+			st.Findings = append(st.Findings, unusable(br.Name, "no gateway router can be the source of its group yet", "check that ovn-controller runs and has created the routers' patch ports"))
 		}
 		st.Groups = append(st.Groups, g)
 	}
@@ -313,7 +312,7 @@ func uplinks(br Bridge, host string) ([]Ingress, string) {
 		names[i] = p.Name
 	}
 	slices.Sort(names)
-	return nil, fmt.Sprintf("cannot determine the physical port among %s: set external_ids:bridge-uplink", strings.Join(names, ", "))
+	return nil, fmt.Sprintf("cannot determine the physical port among %s", strings.Join(names, ", "))
 }
 
 // devices returns the interfaces of a port, sorted by name. The database schema guarantees at least one.

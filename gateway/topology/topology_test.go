@@ -87,8 +87,8 @@ func TestDefaultBridgeWaitsForTheDefaultNetwork(t *testing.T) {
 	if g := group(t, s, "br-ex"); g.Source != nil || len(g.Followers) != 1 || !g.Default {
 		t.Fatalf("%+v", g)
 	}
-	if len(s.Problems) != 1 {
-		t.Error(s.Problems)
+	if len(s.Findings) != 1 {
+		t.Error(s.Findings)
 	}
 }
 
@@ -133,7 +133,7 @@ func TestUplinkBridgeDesignatesTheFirstAndKeepsIt(t *testing.T) {
 		t.Fatal("a network without a router is no source:", got)
 	}
 	in.Routers = nil
-	if s := Compute(in); len(s.Groups)+len(s.Problems) != 0 {
+	if s := Compute(in); len(s.Groups)+len(s.Findings) != 0 {
 		t.Fatalf("a bridge without a known router is left alone: %+v", s)
 	}
 }
@@ -217,13 +217,13 @@ func TestUplinkIsFoundWithoutItsName(t *testing.T) {
 	}
 	in.HostPort = ""
 	s := Compute(in)
-	if len(group(t, s, "br-ex").Uplinks) != 0 || len(s.Problems) != 1 || !strings.Contains(s.Problems[0].Error(), "bond0, pf0hpf") {
-		t.Fatalf("%+v", s.Problems)
+	if len(group(t, s, "br-ex").Uplinks) != 0 || len(s.Findings) != 1 || !strings.Contains(s.Findings[0].Error(), "bond0, pf0hpf") {
+		t.Fatalf("%+v", s.Findings)
 	}
 	br.Uplink = "eth9"
 	in.Bridges[0] = br
-	if s := Compute(in); len(s.Problems) != 1 || !strings.Contains(s.Problems[0].Reason, "eth9") {
-		t.Fatalf("%+v", s.Problems)
+	if s := Compute(in); len(s.Findings) != 1 || !strings.Contains(s.Findings[0].Cause, "eth9") {
+		t.Fatalf("%+v", s.Findings)
 	}
 }
 

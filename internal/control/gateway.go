@@ -11,6 +11,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"picot.dev/picot/internal/finding"
 )
 
 // ErrNoGateway reports that no OVN gateway process listens on its control socket.
@@ -34,32 +36,33 @@ func getGateway(ctx context.Context, runDir, path string, wait time.Duration) ([
 	return body, nil
 }
 
-// GatewayHealth is the OVN gateway's answer to /gateway/health.
-type GatewayHealth struct {
-	Ready    bool     `json:"ready"`
-	Waiting  []string `json:"waiting,omitempty"`
-	Problems []string `json:"problems,omitempty"`
-}
-
 // healthTimeout limits how long a hung OVN gateway delays the agent's answer to /status.
 const healthTimeout = time.Second
 
 // ReadGatewayHealth asks the OVN gateway whose --run-dir is runDir whether it is ready. It returns nil if the
 // node has no OVN gateway. A gateway that crashed leaves its socket behind, and is reported as not ready.
-func ReadGatewayHealth(ctx context.Context, runDir string) *GatewayHealth {
+func ReadGatewayHealth(ctx context.Context, runDir, node string) *finding.Report {
 	if _, err := os.Lstat(Socket(GatewayDir(runDir))); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	var h GatewayHealth
+	var h struct {
+		finding.Report
+		finding.Older
+	}
 	body, err := getGateway(ctx, runDir, "/gateway/health", healthTimeout)
 	if err == nil {
 		err = json.Unmarshal(body, &h)
 	}
+	if err == nil {
+		h.Findings = append(h.Findings, h.About(finding.Node(node))...)
+		return &h.Report
+	}
+	f := finding.Finding{
+		Code: finding.GatewayDown, Object: finding.Node(node), Severity: finding.Unready,
+		Cause: err.Error(), Remedy: "read the OVN gateway's log, and restart it",
+	}
 	if errors.Is(err, ErrNoGateway) {
-		return &GatewayHealth{Problems: []string{"OVN gateway: the process has crashed: read the log of picot-gateway"}}
+		f.Cause = "the OVN gateway's process has crashed"
 	}
-	if err != nil {
-		return &GatewayHealth{Problems: []string{err.Error()}}
-	}
-	return &h
+	return &finding.Report{Findings: finding.List{f}}
 }

@@ -100,11 +100,6 @@ func (p *Static) status(k source.Object, e *resolve.Endpoint) writer.Op {
 	}
 	op := patch(k, &e.Version, map[string]any{"status": map[string]any{"conditions": next.Conditions, "port": client.OrNull(port)}})
 	op.Subresource = "status"
-	if len(all) > 0 {
-		op.Then = func() {
-			p.o.Refused(model.Ref{Kind: k.Kind, Namespace: k.Endpoint.Namespace, Name: k.Endpoint.Name}, all)
-		}
-	}
 	return op
 }
 

@@ -39,9 +39,7 @@ func (p *Static) refused(k source.Object) writer.Op {
 		return writer.Op{}
 	}
 	meta.SetStatusCondition(&conditions, want)
-	op := patchConditions(k, &r, conditions)
-	op.Then = func() { p.o.Refused(model.Ref{Kind: k.Kind, Name: k.Name}, r.Problems) }
-	return op
+	return patchConditions(k, &r, conditions)
 }
 
 // patchConditions returns the write that replaces the conditions of an invalid binding.

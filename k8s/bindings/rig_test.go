@@ -55,8 +55,7 @@ func inRig(t *testing.T, before []apisim.Object, test func(*rig)) {
 		w := writer.New[source.Object](writer.Options{API: api})
 		from := source.New(source.Options{Client: api, Node: "n1", Feedback: r.feedback})
 		r.static = NewStatic(StaticOptions{Source: from, Node: "n1", Port: r.port, Queue: w,
-			Closed:  func(model.EndpointKey) (closed bool) { r.locked(func() { closed = !r.open }); return closed },
-			Refused: func(ref model.Ref, _ []model.Problem) { r.report("refused", ref.Name) }})
+			Closed: func(model.EndpointKey) (closed bool) { r.locked(func() { closed = !r.open }); return closed }})
 		r.learned = NewLearned(LearnedOptions{API: api, Source: from, Queue: learnedQueue{w, r}, Feedback: r.feedback, Took: func(float64) { r.report("took") }})
 		var group sync.WaitGroup
 		t.Cleanup(group.Wait)

@@ -26,9 +26,6 @@ type StaticOptions struct {
 	// Closed reports whether the port of a deleted endpoint is closed, so that its finalizer may be removed.
 	// If Closed is nil, all ports count as closed.
 	Closed func(model.EndpointKey) bool
-	// Refused, if set, receives the problems of an endpoint or a binding each time they are written to the
-	// object's status.
-	Refused func(model.Ref, []model.Problem)
 }
 
 // Static computes the API writes that keep this node's static bindings and the statuses of its endpoints up
@@ -51,9 +48,6 @@ func NewStatic(o StaticOptions) *Static {
 	}
 	if o.Closed == nil {
 		o.Closed = func(model.EndpointKey) bool { return true }
-	}
-	if o.Refused == nil {
-		o.Refused = func(model.Ref, []model.Problem) {}
 	}
 	p := &Static{o: o, arrivals: map[model.EndpointKey]arrival{}}
 	o.Source.OnChange(p.Changed)

@@ -38,10 +38,8 @@ func TestBindingsFollowTheirEndpoint(t *testing.T) {
 			r.patch(v1alpha1.ResourceNeighbors, apisim.All[*v1alpha1.Neighbor](r.Server)[0].Name, `{"status":{`+damage+`}}`)
 			r.want(1, "a:Programmed mac1=a 10.0.0.2/mac1=a 10.0.1.1/mac1=a")
 		}
-		r.reported("refused a", 0)
 		r.patch(v1alpha1.ResourceNetworks, "red", `{"spec":{"prefixes":["10.0.0.0/24"]}}`)
 		r.want(2, "a:Programmed:Outside mac1=a 10.0.0.2/mac1=a")
-		r.reported("refused a", 1)
 		r.Delete(pod("a", 1))
 		r.want(3, "")
 		r.Put(pod("a", 2))
@@ -179,7 +177,6 @@ func TestWrongBindingHasACondition(t *testing.T) {
 		conditions(1)
 		r.patch(v1alpha1.ResourceNeighbors, neighbor.Name, `{"status":{"mac":"02:00:00:00:00:01"}}`)
 		conditions(0)
-		r.reported("refused "+neighbor.Name, 2)
 	})
 }
 

@@ -98,7 +98,7 @@ func TestSecretIsFilledOnceAndSurvivesMistakes(t *testing.T) {
 			if d, _ := r.source.Take(); d.Len() > 0 {
 				r.t.Errorf("%s: the agent's secret changed", c.name)
 			}
-			if got := r.source.SecretProblem(); !strings.Contains(got, c.problem) || (got == "") != (c.problem == "") {
+			if got := strings.Join(r.source.SecretFindings().Strings(), ""); !strings.Contains(got, c.problem) || (got == "") != (c.problem == "") {
 				r.t.Errorf("%s: problem %q, want %q", c.name, got, c.problem)
 			}
 		}

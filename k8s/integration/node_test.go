@@ -30,21 +30,20 @@ import (
 // node is one node's Kubernetes side, wired as an agent wires it, less the
 // ports.
 type node struct {
+	events  *events.Recorder
 	name    string
 	source  *source.Source
 	planner *bindings.Static
 	writer  *writer.Writer[source.Object]
-	events  *events.Recorder
 	learned *bindings.Learned
 
 	stop context.CancelFunc
 	done sync.WaitGroup
 
-	mu      sync.Mutex
-	state   model.State
-	gates   source.Gates
-	writes  map[string]int // "patch networkendpoints ok" -> count
-	refused map[model.Ref][]model.Problem
+	mu     sync.Mutex
+	state  model.State
+	gates  source.Gates
+	writes map[string]int // "patch networkendpoints ok" -> count
 }
 
 // config of a node that differs from the usual.
@@ -76,12 +75,11 @@ func newNode(t *testing.T, rc *rest.Config, name string, c config) *node {
 	t.Helper()
 	cl, err := client.New(rc)
 	testnet.Must(t, err)
-	n := &node{name: name, state: model.NewState(), writes: map[string]int{}, refused: map[model.Ref][]model.Problem{}}
+	n := &node{name: name, state: model.NewState(), writes: map[string]int{}}
 	if c.feedback == nil {
 		c.feedback = func(model.Feedback) {}
 	}
 	n.source = source.New(source.Options{Client: cl, Node: name, KeepWatching: c.keepWatching, Log: c.log, Feedback: c.feedback})
-	n.events = events.New(cl, name, cmp.Or(c.log, slog.New(slog.DiscardHandler)))
 	var api writer.API = cl
 	if c.rival != nil {
 		c.rival.Client, api = cl, c.rival
@@ -95,19 +93,11 @@ func newNode(t *testing.T, rc *rest.Config, name string, c config) *node {
 			defer n.mu.Unlock()
 			n.writes[fmt.Sprintf("%v %s %s", v, resource, reason)]++
 		}})
-	n.planner = bindings.NewStatic(bindings.StaticOptions{Source: n.source, Node: name, Queue: n.writer,
-		Refused: func(ref model.Ref, list []model.Problem) {
-			n.mu.Lock()
-			defer n.mu.Unlock()
-			n.refused[ref] = list
-			e, _ := n.source.Endpoint(model.EndpointKey{Namespace: ref.Namespace, Name: ref.Name})
-			for _, p := range list {
-				n.events.Endpoint(e.EndpointRef, true, "Refused", "%s: %s: %s", p.Field, p.Reason, p.Remedy)
-			}
-		}})
+	n.planner = bindings.NewStatic(bindings.StaticOptions{Source: n.source, Node: name, Queue: n.writer})
 	n.learned = bindings.NewLearned(bindings.LearnedOptions{API: cl, Source: n.source, Queue: n.writer, Feedback: c.feedback})
 	var ctx context.Context
 	ctx, n.stop = context.WithCancel(context.Background())
+	n.events = events.New(cl, name, cmp.Or(c.log, slog.New(slog.DiscardHandler)))
 	n.done.Go(func() { n.source.Run(ctx) })
 	n.done.Go(func() { n.events.Run(ctx) })
 	n.done.Go(func() { n.writer.Run(ctx, n.planner, n.learned) })
@@ -166,9 +156,7 @@ func (n *node) countedWrites() map[string]int {
 }
 
 func (n *node) refusal(ep *v1alpha1.NetworkEndpoint) []model.Problem {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.refused[model.Ref{Kind: "NetworkEndpoint", Namespace: ep.Namespace, Name: ep.Name}]
+	return n.source.EndpointProblems(model.EndpointKey{Namespace: ep.Namespace, Name: ep.Name})
 }
 
 // verify compares what a node carries with what the API's objects say, worked

@@ -4,7 +4,6 @@ package source
 
 import (
 	"context"
-	"fmt"
 	"maps"
 
 	corev1 "k8s.io/api/core/v1"
@@ -12,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/runtime"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/resolve"
@@ -21,9 +21,9 @@ import (
 type secret struct {
 	object *corev1.Secret // the Secret as the watch last showed it; nil if it is missing or has not been read
 	// valid holds the last valid secrets. They stay in effect if the Secret is deleted, emptied or invalid.
-	valid   model.Secrets
-	taken   model.Secrets // the secrets that Source.Take last returned
-	problem string        // why the Secret is unusable; empty if it is valid or waits to be filled
+	valid    model.Secrets
+	taken    model.Secrets // the secrets that Source.Take last returned
+	findings finding.List  // why the Secret is unusable; empty if it is valid or waits to be filled
 }
 
 // Secret returns the Secret of the UDP transport, or nil if it is missing or has not been read. The caller
@@ -34,13 +34,12 @@ func (s *Source) Secret() (*corev1.Secret, model.Secrets) {
 	return s.secret.object, s.secret.valid
 }
 
-// SecretProblem returns a message with a remedy if the Secret of the UDP transport is missing, forbidden or
-// invalid, and "" otherwise. [Source.Problems] and [Source.WatchErrors] omit the Secret, because native SRv6
-// works without it.
-func (s *Source) SecretProblem() string {
+// SecretFindings returns a finding if the Secret of the UDP transport is missing, forbidden or invalid.
+// [Source.Problems] and [Source.WatchFindings] omit the Secret, because native SRv6 works without it.
+func (s *Source) SecretFindings() finding.List {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.secret.problem
+	return s.secret.findings
 }
 
 // Nodes returns a copy of the nodes that are in effect, by name.
@@ -78,18 +77,22 @@ func (s *Source) followSecret(ctx context.Context) {
 
 // setSecret records a new state of the Secret, or its absence if o is nil. The caller must hold the lock.
 func (s *Source) setSecret(o *corev1.Secret) {
-	s.secret.object, s.secret.problem = o, ""
+	s.secret.object, s.secret.findings = o, nil
 	switch {
 	case o == nil:
-		s.secret.problem = fmt.Sprintf("%s does not exist: apply picot's install file or chart again", s.secretRef())
+		s.rejectSecret("it does not exist", "apply picot's install file or chart again")
 	case len(o.Data) > 0:
 		if value, problems := resolve.ParseSecret(o); len(problems) == 0 {
 			s.secret.valid = value
 		} else {
-			problems[0].Remedy = "remove all keys, so that the agents write the last valid secret again"
-			s.secret.problem = problems[0].Error()
+			s.rejectSecret(finding.Of(problems[0]).Cause, "remove all keys, so that the agents write the last valid secret again")
 		}
 	}
+}
+
+// rejectSecret records why the Secret is unusable. The caller must hold the lock.
+func (s *Source) rejectSecret(cause, remedy string) {
+	s.secret.findings = finding.List{{Code: finding.SecretUnusable, Object: s.secretRef(), Severity: finding.Problem, Cause: cause, Remedy: remedy}}
 }
 
 // recordSecretResult records the result of a list or watch request for the Secret. After a failed list, the
@@ -97,7 +100,7 @@ func (s *Source) setSecret(o *corev1.Secret) {
 func (s *Source) recordSecretResult(r request, err error) {
 	if apierrors.IsForbidden(err) {
 		s.mu.Lock()
-		s.secret.problem = fmt.Sprintf("%s: the agent may not read it: install picot's roles, deploy/rbac", s.secretRef())
+		s.rejectSecret("the agent may not read it", "install picot's roles, deploy/rbac")
 		s.mu.Unlock()
 	}
 	if err != nil && !r.watch {

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/model"
-	"picot.dev/picot/internal/retry"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/resolve"
@@ -91,7 +90,6 @@ type Source struct {
 	held        map[string]bool     // the networks whose external port this node holds
 	relists     uint64              // how often a watch had to start again by listing all its objects
 	watchErrors map[request]failing // the list and watch requests whose last attempt failed
-	failureLog  failureLog
 	secret      secret
 }
 
@@ -100,7 +98,6 @@ func New(o Options) *Source {
 	o.KeepWatching = cmp.Or(o.KeepWatching, 5*time.Minute)
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	s := &Source{
-		failureLog:  failureLog{limit: retry.Limiter[struct{}]{Interval: failureLogInterval}},
 		opts:        o,
 		changed:     make(chan struct{}, 1),
 		hosted:      make(chan struct{}, 1),
@@ -147,7 +144,7 @@ func (s *Source) Run(ctx context.Context) {
 	wg.Wait()
 }
 
-// Changes returns a channel that is signalled when Take, Problems or WatchErrors may return something new.
+// Changes returns a channel that is signalled when Take, Problems or WatchFindings may return something new.
 func (s *Source) Changes() <-chan struct{} { return s.changed }
 
 // Take returns the changes of the desired state since the last call. The second result tells which kinds of

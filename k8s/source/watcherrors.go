@@ -5,7 +5,6 @@ package source
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/url"
 	"slices"
 	"strings"
@@ -13,7 +12,8 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"picot.dev/picot/internal/retry"
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 )
@@ -34,42 +34,53 @@ type request struct {
 	watch bool
 }
 
-// failing holds the latest error of a list or watch request, with a remedy for the user, and the time at
-// which the request began to fail.
+// failing holds the latest error of a list or watch request, and the time at which the request began to fail.
 type failing struct {
-	cause string
+	err   error
 	since time.Time
 }
 
-// WatchErrors returns error messages, with remedies, for the lists and watches that have been failing for at
-// least minAge. The cached objects stay in effect meanwhile. If minAge is 0 or WatchFailureTimeout, the
-// channel of [Source.Changes] is signalled whenever the result changes.
-func (s *Source) WatchErrors(minAge time.Duration) []string {
+// WatchFindings returns one finding for each kind of failure of the lists and watches. The cached objects stay
+// in effect meanwhile. If the caller has all objects that it needs, it sets listed, and a failure then has the
+// severity Unready only after WatchFailureTimeout. [Source.Changes] is signalled whenever the result changes.
+func (s *Source) WatchFindings(listed bool) (all finding.List) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.causes(minAge)
-}
-
-// causes returns one line for each distinct error of the lists and watches that have been failing for at
-// least minAge. Each line names the affected resources. The caller must hold the lock.
-func (s *Source) causes(minAge time.Duration) []string {
-	of := map[string][]string{}
+	oldest, resources := map[finding.Code]failing{}, map[finding.Code][]string{}
 	for r, f := range s.watchErrors {
-		if time.Since(f.since) >= minAge {
-			name := r.resource
-			if name != client.ResourceNamespaces {
-				name += "." + v1alpha1.Group
-			}
-			of[f.cause] = append(of[f.cause], name)
+		code, name := watchFinding(f.err).Code, r.resource
+		if name != client.ResourceNamespaces {
+			name += "." + v1alpha1.Group
+		}
+		resources[code] = append(resources[code], name)
+		if other, ok := oldest[code]; !ok || f.since.Before(other.since) {
+			oldest[code] = f
 		}
 	}
-	var texts []string
-	for cause, names := range of {
+	for code, names := range resources {
 		slices.Sort(names)
-		texts = append(texts, strings.Join(slices.Compact(names), ", ")+": "+cause)
+		f := watchFinding(oldest[code].err)
+		f.Object, f.Severity = model.Ref{Kind: "APIServer", Name: s.opts.Client.Server()}, finding.Problem
+		f.Cause = strings.Join(slices.Compact(names), ", ") + ": " + f.Cause
+		if !listed || time.Since(oldest[code].since) >= WatchFailureTimeout {
+			f.Severity = finding.Unready
+		}
+		all = append(all, f)
 	}
-	slices.Sort(texts)
-	return texts
+	return all.Sorted()
+}
+
+// watchFinding returns the code, cause and remedy for the error of a list or watch request.
+func watchFinding(err error) finding.Finding {
+	switch {
+	case apierrors.IsNotFound(err):
+		return finding.Finding{Code: finding.CRDMissing, Cause: "the API server does not know this kind", Remedy: "install picot's CRDs, deploy/crd"}
+	case apierrors.IsForbidden(err):
+		return finding.Finding{Code: finding.APIForbidden, Cause: err.Error(), Remedy: "install picot's roles, deploy/rbac"}
+	case apierrors.IsUnauthorized(err):
+		return finding.Finding{Code: finding.APIForbidden, Cause: err.Error(), Remedy: "recreate the agent's pod, or renew the credentials in --kubeconfig"}
+	}
+	return finding.Finding{Code: finding.APIUnreachable, Cause: err.Error(), Remedy: "check that the API server runs and that this node reaches it"}
 }
 
 // recordResult records the result of a list or watch request. A successful watch request also clears an
@@ -82,69 +93,29 @@ func (s *Source) recordResult(ctx context.Context, r request, err error) {
 		s.recordSecretResult(r, err)
 		return
 	}
-	text := ""
 	var asked *url.Error
 	if errors.As(err, &asked) {
 		// Remove the request's URL from the error. The URL's timeout parameter differs in each attempt, so
 		// with the URL a repeated failure would look like a new error each time.
 		err = asked.Err
 	}
-	switch {
-	case err == nil:
-	case apierrors.IsNotFound(err):
-		text = "the API server does not know this kind: install picot's CRDs, deploy/crd"
-	case apierrors.IsForbidden(err):
-		text = fmt.Sprintf("%v: install picot's roles, deploy/rbac", err)
-	default:
-		text = fmt.Sprintf("%v: check that the API server runs and that this node reaches it", err)
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	old, failed := s.watchErrors[r]
 	switch {
-	case text != "":
+	case err != nil:
 		if !failed {
 			old.since = time.Now()
 			time.AfterFunc(WatchFailureTimeout, func() { signal(s.changed) })
 		}
-		s.watchErrors[r] = failing{text, old.since}
+		s.watchErrors[r] = failing{err, old.since}
 	case r.watch:
 		failed = s.drop(r.view)
 	default:
 		delete(s.watchErrors, r)
 	}
-	if failed || text != "" {
+	if failed || err != nil {
 		signal(s.changed)
-	}
-	s.failureLog.log(s, text != "")
-}
-
-// failureLogInterval is the minimum time between two log lines about failing lists and watches.
-const failureLogInterval = time.Minute
-
-// failureLog logs one line per minute while any list or watch fails, and one line when all succeed again.
-type failureLog struct {
-	limit retry.Limiter[struct{}]
-	since time.Time // when a failing list or watch was first logged; zero while none fails
-}
-
-// The method log is called after a list or watch request. It logs failures at a limited rate, and logs once
-// when all requests succeed again. The caller must hold the Source's lock.
-func (c *failureLog) log(s *Source, failed bool) {
-	now := time.Now()
-	switch {
-	case failed:
-		if _, ok := c.limit.Allow(struct{}{}, now); !ok {
-			return
-		}
-		if c.since.IsZero() {
-			c.since = now
-		}
-		s.opts.Log.Warn("Kubernetes API: list or watch fails; forwarding continues with the last known state", "server", s.opts.Client.Server(),
-			"error", strings.Join(s.causes(0), "; "), "retry", "within 20s", "since", c.since.Format(time.TimeOnly))
-	case len(s.watchErrors) == 0 && !c.since.IsZero():
-		s.opts.Log.Info("Kubernetes API: all lists and watches succeed again", "server", s.opts.Client.Server(), "after", now.Sub(c.since).Round(time.Second).String())
-		c.since = time.Time{}
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net/url"
 	"strings"
 	"testing"
@@ -16,6 +15,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/k8s/client"
 )
 
@@ -60,20 +60,20 @@ func TestFailingWatchIsReportedAfterTheTimeout(t *testing.T) {
 					}
 				}
 				fail(119, time.Second)
-				if got := s.WatchErrors(WatchFailureTimeout); len(got) != 0 {
+				if got := s.WatchFindings(true).Only(finding.Unready); len(got) != 0 {
 					t.Errorf("reported after 119 s: %q", got)
 				}
-				if got := s.WatchErrors(0); len(got) != 1 {
+				if got := s.WatchFindings(true); len(got) != 1 {
 					t.Errorf("fails now: %q", got)
 				}
 				told()
 				time.Sleep(time.Second)
 				synctest.Wait()
-				if got := s.WatchErrors(WatchFailureTimeout); !told() || len(got) != 1 || !strings.HasPrefix(got[0], "networks.picot.dev: ") || !strings.Contains(got[0], c.remedy) {
+				if got := s.WatchFindings(true).Only(finding.Unready); !told() || len(got) != 1 || !strings.HasPrefix(got[0].Cause, "networks.picot.dev: ") || !strings.Contains(got[0].Text(), c.remedy) {
 					t.Errorf("after 2 minutes: %q", got)
 				}
 				fail(24*60, time.Minute)
-				if got := s.WatchErrors(WatchFailureTimeout); len(got) != 1 {
+				if got := s.WatchFindings(true).Only(finding.Unready); len(got) != 1 {
 					t.Errorf("after a day: %q", got)
 				}
 				told()
@@ -82,7 +82,7 @@ func TestFailingWatchIsReportedAfterTheTimeout(t *testing.T) {
 				} else if s.recordResult(context.Background(), *c.ends, nil); !told() {
 					t.Error("Changes does not report the end")
 				}
-				if got := s.WatchErrors(0); len(got) != 0 {
+				if got := s.WatchFindings(true); len(got) != 0 {
 					t.Errorf("after its end: %q", got)
 				}
 			})
@@ -90,36 +90,23 @@ func TestFailingWatchIsReportedAfterTheTimeout(t *testing.T) {
 	}
 }
 
-// A server that is gone costs one log line a minute, however many requests fail, and one
-// when it answers again.
-func TestServerInTroubleIsOneLineAMinute(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var log strings.Builder
-		s := New(Options{Client: &client.Client{}, Node: "node1", Log: slog.New(slog.NewTextHandler(&log, nil))})
-		requests := []request{{view{resource: "networks"}, false}, {view{resource: "fdbentries"}, false}, {view{resource: "neighbors"}, true}}
-		for range 5 * 60 {
-			for i, r := range requests {
-				s.recordResult(t.Context(), r, &url.Error{Op: "Get", URL: fmt.Sprintf("https://10.0.0.1:6443/?timeout=%d", i), Err: errors.New("dial tcp 10.0.0.1:6443: connection refused")})
-			}
-			time.Sleep(time.Second)
+func TestServerThatIsGoneIsOneFinding(t *testing.T) {
+	s := New(Options{Client: &client.Client{}, Node: "node1"})
+	for i, r := range []request{{view{resource: "networks"}, false}, {view{resource: "fdbentries"}, false}, {view{resource: "neighbors"}, true}} {
+		s.recordResult(t.Context(), r, &url.Error{Op: "Get", URL: "https://10.0.0.1:6443/", Err: fmt.Errorf("read tcp 10.0.0.2:4000%d: connection reset", i)})
+	}
+	for _, listed := range []bool{true, false} {
+		got := s.WatchFindings(listed)
+		if len(got) != 1 || got.Ready() != listed || !strings.HasPrefix(got[0].Cause, "fdbentries.picot.dev, neighbors.picot.dev, networks.picot.dev: read tcp") {
+			t.Errorf("listed %t, ready %t: %q", listed, got.Ready(), got)
 		}
-		if n := strings.Count(log.String(), "\n"); n != 5 || strings.Count(log.String(), "fdbentries.picot.dev, neighbors.picot.dev, networks.picot.dev: dial tcp 10.0.0.1:6443: connection refused: check that") != 4 {
-			t.Errorf("%d lines in 5 minutes, want 5, and all resources with one cause and remedy in the last 4:\n%s", n, log.String())
-		}
-		log.Reset()
-		for _, r := range requests {
-			s.recordResult(t.Context(), r, nil)
-		}
-		if n := strings.Count(log.String(), "\n"); n != 1 || !strings.Contains(log.String(), "succeed again") || !strings.Contains(log.String(), "after=5m0s") {
-			t.Errorf("when it answers again: %q", log.String())
-		}
-	})
+	}
 }
 
 func TestNamespacesAreNotInPicotsAPIGroup(t *testing.T) {
 	s := New(Options{Client: &client.Client{}, Node: "node1"})
 	s.recordResult(t.Context(), request{view{resource: client.ResourceNamespaces}, true}, errors.New("refused"))
-	if got := s.WatchErrors(0); len(got) != 1 || !strings.HasPrefix(got[0], "namespaces: ") {
+	if got := s.WatchFindings(true); len(got) != 1 || !strings.HasPrefix(got[0].Cause, "namespaces: ") {
 		t.Errorf("got %q", got)
 	}
 }

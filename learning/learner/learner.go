@@ -33,6 +33,7 @@ import (
 	"picot.dev/picot/arpnd"
 	"picot.dev/picot/fastpath/observe"
 	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/learning"
 )
@@ -75,7 +76,8 @@ type Learner struct {
 	skew   int64 // nanoseconds to add to a time on the workers' clock to get the time on the learner's clock
 	wake   chan struct{}
 
-	inbox inbox
+	inbox    inbox
+	findings finding.Latest
 
 	mu sync.Mutex
 	// The following fields queue the learner's requests to the workers, and are guarded by mu. Only the
@@ -106,6 +108,8 @@ type Learner struct {
 	// the monotonic time at which the learner last requested these counts.
 	counted int64
 	events  map[learning.EventKind]uint64
+	// checked is the monotonic time at which the findings were last updated.
+	checked int64
 }
 
 // An observation can arrive before the learner knows that its port is up. The learner keeps such
@@ -187,12 +191,13 @@ func (l *Learner) run(ctx context.Context) {
 	defer timer.Stop()
 	for ctx.Err() == nil {
 		token := l.source.Wait()
-		if l.step() {
+		more := l.step()
+		wait := l.updateFindings()
+		if more {
 			continue
 		}
-		wait := time.Hour
 		if next := l.core.Next(); next != 0 {
-			wait = max(time.Duration(next-l.mono()), 0)
+			wait = min(wait, max(time.Duration(next-l.mono()), 0))
 		}
 		timer.Reset(wait)
 		select {

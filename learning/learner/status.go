@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/learning"
@@ -53,6 +54,27 @@ func (l *Learner) Status(ctx context.Context) *status.Learning {
 	}
 	s.Reported, s.RingFull = l.source.Counts()
 	return s
+}
+
+// Findings returns the faults of learning, which are at most a second old. Any goroutine may call it, also on a
+// nil Learner.
+func (l *Learner) Findings() finding.List {
+	if l == nil {
+		return nil
+	}
+	return l.findings.Get()
+}
+
+// updateFindings reads the Core's findings, at most once a second. It returns how long the learner may sleep.
+func (l *Learner) updateFindings() time.Duration {
+	if wait := time.Second - time.Duration(l.now.Mono-l.checked); wait > 0 {
+		return wait
+	}
+	l.checked = l.now.Mono
+	if l.findings.Set(l.core.Findings(l.now)...); len(l.findings.Get()) > 0 {
+		return time.Second // some findings end only by time
+	}
+	return time.Hour
 }
 
 // Moves returns the most recent moves of learned bindings that this node has seen, newest first.

@@ -52,10 +52,10 @@ func TestDeadDatabasesNeverStopL2(t *testing.T) {
 				})
 				s.reachAll()
 			}
-			inTrouble("OVN gateway: OVN_Southbound")
+			inTrouble("Database OVN_Southbound")
 			s.must(gateway.Process.Kill())
 			_ = gateway.Wait()
-			inTrouble("OVN gateway: the process has crashed")
+			inTrouble("OVN gateway's process has crashed")
 			s.must(s.DeletePod(s.ctx, s.a2))
 			s.a2 = s.addPod(s.n1, 4)
 			s.ready()

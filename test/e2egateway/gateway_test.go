@@ -114,7 +114,7 @@ func TestGatewayRunsNextToTheAgent(t *testing.T) {
 		if !st.Ready {
 			return fmt.Errorf("the data path is not ready: %q", st.Findings)
 		}
-		if text := strings.Join(st.Findings.Only(finding.Problem).Strings(), "\n"); !strings.Contains(text, "gateway: OVN_Southbound") || *st.GatewayReady {
+		if text := strings.Join(st.Findings.Only(finding.Problem).Strings(), "\n"); !strings.Contains(text, "Database OVN_Southbound") || *st.GatewayReady {
 			return fmt.Errorf("problems %q", st.Findings)
 		}
 		return nil

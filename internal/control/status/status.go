@@ -19,11 +19,11 @@ type Status struct {
 	Ready   bool   `json:"ready"`
 	// Findings lists the node's faults and notes, the most severe first.
 	Findings finding.List `json:"findings,omitempty"`
-	// Held describes the deletions that the agent is delaying, with the deadline and the reason. It is empty
-	// if there are none.
-	Held     string `json:"held,omitempty"`
-	Snapshot uint64 `json:"snapshot"`
-	Applies  uint64 `json:"applies"`
+	// OutOfSync is true if the agent has not read all objects yet, or has lost their source for so long that
+	// its state may be out of date.
+	OutOfSync bool   `json:"outOfSync,omitempty"`
+	Snapshot  uint64 `json:"snapshot"`
+	Applies   uint64 `json:"applies"`
 	// Repairs counts how often the agent restored a pin, a socket map entry or an XDP program that another
 	// process had removed.
 	Repairs uint64   `json:"repairs"`
@@ -43,8 +43,6 @@ type Status struct {
 	// --max-ports.
 	PortsUsed int `json:"portsUsed"`
 	MaxPorts  int `json:"maxPorts"`
-	// PodsMissingInterfaces counts the running pods that lack an interface they asked for. Findings names them.
-	PodsMissingInterfaces int `json:"podsMissingInterfaces,omitempty"`
 	// DroppedLastMinute counts the frames that all ports and uplinks dropped in the last minute. It excludes
 	// drops that also occur on a healthy node, such as multicast.
 	DroppedLastMinute uint64 `json:"droppedLastMinute"`

@@ -11,6 +11,7 @@ import (
 	"encoding/json"
 	"log/slog"
 	"net/http"
+	"slices"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -40,8 +41,8 @@ type Options struct {
 	Event func(finding.Finding)
 	// NoEvent, if set, reports whether a finding gets no Event from this program.
 	NoEvent func(finding.Finding) bool
-	// Starting is the code, if any, that the program reports during each start.
-	Starting finding.Code
+	// Starting lists the codes that the program reports during each start.
+	Starting []finding.Code
 }
 
 // Publisher logs each finding once when it appears and once when it clears, and records its Events. It is also
@@ -108,7 +109,7 @@ func (p *Publisher) update(ctx context.Context, now time.Time, list finding.List
 			p.known[id] = h
 		}
 		h.last = now
-		if age := now.Sub(h.first); age >= startGrace || age >= Grace && f.Code != p.o.Starting {
+		if age := now.Sub(h.first); age >= startGrace || age >= Grace && !slices.Contains(p.o.Starting, f.Code) {
 			p.publish(ctx, now, f, h)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	cniapi "picot.dev/picot/k8s/cni/api"
@@ -24,39 +25,55 @@ const (
 	// reportAfter is how long a pod must lack an interface before the agent reports that. The delay avoids
 	// false reports: a Pod still appears to run for some time after the kubelet has removed its sandbox.
 	reportAfter = 10 * time.Second
-	// repeatEvery is the interval at which the agent repeats an Event about an unchanged problem, because the
-	// API server deletes Events after an hour.
-	repeatEvery = 20 * time.Minute
 	// maxText is the maximum length in bytes of the problem text for one pod, which can quote the pod's
 	// annotation.
 	maxText = 600
+
+	recreatePod = "recreate the pod"
 )
 
-// finding is one problem with a pod's interfaces.
-type finding struct {
-	text    string // text describes the problem and its remedy.
-	missing bool   // missing is true if an interface of the pod is absent or does not work.
-	restart bool   // restart is true if recreating the pod would fix the problem.
+// defect is one problem with a pod's interfaces.
+type defect struct {
+	cause, remedy string
+	missing       bool // missing is true if an interface of the pod is absent or does not work.
+	restart       bool // restart is true if recreating the pod would fix the problem.
 }
 
 // fault tracks a pod whose interfaces have a problem.
 type fault struct {
-	since    time.Time
-	missing  bool
-	text     string // the description of the problem in the last report; empty before the first report
-	reported time.Time
-	evicted  string    // the reason why the pod was not evicted; it is reported together with the pod's problem
-	retry    time.Time // retry is the earliest time of the next attempt to evict the pod.
+	since   time.Time
+	found   finding.Finding // the zero value until the problem has lasted for reportAfter
+	evicted string          // the reason why the pod was not evicted; it is reported together with the pod's problem
+	retry   time.Time       // retry is the earliest time of the next attempt to evict the pod.
 }
 
 func (f *fault) addTo(report *Report, pod *corev1.Pod) {
-	if f.text == "" {
+	if f.found.Code == "" {
 		return
 	}
-	if f.missing {
-		report.Missing++
+	found := f.found
+	found.Remedy += f.evicted
+	report.Findings, report.UIDs[found.Object] = append(report.Findings, found), string(pod.UID)
+}
+
+// podFinding combines the defects of a pod into one finding.
+func podFinding(pod *corev1.Pod, defects []defect) finding.Finding {
+	f := finding.Finding{Code: finding.NetworkEndpointMissing, Object: model.Ref{Kind: "Pod", Namespace: pod.Namespace, Name: pod.Name}, Severity: finding.Problem}
+	var causes, remedies []string
+	for _, d := range defects {
+		if causes = append(causes, d.cause); !slices.Contains(remedies, d.remedy) {
+			remedies = append(remedies, d.remedy)
+		}
+		if d.missing {
+			f.Code = finding.NetworkInterfaceMissing
+		}
 	}
-	report.Problems = append(report.Problems, fmt.Sprintf("Pod %s/%s: %s%s", pod.Namespace, pod.Name, f.text, f.evicted))
+	join := func(texts []string) string {
+		text := strings.Join(texts, "; ")
+		return strings.ToValidUTF8(text[:min(len(text), maxText)], "")
+	}
+	f.Cause, f.Remedy = join(causes), join(remedies)
+	return f
 }
 
 // checkPod checks a pod's interfaces, and reports problems that last longer than reportAfter. It returns the
@@ -64,7 +81,7 @@ func (f *fault) addTo(report *Report, pod *corev1.Pod) {
 func (c *checker) checkPod(ctx context.Context, pod *corev1.Pod, has []attached) *fault {
 	f := c.faults[pod.UID]
 	if !hasSandbox(pod) || c.records.isAdding(pod.Namespace, pod.Name) {
-		if f == nil || f.text == "" {
+		if f == nil || f.found.Code == "" {
 			// Report nothing while the pod's network is still being set up. If the CNI ADD fails, the kubelet
 			// reports the failure.
 			return nil
@@ -74,7 +91,7 @@ func (c *checker) checkPod(ctx context.Context, pod *corev1.Pod, has []attached)
 	}
 	found := slices.Concat(absent(pod, has), c.absentFromMultus(ctx, pod, has), c.broken(has))
 	if len(found) == 0 {
-		if f != nil && f.text != "" {
+		if f != nil && f.found.Code != "" {
 			c.o.Events.Pod(pod, false, "NetworkInterfacesReady", "the pod has all interfaces that it asks for")
 		}
 		return nil
@@ -85,36 +102,21 @@ func (c *checker) checkPod(ctx context.Context, pod *corev1.Pod, has []attached)
 	if time.Since(f.since) < reportAfter {
 		return f
 	}
-	var texts []string
-	for _, x := range found {
-		texts = append(texts, x.text)
-	}
-	text := strings.Join(texts, "; ")
-	text = strings.ToValidUTF8(text[:min(len(text), maxText)], "")
-	f.missing = slices.ContainsFunc(found, func(x finding) bool { return x.missing })
-	if text != f.text || time.Since(f.reported) > repeatEvery {
-		f.text, f.reported = text, time.Now()
-		reason := "NetworkEndpointMissing"
-		if f.missing {
-			reason = "NetworkInterfaceMissing"
-		}
-		c.o.Log.Warn("pod does not have the networks that it asks for", "pod", pod.Namespace+"/"+pod.Name, "problem", text)
-		c.o.Events.Pod(pod, true, reason, text)
-	}
-	if c.o.Evict && slices.ContainsFunc(found, func(x finding) bool { return x.restart }) {
+	f.found = podFinding(pod, found)
+	if c.o.Evict && slices.ContainsFunc(found, func(x defect) bool { return x.restart }) {
 		c.evict(ctx, pod, f)
 	}
 	return f
 }
 
-// absent returns a finding for each interface that a pod's annotation requests but the pod was not given.
-func absent(pod *corev1.Pod, has []attached) (found []finding) {
+// absent returns a defect for each interface that a pod's annotation requests but the pod was not given.
+func absent(pod *corev1.Pod, has []attached) (found []defect) {
 	wants, err := cniapi.ParseNetworks(pod.Annotations[cniapi.NetworksAnnotation])
 	switch {
 	case err != nil:
-		return []finding{{missing: true, text: fmt.Sprintf("invalid annotation %s: %v", cniapi.NetworksAnnotation, err)}}
+		return []defect{{missing: true, cause: fmt.Sprintf("invalid annotation %s: %v", cniapi.NetworksAnnotation, err), remedy: "correct the annotation"}}
 	case len(wants) > 0 && pod.Spec.HostNetwork:
-		return []finding{{missing: true, text: "annotation " + cniapi.NetworksAnnotation + " has no effect on a pod with hostNetwork: remove one of the two"}}
+		return []defect{{missing: true, cause: "annotation " + cniapi.NetworksAnnotation + " has no effect on a pod with hostNetwork", remedy: "remove one of the two"}}
 	}
 	for _, w := range wants {
 		i := slices.IndexFunc(has, func(a attached) bool { return a.Endpoint.Name == endpointName(pod.Name, w.Interface) })
@@ -122,17 +124,16 @@ func absent(pod *corev1.Pod, has []attached) (found []finding) {
 			continue
 		}
 		if attachedByMultus(pod) {
-			return []finding{{missing: true, text: fmt.Sprintf(
-				"annotation %s has no effect with Multus: ask for Network %s with a NetworkAttachmentDefinition and the annotation %s",
-				cniapi.NetworksAnnotation, w.Network, multusNetworksKey)}}
+			return []defect{{missing: true, cause: "annotation " + cniapi.NetworksAnnotation + " has no effect with Multus",
+				remedy: fmt.Sprintf("ask for Network %s with a NetworkAttachmentDefinition and the annotation %s", w.Network, multusNetworksKey)}}
 		}
 		if i >= 0 {
-			found = append(found, finding{missing: true, restart: true, text: fmt.Sprintf(
-				"interface %s has another Network, MAC or address than the annotation %s asks for: recreate the pod", w.Interface, cniapi.NetworksAnnotation)})
+			found = append(found, defect{missing: true, restart: true, remedy: recreatePod, cause: fmt.Sprintf(
+				"interface %s has another Network, MAC or address than the annotation %s asks for", w.Interface, cniapi.NetworksAnnotation)})
 			continue
 		}
-		found = append(found, finding{missing: true, restart: true, text: fmt.Sprintf(
-			"no interface %s in Network %s: picot was not ready on the node when the pod started, or the annotation %s was changed later: recreate the pod",
+		found = append(found, defect{missing: true, restart: true, remedy: recreatePod, cause: fmt.Sprintf(
+			"no interface %s in Network %s: picot was not ready on the node when the pod started, or the annotation %s was changed later",
 			w.Interface, w.Network, cniapi.NetworksAnnotation)})
 	}
 	return found
@@ -152,8 +153,8 @@ func satisfies(e *v1alpha1.NetworkEndpointSpec, w *cniapi.Selection) bool {
 	return true
 }
 
-// broken returns a finding for each interface that a pod was given but that has a problem now.
-func (c *checker) broken(has []attached) (found []finding) {
+// broken returns a defect for each interface that a pod was given but that has a problem now.
+func (c *checker) broken(has []attached) (found []defect) {
 	for _, a := range has {
 		name := fmt.Sprintf("interface %s in Network %s", a.Interface, a.Endpoint.Spec.Network)
 		e, _ := c.o.Source.Endpoint(a.key())
@@ -161,13 +162,14 @@ func (c *checker) broken(has []attached) (found []finding) {
 		problems := slices.DeleteFunc(slices.Clone(c.o.Source.EndpointProblems(a.key())), func(p model.Problem) bool { return p.Kept })
 		switch {
 		case a.lost:
-			found = append(found, finding{missing: true, restart: true, text: name + " was deleted: recreate the pod"})
+			found = append(found, defect{missing: true, restart: true, remedy: recreatePod, cause: name + " was deleted"})
 		case len(problems) > 0:
-			found = append(found, finding{missing: true, text: fmt.Sprintf("%s does not work: %s: %s", name, problems[0].Reason, problems[0].Remedy)})
+			found = append(found, defect{missing: true, cause: fmt.Sprintf("%s does not work: %s", name, problems[0].Reason), remedy: finding.Of(problems[0]).Remedy})
 		case ready != nil && ready.Status == metav1.ConditionFalse:
-			found = append(found, finding{missing: true, text: name + " is not ready: " + ready.Message})
+			found = append(found, defect{missing: true, cause: name + " is not ready: " + ready.Message, remedy: "repair NetworkEndpoint " + a.key().String()})
 		case a.err != nil:
-			found = append(found, finding{text: fmt.Sprintf("%s works, but its deleted NetworkEndpoint cannot be recreated: %v", name, a.err)})
+			found = append(found, defect{cause: fmt.Sprintf("%s works, but its deleted NetworkEndpoint cannot be recreated: %v", name, a.err),
+				remedy: "remove that cause, or recreate the pod"})
 		}
 	}
 	return found

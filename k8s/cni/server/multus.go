@@ -56,7 +56,7 @@ func parseMultusNetworks(namespace, text string) (names []types.NamespacedName) 
 // absentFromMultus returns a problem for each picot network that a pod requests through Multus but was not
 // given. It reads only the NetworkAttachmentDefinitions that are missing from the pod's network-status
 // annotation, so a healthy pod causes no API request.
-func (c *checker) absentFromMultus(ctx context.Context, pod *corev1.Pod, has []attached) (found []finding) {
+func (c *checker) absentFromMultus(ctx context.Context, pod *corev1.Pod, has []attached) (found []defect) {
 	if kubeVirtOwner(&pod.ObjectMeta, kindInstance) != nil {
 		// KubeVirt adds a hot-plugged network to the annotation of the running pod, and may then migrate the
 		// VM to a pod that has it. KubeVirt itself reports an interface that a VM's pod lacks.
@@ -71,12 +71,12 @@ func (c *checker) absentFromMultus(ctx context.Context, pod *corev1.Pod, has []a
 		if network == "" || slices.ContainsFunc(has, func(a attached) bool { return string(a.Endpoint.Spec.Network) == network }) {
 			continue
 		}
-		cause := "Multus did not run when the pod started, or the annotation " + multusNetworksKey + " was changed later: recreate the pod"
+		cause, remedy := "Multus did not run when the pod started, or the annotation "+multusNetworksKey+" was changed later", recreatePod
 		if pod.Spec.HostNetwork {
-			cause = "a pod with hostNetwork gets none: remove one of the two"
+			cause, remedy = "a pod with hostNetwork gets none", "remove one of the two"
 		}
-		found = append(found, finding{missing: true, restart: !pod.Spec.HostNetwork,
-			text: fmt.Sprintf("no interface for NetworkAttachmentDefinition %s: %s", name, cause)})
+		found = append(found, defect{missing: true, restart: !pod.Spec.HostNetwork, remedy: remedy,
+			cause: fmt.Sprintf("no interface for NetworkAttachmentDefinition %s: %s", name, cause)})
 	}
 	return found
 }

@@ -16,6 +16,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/retry"
 	"picot.dev/picot/k8s/client"
 	cniapi "picot.dev/picot/k8s/cni/api"
@@ -32,19 +34,25 @@ const (
 
 // Report is the result of the last check of the node's pods.
 type Report struct {
-	Missing  int // Missing is the number of running pods that lack an interface.
-	Problems []string
+	Findings finding.List
+	UIDs     map[model.Ref]string // the UID of each pod that has a finding; the caller must not change it
 }
 
 // Report returns the result of the last check of the node's pods.
 func (s *Server) Report() (report Report) {
 	if r := s.report.Load(); r != nil {
-		report = Report{r.Missing, slices.Clone(r.Problems)}
+		report = *r
 	}
-	if text := s.taintProblem.Load(); text != nil {
-		report.Problems = append(report.Problems, *text)
-	}
+	report.Findings = slices.Concat(report.Findings, s.taint.Get())
 	return report
+}
+
+// forbidden returns the finding about a request for pods that the API server has refused.
+func (s *Server) forbidden(err error) finding.List {
+	return finding.List{{
+		Code: finding.PodAccessForbidden, Object: finding.Node(s.o.Node), Severity: finding.Problem,
+		Cause: err.Error(), Remedy: "apply deploy/rbac, and check the cluster's admission policies",
+	}}
 }
 
 // scheduleCheck schedules a check of the pods. It never blocks.
@@ -107,7 +115,7 @@ func (c *checker) checkAll(ctx context.Context) {
 		}
 	}
 	if err := c.pods.Err(); apierrors.IsForbidden(err) {
-		c.report.Store(&Report{Problems: []string{fmt.Sprintf("watch the pods of this node: %v: apply deploy/rbac", err)}})
+		c.report.Store(&Report{Findings: c.forbidden(fmt.Errorf("watch the pods of this node: %w", err))})
 		return
 	}
 	if !c.pods.Watching() || !c.o.Source.Ready() {
@@ -129,7 +137,8 @@ func (c *checker) checkAll(ctx context.Context) {
 			given[r.podKey()] = append(given[r.podKey()], attached{r, err})
 		}
 	}
-	var report Report
+	report := Report{UIDs: map[model.Ref]string{}}
+	var forbidden finding.List
 	faults := map[types.UID]*fault{}
 	for _, pod := range c.pods.List() {
 		if pod.DeletionTimestamp != nil || ended(pod) {
@@ -137,7 +146,7 @@ func (c *checker) checkAll(ctx context.Context) {
 		}
 		has := slices.DeleteFunc(given[pod.Namespace+"/"+pod.Name], func(a attached) bool { return !belongsTo(a.record, pod) })
 		if err := c.writeStatus(ctx, pod, has); apierrors.IsForbidden(err) {
-			report.Problems = append(report.Problems, err.Error()+": check the agent's rights in deploy/rbac, and the cluster's admission policies")
+			forbidden = c.forbidden(err)
 		}
 		if f := c.checkPod(ctx, pod, has); f != nil {
 			faults[pod.UID] = f
@@ -147,7 +156,7 @@ func (c *checker) checkAll(ctx context.Context) {
 	c.faults = faults
 	maps.DeleteFunc(c.evictions, func(_ types.UID, e *eviction) bool { return time.Since(e.lastFault) > evictionMemory })
 	maps.DeleteFunc(c.definitions, func(_ types.NamespacedName, d definition) bool { return time.Since(d.read) > definitionTTL })
-	slices.Sort(report.Problems)
+	report.Findings = append(report.Findings, forbidden...)
 	c.report.Store(&report)
 }
 

@@ -19,6 +19,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
@@ -77,9 +78,9 @@ type Server struct {
 	// Each change closes the channel and replaces it with a new one.
 	endpointChange atomic.Pointer[chan struct{}]
 
-	unready      atomic.Pointer[map[model.EndpointKey]bool] // unready holds the results of Unready.
-	report       atomic.Pointer[Report]
-	taintProblem atomic.Pointer[string]
+	unready atomic.Pointer[map[model.EndpointKey]bool] // unready holds the results of Unready.
+	report  atomic.Pointer[Report]
+	taint   finding.Latest
 }
 
 // New returns a Server. Call New before starting the Source in o, because New registers a callback with that
@@ -144,8 +145,8 @@ func (s *Server) available() error {
 	if !s.o.Source.Ready() {
 		return retryLater("agent of node %s has not read all objects from the API server yet", s.o.Node)
 	}
-	if failing := s.o.Source.WatchErrors(source.WatchFailureTimeout); len(failing) > 0 {
-		return retryLater("agent of node %s does not reach the API server: %s", s.o.Node, failing[0])
+	if failing := s.o.Source.WatchFindings(true).Only(finding.Unready); len(failing) > 0 {
+		return retryLater("agent of node %s does not reach the API server: %s", s.o.Node, failing[0].Text())
 	}
 	return nil
 }

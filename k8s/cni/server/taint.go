@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/retry"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -34,15 +35,18 @@ func (s *Server) RemoveTaint(ctx context.Context, ready func() bool) {
 	defer group.Wait()
 	group.Go(func() { nodes.Run(ctx) })
 	for pause := time.Second; retry.Sleep(ctx, pause); {
-		var problem *string
+		var found finding.List
 		pause = time.Second
 		if node, ok := nodes.Get(s.o.Node); ok && s.available() == nil && ready() {
 			if err := s.untaint(ctx, node); err != nil && !apierrors.IsConflict(err) {
-				problem = new(fmt.Sprintf("remove the taint %s: %v: apply deploy/options/startup-taint.yaml", StartupTaint, err))
+				found = finding.List{{
+					Code: finding.StartupTaintStays, Object: finding.Node(s.o.Node), Severity: finding.Problem,
+					Cause: fmt.Sprintf("remove the taint %s: %v", StartupTaint, err), Remedy: "apply deploy/options/startup-taint.yaml",
+				}}
 				pause = checkEvery
 			}
 		}
-		s.taintProblem.Store(problem)
+		s.taint.Set(found...)
 	}
 }
 

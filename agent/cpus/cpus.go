@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package agent
+// Package cpus decides how many workers an agent runs and on which CPUs, and keeps the process's other threads
+// off those CPUs. Any goroutine may call its functions.
+package cpus
 
 import (
 	"fmt"
@@ -9,9 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TryCPUs checks that a thread can be pinned to each of the CPUs. A new agent calls it to detect an unusable
+// Try checks that a thread can be pinned to each of the CPUs. A new agent calls it to detect an unusable
 // CPU before it asks the old agent to stop.
-func TryCPUs(cpus []int) error {
+func Try(cpus []int) error {
 	tried := make(chan error, 1)
 	go func() {
 		// Never unlock the OS thread. The Go runtime then discards the thread when this goroutine ends, so no

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package agent
+package cpus
 
 import (
 	"fmt"
@@ -21,9 +21,9 @@ func TestWorkersFollowFromTheCPUsThatThePodOwns(t *testing.T) {
 	for cpu := range 128 {
 		large = append(large, 10+cpu)
 	}
-	auto, four := Config{Workers: AutoWorkers}, []int{2, 3, 4, 5}
+	auto, four := Settings{Workers: Auto}, []int{2, 3, 4, 5}
 	for name, c := range map[string]struct {
-		config  Config
+		config  Settings
 		cpuset  []int
 		request string
 		workers int
@@ -37,12 +37,12 @@ func TestWorkersFollowFromTheCPUsThatThePodOwns(t *testing.T) {
 		"four exclusive CPUs":         {auto, four, "4000", 3, []int{4, 3, 5}},
 		"four CPUs without siblings":  {auto, []int{6, 7, 8, 9}, "4000", 3, []int{7, 8, 9}},
 		"more CPUs than the maximum":  {auto, large, "128000", 64, large[1:65]},
-		"one worker gets a core":      {Config{Workers: 1}, four, "4000", 1, []int{4}},
-		"too many workers to pin":     {Config{Workers: 4}, four, "4000", 4, nil},
-		"the listed CPUs come first":  {Config{Workers: AutoWorkers, CPUs: []int{2, 5}}, four, "4000", 2, []int{2, 5}},
-		"a number and no CPUs to own": {Config{Workers: 2}, large, "500", 2, nil},
+		"one worker gets a core":      {Settings{Workers: 1}, four, "4000", 1, []int{4}},
+		"too many workers to pin":     {Settings{Workers: 4}, four, "4000", 4, nil},
+		"the listed CPUs come first":  {Settings{Workers: Auto, CPUs: []int{2, 5}}, four, "4000", 2, []int{2, 5}},
+		"a number and no CPUs to own": {Settings{Workers: 2}, large, "500", 2, nil},
 	} {
-		if got := c.config.placeWorkers(root, c.cpuset, c.request); got.Workers != c.workers || !slices.Equal(got.CPUs, c.cpus) {
+		if got := c.config.place(root, c.cpuset, c.request); got.Workers != c.workers || !slices.Equal(got.CPUs, c.cpus) {
 			t.Errorf("%s: got %+v, want %d workers on the CPUs %v", name, got, c.workers, c.cpus)
 		}
 	}
@@ -70,8 +70,8 @@ func TestCPULimitThatPausesPollingWorkersIsReported(t *testing.T) {
 			root["sys/fs/cgroup/"+file] = &fstest.MapFile{Data: []byte(text)}
 		}
 		for _, polling := range []bool{true, false} {
-			config := Config{Workers: 2, Polling: polling}
-			if got := config.placeWorkers(root, make([]int, c.cpus), ""); (got.Throttled != "") != (c.throttled && polling) {
+			config := Settings{Workers: 2, Polling: polling}
+			if got := config.place(root, make([]int, c.cpus), ""); (len(got.Findings) > 0) != (c.throttled && polling) {
 				t.Errorf("%s, polling %t: got %+v", name, polling, got)
 			}
 		}
@@ -84,11 +84,11 @@ func TestOwnedCPUsAreFoundAfterTheyWereReserved(t *testing.T) {
 		return
 	}
 	before := cpusetCPUs()
-	if err := TryCPUs(before); err != nil {
+	if err := Try(before); err != nil {
 		t.Errorf("found a CPU that the process cannot use: %v", err)
 	}
 	_, last := ownCPUs(t)
-	if err := ReserveCPUs(1, []int{last}); err != nil {
+	if err := Reserve(1, []int{last}); err != nil {
 		t.Fatal(err)
 	}
 	if after := cpusetCPUs(); !slices.Equal(after, before) || !slices.Contains(after, last) {
@@ -97,7 +97,7 @@ func TestOwnedCPUsAreFoundAfterTheyWereReserved(t *testing.T) {
 }
 
 func TestDaemonSetPassesTheCPURequest(t *testing.T) {
-	manifest, err := os.ReadFile("../deploy/base/daemonset.yaml")
+	manifest, err := os.ReadFile("../../deploy/base/daemonset.yaml")
 	if !regexp.MustCompile(cpuRequestKey + `.*\n.*resource: requests.cpu, divisor: 1m`).Match(manifest) {
 		t.Errorf("the DaemonSet does not set %s to the CPU request in thousandths (%v)", cpuRequestKey, err)
 	}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package agent
+package cpus
 
 import (
 	"fmt"
@@ -14,41 +14,49 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/internal/finding"
 )
 
 const (
-	// AutoWorkers is the value of [Config.Workers] with which the number of workers follows from the CPUs.
-	AutoWorkers = math.MinInt
-	maxWorkers  = 64
+	// Auto is the value of [Settings.Workers] with which the number of workers follows from the CPUs.
+	Auto = math.MinInt
+	// MaxWorkers is the maximum number of workers.
+	MaxWorkers = 64
 
 	// cpuRequestKey names the environment variable in which the DaemonSet passes the container's CPU request,
 	// in thousandths of a CPU.
 	cpuRequestKey = "PICOT_CPU_REQUEST"
-
-	// ThrottledRemedy is the remedy for the fault that [Placement.Throttled] describes.
-	ThrottledRemedy = "raise the CPU limit to one CPU more than there are workers, or turn polling off"
 )
+
+// Settings holds the agent's settings that decide the placement.
+type Settings struct {
+	Node    string
+	Workers int   // the number of workers, or Auto
+	CPUs    []int // the CPU of each worker; nil lets Place choose
+	Polling bool
+}
 
 // Placement describes how many workers an agent runs, and on which CPUs.
 type Placement struct {
 	Workers int   `json:"workers"`
 	CPUs    []int `json:"cpus,omitempty"` // the CPU of each worker; nil if the workers are not pinned
-	// Throttled is not empty if a CPU limit is too low for the polling workers. It describes the fault.
-	Throttled string `json:"throttled,omitempty"`
+	// Findings reports a CPU limit that is too low for the polling workers.
+	Findings finding.List `json:"-"`
 }
 
-// PlaceWorkers returns the number of workers and their CPUs, for these settings and the calling process.
+// Place returns the number of workers and their CPUs, for these settings and the calling process.
 //
 // If the setting CPUs is empty and the process runs in a container with exclusive CPUs, one of these is left
-// to the agent's other threads, and the workers are pinned to the rest. Otherwise [AutoWorkers] means one
+// to the agent's other threads, and the workers are pinned to the rest. Otherwise [Auto] means one
 // worker that is not pinned.
-func (c *Config) PlaceWorkers() Placement {
-	return c.placeWorkers(os.DirFS("/"), cpusetCPUs(), os.Getenv(cpuRequestKey))
+func (c Settings) Place() Placement {
+	return c.place(os.DirFS("/"), cpusetCPUs(), os.Getenv(cpuRequestKey))
 }
 
-// placeWorkers implements PlaceWorkers. root is the root directory, cpuset lists the CPUs that the process may
+// place implements Place. root is the root directory, cpuset lists the CPUs that the process may
 // use, and request is the value of the environment variable PICOT_CPU_REQUEST.
-func (c *Config) placeWorkers(root fs.FS, cpuset []int, request string) Placement {
+func (c Settings) place(root fs.FS, cpuset []int, request string) Placement {
 	// The kubelet does not tell a container that its CPUs are exclusive. But a container that shares CPUs may
 	// also use those that the node reserves and that other pods have requested. So only a container with
 	// exclusive CPUs has exactly as many as it requested.
@@ -62,20 +70,24 @@ func (c *Config) placeWorkers(root fs.FS, cpuset []int, request string) Placemen
 	}
 	// The number of workers must not depend on which CPUs the pod got. In a rollout the new pod gets other
 	// CPUs than the old one, and can take over its sockets only with the same number of workers.
-	if p.Workers == AutoWorkers {
-		p.Workers = min(max(len(available), 1), maxWorkers)
+	if p.Workers == Auto {
+		p.Workers = min(max(len(available), 1), MaxWorkers)
 	}
 	if p.Workers > 0 && p.Workers <= len(available) {
 		p.CPUs = available[:p.Workers]
 	}
 	if limit := cpuLimit(root); c.Polling && limit < float64(min(p.Workers+1, len(cpuset))) {
-		p.Throttled = fmt.Sprintf("the agent's CPU limit of %g is too low for polling with --workers %d, so the kernel pauses the workers and frames are lost", limit, p.Workers)
+		p.Findings = finding.List{{
+			Code: finding.CPULimitTooLow, Object: finding.Node(c.Node), Severity: finding.Problem,
+			Cause:  fmt.Sprintf("the agent's CPU limit of %g is too low for polling with --workers %d, so the kernel pauses the workers and frames are lost", limit, p.Workers),
+			Remedy: "raise the CPU limit to one CPU more than there are workers, or turn polling off",
+		}}
 	}
 	return p
 }
 
 // cpusetCPUs returns the CPUs to which the process can pin threads, or nil after an error. These can be more
-// than the calling thread's affinity, which [ReserveCPUs] reduces and which survives an exec.
+// than the calling thread's affinity, which [Reserve] reduces and which survives an exec.
 func cpusetCPUs() []int {
 	result := make(chan []int)
 	go func() {

@@ -1,24 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package agent
+package cpus
 
 import (
 	"errors"
 	"fmt"
 	"os"
 	"runtime"
-	"runtime/debug"
 	"strconv"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// ReserveCPUs raises GOMAXPROCS by one per worker, so that a worker that returns from a system call never
+// Reserve raises GOMAXPROCS by one per worker, so that a worker that returns from a system call never
 // waits for the Go scheduler. It also moves all other threads off the workers' CPUs, unless no CPU would
-// remain. It ignores invalid CPU numbers, which [New] rejects. It affects the whole process, so call it only
+// remain. It ignores invalid CPU numbers, which [Try] rejects. It affects the whole process, so call it only
 // from main.
-func ReserveCPUs(workers int, cpus []int) error {
+func Reserve(workers int, cpus []int) error {
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + max(0, workers))
 	var all unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &all); err != nil {
@@ -67,26 +65,4 @@ func moveThreadsOnce(from, to *unix.CPUSet) (moved bool, err error) {
 		}
 	}
 	return moved, nil
-}
-
-const (
-	// gcPercent is the GOGC value that the agent uses once it has listed all objects. The heap then consists
-	// mostly of long-lived bindings, and Go's default of 100 would let it grow to twice their size.
-	gcPercent = 30
-	// listsReleasedAfter is how long ReduceMemory waits after the first sync. By then nothing refers to the
-	// API server's initial list responses any more, so their memory can be freed.
-	listsReleasedAfter = 20 * time.Second
-)
-
-// ReduceMemory makes the garbage collector run more often, unless GOGC is set. It then sleeps until the first
-// lists of objects from the API server are no longer in use, and returns their memory to the operating
-// system.
-//
-// It affects the whole process, so only package main should use it. Assign it to [Config.InSync].
-func ReduceMemory() {
-	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(gcPercent)
-	}
-	time.Sleep(listsReleasedAfter)
-	debug.FreeOSMemory()
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package agent
+package cpus
 
 import (
 	"fmt"
@@ -42,7 +42,7 @@ func TestThreadsKeepOffTheWorkersCPUs(t *testing.T) {
 		t.Fatalf("%d CPU to run on: this test needs two", own.Count())
 	}
 	before := runtime.GOMAXPROCS(0)
-	if err := ReserveCPUs(1, []int{cpu}); err != nil {
+	if err := Reserve(1, []int{cpu}); err != nil {
 		t.Fatal(err)
 	}
 	if got := runtime.GOMAXPROCS(0); got != before+1 {
@@ -89,7 +89,7 @@ func TestThreadsStayWithoutOtherCPUs(t *testing.T) {
 		}
 	}
 	for _, cpus := range [][]int{nil, every} {
-		if err := ReserveCPUs(len(cpus), cpus); err != nil {
+		if err := Reserve(len(cpus), cpus); err != nil {
 			t.Fatal(err)
 		}
 		if now, _ := ownCPUs(t); now != own {

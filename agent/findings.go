@@ -1,0 +1,132 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package agent
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"picot.dev/picot/internal/control"
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/finding/publish"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/cni/install"
+)
+
+// This file collects the findings of the agent's parts, and passes them to those who print them:
+//
+//	loopFindings ───────┬─ findings ─┬─── readiness
+//	concurrentFindings ─┘            └─┬─ status, metrics, log, Events
+//	otherPrograms ─────────────────────┘
+
+// alive records that the event loop is making progress. The loop calls it between steps, so that a slow apply
+// does not count as hung.
+func (a *Agent) alive() { a.steps.Add(1) }
+
+// watchWorkers adds a liveness check for each worker. Call it after the workers have started.
+func (a *Agent) watchWorkers() {
+	for i := range a.engine.Beats() {
+		a.watchdog.Watch(fmt.Sprintf("worker %d", i), func() uint64 { return a.engine.Beats()[i] })
+	}
+}
+
+// reportHealth passes the event loop's findings to the other goroutines, so that probes are answered even if
+// the loop hangs. The loop calls it whenever its findings may have changed.
+func (a *Agent) reportHealth() {
+	a.reported.Set(a.loopFindings()...)
+	if a.ready = a.findings().Ready(); a.ready && a.config.Ready != nil {
+		go a.config.Ready()
+		a.config.Ready = nil
+	}
+}
+
+// loopFindings returns the findings about the state that the event loop owns. Only the loop may call it.
+func (a *Agent) loopFindings() finding.List {
+	self := finding.Node(a.config.NodeName)
+	all := slices.Concat(a.sourceFindings, a.starting(self), a.held.findings(self), a.pinFindings, a.checkpoint.Findings())
+	if a.applies == 0 {
+		return all
+	}
+	if a.node.NeedsSecret() {
+		all = append(all, a.secretFindings...)
+	}
+	return slices.Concat(all, a.trial.findings(self), a.node.Findings())
+}
+
+// starting keeps the agent unready until it has listed and applied all devices and objects. It returns nothing
+// if the source of the objects already reports why they are missing.
+func (a *Agent) starting(self model.Ref) finding.List {
+	f := finding.Finding{Code: finding.Starting, Object: self, Severity: finding.Unready, Remedy: "wait; if this lasts, read the agent's log"}
+	switch {
+	case !a.sourceFindings.Ready():
+		return nil
+	case !a.linksSynced:
+		f.Cause = "the agent has not listed the node's devices yet"
+	case !a.desiredSynced:
+		f.Cause = "the agent has not read all objects yet"
+	case a.applies == 0:
+		f.Cause = "the agent has not applied the objects yet"
+	default:
+		return nil
+	}
+	return finding.List{f}
+}
+
+// concurrentFindings returns the findings of the parts that run beside the event loop. Any goroutine may call it.
+func (a *Agent) concurrentFindings() finding.List {
+	all := slices.Concat(a.hung(), a.config.placement.Findings, a.podReport().Findings, a.learner.Findings())
+	if a.config.Findings != nil {
+		all = append(all, a.config.Findings()...)
+	}
+	return all
+}
+
+func (a *Agent) hung() finding.List { return a.watchdog.Findings(a.config.NodeName) }
+
+// findings returns all findings of this process. Any goroutine may call it.
+func (a *Agent) findings() finding.List {
+	return slices.Concat(a.reported.Get(), a.concurrentFindings())
+}
+
+// installerFindings returns the findings of install-cni, which runs in another container of the agent's pod.
+func (a *Agent) installerFindings() finding.List {
+	if !a.config.InCluster {
+		return nil
+	}
+	list, _ := install.ReadReport(install.PodReport) // without a report, that container's own probe fails
+	return list
+}
+
+// otherPrograms returns the findings of install-cni and the OVN gateway, which never make the agent unready.
+// gatewayReady is nil if the node has no OVN gateway.
+func (a *Agent) otherPrograms(ctx context.Context) (all finding.List, gatewayReady *bool) {
+	all = a.installerFindings()
+	if g := control.ReadGatewayHealth(ctx, a.config.RunDir, a.config.NodeName); g != nil {
+		all, gatewayReady = append(all, g.Findings...), &g.Ready
+	}
+	return all.Capped(), gatewayReady
+}
+
+// publishFindings logs the node's findings and records their Events, until ctx ends.
+func (a *Agent) publishFindings(ctx context.Context) {
+	o := publish.Options{Log: a.log, Starting: []finding.Code{finding.Starting, finding.GatewayStarting}}
+	if a.kube != nil {
+		o.Event, o.NoEvent = a.recordEvent, a.kube.noEvent
+	}
+	publish.New(o).Run(ctx, func() finding.List {
+		others, _ := a.otherPrograms(ctx)
+		return append(a.findings(), others...)
+	})
+}
+
+// health registers the handlers of the health probes. They answer without the event loop.
+//
+//	/livez            503 if the event loop or a worker hangs
+//	/readyz /healthz  503 if the agent is not ready; the answer lists all its findings
+func (a *Agent) health(mux *http.ServeMux) {
+	mux.Handle("GET /livez", publish.Readiness(a.hung))
+	mux.Handle("GET /readyz", publish.Readiness(a.findings))
+	mux.Handle("GET /healthz", publish.Readiness(a.findings))
+}

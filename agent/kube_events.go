@@ -1,0 +1,69 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package agent
+
+import (
+	"fmt"
+
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/source"
+	"picot.dev/picot/learning"
+)
+
+// recordEvent records the Event of a finding.
+func (a *Agent) recordEvent(f finding.Finding) {
+	uid := ""
+	switch o := f.Object; o.Kind {
+	case "Pod":
+		uid = a.podReport().UIDs[o]
+	case v1alpha1.KindNetwork:
+		uid = a.kube.source.NetworkUID(o.Name)
+	case v1alpha1.KindNetworkEndpoint:
+		e, _ := a.kube.source.Endpoint(model.EndpointKey{Namespace: o.Namespace, Name: o.Name})
+		uid = e.UID
+	}
+	a.kube.events.Finding(f, uid)
+}
+
+// noEvent reports whether this agent records no Event for a finding. All nodes reject the same objects, so an
+// agent records that only for its own endpoints and bindings. An API server that comes back is spared an Event
+// from every node.
+func (k *kube) noEvent(f finding.Finding) bool {
+	if f.Code.Rejected() && f.Object.Kind != v1alpha1.KindNetworkEndpoint {
+		_, own := k.source.Refused(source.Object{Kind: f.Object.Kind, Name: f.Object.Name})
+		return !own
+	}
+	return f.Code == finding.APIUnreachable
+}
+
+// recordMove records a normal Event when a learned host moves, or may move again. The faults of learning are
+// findings.
+func (k *kube) recordMove(e learning.Event) {
+	var reason, text string
+	switch e.Kind {
+	case learning.EventMoved:
+		reason, text = "Moved", fmt.Sprintf("%s moved to this port from %s", e.Key, holderText(e.Holder))
+	case learning.EventLost:
+		reason, text = "Lost", fmt.Sprintf("%s moved to %s", e.Key, holderText(e.Holder))
+	case learning.EventReleased:
+		reason, text = "Released", fmt.Sprintf("%s is not frozen any more", e.Key)
+	default:
+		return
+	}
+	// Hosts move between ports too often for a higher log level. "picot show moves" lists those moves.
+	k.log.Debug("learning: "+text, "endpoint", e.Endpoint.String(), "reason", reason)
+	if name := e.Endpoint.Name; e.Endpoint.IsExternal() {
+		k.events.Object(model.Ref{Kind: v1alpha1.KindNetwork, Name: name}, k.source.NetworkUID(name), false, reason, "external port: %s", text)
+		return
+	}
+	k.events.Endpoint(e.Endpoint, false, reason, "%s", text)
+}
+
+func holderText(b model.Binding) string {
+	if b.Endpoint.Name == "" {
+		return "node " + b.Node
+	}
+	return "endpoint " + b.Endpoint.EndpointKey.String() + " of node " + b.Node
+}

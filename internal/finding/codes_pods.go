@@ -1,0 +1,26 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package finding
+
+// These codes concern the pods of a node, and the hosts that it learns behind its ports.
+const (
+	// NetworkInterfaceMissing means that a running pod lacks an interface that it asks for, or that the interface
+	// does not work.
+	NetworkInterfaceMissing Code = "NetworkInterfaceMissing"
+	// NetworkEndpointMissing means that a pod's interface works, but that its NetworkEndpoint was deleted and
+	// cannot be recreated.
+	NetworkEndpointMissing Code = "NetworkEndpointMissing"
+	// PodAccessForbidden means that the agent may not watch the pods of its node, or write their network status.
+	PodAccessForbidden Code = "PodAccessForbidden"
+	// StartupTaintStays means that the agent is ready, but cannot remove picot's startup taint from its Node.
+	StartupTaintStays Code = "StartupTaintStays"
+	// Frozen means that a learned MAC or address has moved too often, and stays at its port for a while. Two hosts
+	// use it, or there is a loop.
+	Frozen Code = "Frozen"
+	// LearningLimit means that a port has reached its limit of learned MACs or addresses, and that a further one
+	// was refused.
+	LearningLimit Code = "LearningLimit"
+	// LearningRateLimit means that a port showed more new source addresses per second than picot learns, within
+	// the last minute.
+	LearningRateLimit Code = "LearningRateLimit"
+)

@@ -1,0 +1,84 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package learning
+
+import (
+	"fmt"
+	"slices"
+
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
+)
+
+// Findings reports the frozen bindings of this node, and the ports that have reached a limit. It does not visit
+// the other bindings.
+func (c *Core) Findings(now Now) finding.List {
+	all := c.frozenFindings(now)
+	for _, p := range c.ports {
+		if cause, field := c.reachedLimit(p); cause != "" {
+			all = append(all, finding.Finding{
+				Code: finding.LearningLimit, Object: objectOf(p.Endpoint), Severity: finding.Problem,
+				Cause: cause, Remedy: "remove hosts behind the port, or raise spec.learning.limits." + field + " of the Network",
+			})
+		} else if limit := p.reported[EventRateLimit]; limit != 0 && now.Mono-p.rateExceeded < 60*second {
+			all = append(all, finding.Finding{
+				Code: finding.LearningRateLimit, Object: objectOf(p.Endpoint), Severity: finding.Note,
+				Cause:  fmt.Sprintf("the port exceeds %d observations per second, and the rest is ignored", limit),
+				Remedy: "if its hosts are learned too slowly, raise spec.learning.limits.observationsPerSecond of the Network",
+			})
+		}
+	}
+	return all
+}
+
+// frozenFindings returns one finding for each local endpoint that has frozen bindings.
+func (c *Core) frozenFindings(now Now) (all finding.List) {
+	frozen := map[model.EndpointKey][]string{}
+	for k := range c.frozenKeys {
+		if e := c.entries[k]; e == nil || e.frozenUntil <= now.Mono {
+			delete(c.frozenKeys, k)
+		} else if at := e.b.Endpoint.EndpointKey; e.b.Node == c.node {
+			frozen[at] = append(frozen[at], k.String())
+		}
+	}
+	for at, keys := range frozen {
+		cause := fmt.Sprintf("%s moved more than %d times and is frozen here", slices.Min(keys), c.opt.MaxMoves)
+		if len(keys) > 1 {
+			cause += fmt.Sprintf(", like %d more", len(keys)-1)
+		}
+		all = append(all, finding.Finding{
+			Code: finding.Frozen, Object: objectOf(at), Severity: finding.Problem,
+			Cause: cause, Remedy: "remove the loop or the second host with this address, then run picot fdb clear",
+		})
+	}
+	return all
+}
+
+// reachedLimit describes the limit by which the port has refused a host and would still refuse one, and returns
+// the name of that limit's field. Both results are empty if there is none.
+func (c *Core) reachedLimit(p *port) (cause, field string) {
+	ep := c.endpoints[p.Endpoint]
+	if ep == nil || c.networks[ep.Network] == nil {
+		return "", ""
+	}
+	n := c.networks[ep.Network]
+	if limit := c.macLimit(p, n); p.reported[EventMACLimit] != 0 && p.macs >= limit {
+		return fmt.Sprintf("the port has reached its limit of %d learned MACs, so further MACs are not learned", limit), "macs"
+	}
+	switch {
+	case p.limitedMAC.IsZero():
+	case c.outsideIsFull(p, n):
+		return fmt.Sprintf("the external port has reached its limit of %d learned addresses, so further addresses are not learned", p.allAddresses), "macs"
+	case c.atAddressLimit(p, n, nil, p.limitedMAC):
+		return fmt.Sprintf("%s has reached its limit of %d learned addresses, so further addresses are not learned", p.limitedMAC, c.addressLimit(p, n)), "addressesPerMAC"
+	}
+	return "", ""
+}
+
+// objectOf returns the API object behind a port. An external port belongs to its Network.
+func objectOf(e model.EndpointKey) model.Ref {
+	if e.IsExternal() {
+		return model.Ref{Kind: "Network", Name: e.Name}
+	}
+	return model.Ref{Kind: "NetworkEndpoint", Namespace: e.Namespace, Name: e.Name}
+}
