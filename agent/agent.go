@@ -15,10 +15,12 @@ import (
 	"picot.dev/picot/agent/checkpoint"
 	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/dhcp"
+	"picot.dev/picot/agent/external"
 	"picot.dev/picot/agent/health"
 	"picot.dev/picot/agent/linkmon"
+	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/agent/metrics"
-	"picot.dev/picot/agent/reconcile"
+	"picot.dev/picot/agent/node"
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/agent/upgrade"
 	"picot.dev/picot/fastpath"
@@ -33,7 +35,7 @@ type Agent struct {
 	config  Config
 	log     *slog.Logger
 	engine  *fastpath.Engine
-	node    *reconcile.Reconciler
+	node    *node.Node
 	dhcp    *dhcp.Server
 	owner   *upgrade.Owner
 	queues  []int // the number of queues of each uplink
@@ -149,7 +151,7 @@ func engineConfig(c *Config, queues []int) fastpath.Config {
 // newEngine creates a data path that has no sockets yet.
 func (a *Agent) newEngine() (err error) {
 	if a.engine, err = fastpath.New(engineConfig(&a.config, a.queues)); err == nil {
-		a.node.SetDataPath(reconcile.DataPathOf(a.engine))
+		a.node.SetDataPath(manager.DataPathOf(a.engine))
 	}
 	return err
 }
@@ -171,7 +173,16 @@ func assemble(base platform, c Config, queues []int, owner *upgrade.Owner) (*Age
 		routes: make(chan struct{}, 1), unpinned: make(chan string, 16), rewatch: make(chan struct{}, 1), requests: make(chan request), failed: make(chan error, 4),
 		reload: make(chan struct{}, 1), dhcp: dhcp.New(c.Log),
 	}
-	a.node = reconcile.New(reconcile.Config{
+	var api external.API
+	if !c.fromManifests() {
+		var err error
+		if a.kube, err = newKube(&a.config, a.timings); err != nil {
+			return nil, err
+		}
+		a.learner = a.kube.learner
+		api = externalAPI{a.kube.ports, a.kube}
+	}
+	a.node = node.New(manager.Config{
 		NodeName: c.NodeName, Uplinks: c.Uplinks, MaxPorts: c.MaxPorts, RunDir: c.RunDir, Function: c.Function,
 		Transport: c.Transport, UDPPort: c.UDPPort,
 		FixedSource: c.FixedSource, AllowGeneric: c.AllowGeneric, LocatorPool: c.locatorPool(), SweepGrace: c.SweepGrace, Owner: c.Owner,
@@ -179,16 +190,8 @@ func assemble(base platform, c Config, queues []int, owner *upgrade.Owner) (*Age
 		Devices: base.devices, Routes: base.routes, Programs: base.programs, Log: c.Log,
 		Alive: a.alive, Published: a.onPublished, AttachTook: a.timings.Attach.Observe, ChangeTook: a.timings.Change.Observe,
 		NodeDown: a.nodeDown, Unready: a.podUnready,
-	})
+	}, api)
 	a.reported.Set(a.loopFindings()...)
-	if !c.fromManifests() {
-		var err error
-		if a.kube, err = newKube(&a.config, a.timings); err != nil {
-			return nil, err
-		}
-		a.learner = a.kube.learner
-		a.node.SetExternalAPI(externalAPI{a.kube.ports, a.kube})
-	}
 	return a, nil
 }
 

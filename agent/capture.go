@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"picot.dev/picot/agent/capture"
-	"picot.dev/picot/agent/reconcile"
+	"picot.dev/picot/agent/underlay"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/control/status"
@@ -134,7 +134,7 @@ func (a *Agent) deviceOf(name string) (fastpath.Device, bool) {
 	if i := slices.Index(a.node.UplinkNames(), name); i >= 0 {
 		return fastpath.UplinkDevice(i), true
 	}
-	return fastpath.UplinkDevice(a.engine.UDPUplink()), name == reconcile.UDPUplinkName
+	return fastpath.UplinkDevice(a.engine.UDPUplink()), name == underlay.UDPUplinkName
 }
 
 func (a *Agent) endpointNames() map[table.PortID]string {
@@ -266,7 +266,7 @@ func (c *capturing) Uplink(number int) string {
 	if number < len(c.uplinks) {
 		return c.uplinks[number]
 	}
-	return reconcile.UDPUplinkName
+	return underlay.UDPUplinkName
 }
 
 // Endpoint returns the name of a port's endpoint. For an unknown port it asks the event loop, at most once

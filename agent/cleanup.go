@@ -14,15 +14,16 @@ import (
 
 	"picot.dev/picot/agent/checkpoint"
 	"picot.dev/picot/agent/device"
+	"picot.dev/picot/agent/external"
 	"picot.dev/picot/agent/portguard"
-	"picot.dev/picot/agent/reconcile"
+	"picot.dev/picot/agent/ports"
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/agent/upgrade"
 	"picot.dev/picot/internal/atomicfile"
 	"picot.dev/picot/internal/control"
-	"picot.dev/picot/xsk/xdp"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	cniserver "picot.dev/picot/k8s/cni/server"
+	"picot.dev/picot/xsk/xdp"
 )
 
 // Cleanup removes the BPF programs, pins, routes, rules, managed neighbour flags, nftables tables, VLAN devices
@@ -85,7 +86,7 @@ func Cleanup(c Config, dryRun bool, report func(string)) error {
 			remove(what, file, os.Remove)
 		}
 	}
-	removeSaved("holders of external ports", reconcile.HoldersPath(c.RunDir))
+	removeSaved("holders of external ports", external.HoldersPath(c.RunDir))
 	if c.StateDir != "" {
 		removeSaved("last working settings", LastSettings(c.StateDir, c.NodeName))
 	}
@@ -135,7 +136,7 @@ func cleanSettings(c *Config, do func(string, func() error)) error {
 	if err != nil {
 		return nil // the error of listing the pins was already reported by cleanPins
 	}
-	originals := reconcile.OriginalsIn(c.RunDir)
+	originals := ports.OriginalsIn(c.RunDir)
 	for _, name := range originals.Names() {
 		do(fmt.Sprintf("recorded settings of device %s, after restoring them", name), func() error {
 			if slices.ContainsFunc(pins, func(p xdp.Pin) bool { return p.Name == name && p.Alive }) {

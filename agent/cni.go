@@ -89,7 +89,7 @@ func deviceAlias(name string) (string, error) {
 }
 
 // deviceUsable returns an error if the node itself uses the named device, so that a CNI ADD for that device
-// fails immediately. The reconciler repeats this check before it makes the device a port.
+// fails immediately. The manager of ports repeats this check before it makes the device a port.
 func deviceUsable(name string, uplinks []string) error {
 	if slices.Contains(uplinks, name) {
 		return device.RefuseWorkload("it is an uplink of this agent")
@@ -104,7 +104,7 @@ func deviceUsable(name string, uplinks []string) error {
 	}
 	i := slices.IndexFunc(all, func(l linkmon.Link) bool { return l.Name == name })
 	if i < 0 {
-		return nil // a missing device is no error here, because the reconciler reports it later
+		return nil // a missing device is no error here, because the manager of ports reports it later
 	}
 	if err := device.CheckStack(all[i], slices.Values(all)); err != nil {
 		return err

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/agent/reconcile"
+	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/model"
 )
@@ -120,7 +120,7 @@ func TestLostTCProgramIsReplacedWithinASecond(t *testing.T) {
 		w.pass(aRefresh)
 		w.want("while nothing is lost")
 		w.devices.LoseLink("v1")
-		w.pass(reconcile.ProbeEvery + time.Millisecond)
+		w.pass(manager.ProbeEvery + time.Millisecond)
 		w.closed("a second later")
 		w.pass(time.Second)
 		w.drivers("after the repair", status.DriverPacket, status.DriverPacket, status.DriverPacket)

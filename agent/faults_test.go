@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/agent/reconcile"
+	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/agent/routes/routestest"
 	"picot.dev/picot/internal/model"
 )
@@ -200,13 +200,13 @@ func TestPortThatCannotBeClosedEndsTheAgent(t *testing.T) {
 					t.Error("the program went before the port was closed")
 				}
 				w.named(op, true)
-				w.pass(reconcile.CloseWithin - 2*time.Second)
+				w.pass(manager.CloseWithin - 2*time.Second)
 				if err, ended := w.ended(); ended {
 					t.Fatalf("ended too early: %v", err)
 				}
 				w.pass(2*time.Second + lastRetry)
 				err, ended := w.ended()
-				if !ended || !errors.Is(err, reconcile.ErrNotClosed) || !strings.Contains(err.Error(), "default/p1") || !strings.Contains(err.Error(), "v1") {
+				if !ended || !errors.Is(err, manager.ErrNotClosed) || !strings.Contains(err.Error(), "default/p1") || !strings.Contains(err.Error(), "v1") {
 					t.Fatalf("ended %v: %v", ended, err)
 				}
 				w.die()

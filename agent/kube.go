@@ -14,7 +14,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"picot.dev/picot/agent/metrics"
-	"picot.dev/picot/agent/reconcile"
+	"picot.dev/picot/agent/ports"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/bindings"
@@ -58,7 +58,7 @@ type kube struct {
 	events   *events.Recorder
 	learned  *bindings.Learned
 	learner  *learner.Learner
-	underlay *underlay
+	underlay *nodeStatus
 	ports    *external.Leases // the Leases of the external ports
 	// cni answers the requests of the CNI plugin. It is nil if the agent runs with --cni=false.
 	cni        *cniserver.Server
@@ -86,7 +86,7 @@ func connect(config *rest.Config, c *Config, took metrics.Timings, wall func() t
 	if err != nil {
 		return nil, fmt.Errorf("API server: %w", err)
 	}
-	k := &kube{api: api, portStates: newPortStates(), underlay: &underlay{node: c.NodeName}, writes: newWrites(), log: c.Log, mayWrite: make(chan bool, 1)}
+	k := &kube{api: api, portStates: newPortStates(), underlay: &nodeStatus{node: c.NodeName}, writes: newWrites(), log: c.Log, mayWrite: make(chan bool, 1)}
 	if k.elector, err = lease.New(lease.Options{
 		Config: config, Namespace: systemNamespace, Name: electionLease, Identity: c.NodeName, Times: c.Leases.election(),
 		Log: c.Log,
@@ -264,7 +264,7 @@ func (k *kube) writeAll(ctx context.Context) {
 
 // setPortStates records the state of the ports, and queues a status write for each endpoint whose port
 // changed. The agent's event loop calls it each time it has applied the desired state.
-func (k *kube) setPortStates(states map[model.EndpointKey]reconcile.PortState) {
+func (k *kube) setPortStates(states map[model.EndpointKey]ports.State) {
 	for _, key := range k.portStates.set(states) {
 		k.writer.Enqueue(source.EndpointObject(key), writer.Static)
 	}
@@ -274,15 +274,15 @@ func (k *kube) setPortStates(states map[model.EndpointKey]reconcile.PortState) {
 // write the endpoints' status can read them.
 type portStates struct {
 	mu     sync.Mutex
-	states map[model.EndpointKey]reconcile.PortState
+	states map[model.EndpointKey]ports.State
 }
 
 func newPortStates() *portStates {
-	return &portStates{states: map[model.EndpointKey]reconcile.PortState{}}
+	return &portStates{states: map[model.EndpointKey]ports.State{}}
 }
 
 // set replaces all port states, and returns the endpoints whose state changed.
-func (b *portStates) set(states map[model.EndpointKey]reconcile.PortState) (changed []model.EndpointKey) {
+func (b *portStates) set(states map[model.EndpointKey]ports.State) (changed []model.EndpointKey) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for k, n := range states {

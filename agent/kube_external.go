@@ -11,7 +11,7 @@ import (
 	"picot.dev/picot/k8s/external"
 )
 
-// externalAPI implements reconcile.ExternalAPI.
+// externalAPI gives the manager of external ports access to the API server.
 type externalAPI struct {
 	*external.Leases
 	kube *kube
@@ -20,16 +20,8 @@ type externalAPI struct {
 func (e externalAPI) Hold(network string, holds bool) { e.kube.source.Hold(network, holds) }
 func (e externalAPI) Hosted(network string) bool      { return e.kube.source.Hosted(network) }
 
-func (e externalAPI) Event(network string, warning bool, reason, message string) {
-	e.kube.events.Object(model.Ref{Kind: v1alpha1.KindNetwork, Name: network}, e.kube.source.NetworkUID(network), warning, reason, "%s", message)
-}
-
-// elect runs the elections of the external ports. It waits for the list of the node's devices, because until then
-// every device seems to be missing.
-func (a *Agent) elect(now time.Time) {
-	if a.linksSynced {
-		a.node.Elect(now)
-	}
+func (e externalAPI) Event(network, reason, message string) {
+	e.kube.events.Object(model.Ref{Kind: v1alpha1.KindNetwork, Name: network}, e.kube.source.NetworkUID(network), false, reason, "%s", message)
 }
 
 // releaseWithin is how long a stopping agent waits for the API server to free its external ports.

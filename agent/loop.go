@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"picot.dev/picot/agent/reconcile"
+	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/fastpath/outbox"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/model"
@@ -35,8 +35,9 @@ func (a *Agent) loop(ctx context.Context) error {
 	a.watchdog.Watch("the event loop", a.steps.Load)
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	// last is when the previous call of Agent.apply ended, and due is when the next call is due.
-	var last, due time.Time
+	// result is the result of the previous pass, and last is when the last pass ended that changed anything.
+	var result manager.Result
+	var last time.Time
 	refresh := time.Now().Add(retry.Jitter(a.config.Refresh, 0.25))
 	probe := time.Now().Add(a.probeEvery())
 	for {
@@ -80,7 +81,7 @@ func (a *Agent) loop(ctx context.Context) error {
 		}
 		now := time.Now()
 		a.applyExpiredHold(now)
-		if now.Sub(last) < applyEvery && !a.node.Unfinished() {
+		if now.Sub(last) < applyEvery && !result.Unfinished {
 			timer.Reset(applyEvery - now.Sub(last))
 			continue
 		}
@@ -88,45 +89,39 @@ func (a *Agent) loop(ctx context.Context) error {
 			refresh = now.Add(retry.Jitter(a.config.Refresh, 0.25))
 			a.node.Refresh()
 		}
-		if !now.Before(probe) {
+		probing := !now.Before(probe)
+		if probing {
 			probe = now.Add(a.probeEvery())
 			a.keepPinDir()
-			if a.node.Probe(now) {
-				a.reportHealth()
-			}
+			a.node.Probe(now)
+		}
+		if result = a.apply(now); result.Fatal != nil {
+			return result.Fatal
+		}
+		if result.Changed {
+			last = time.Now()
+			a.reportHealth()
+		}
+		if probing {
 			if err := a.checkTrial(now); err != nil {
 				return err
 			}
 		}
-		if a.node.Choose(now) {
-			a.reportHealth()
-		}
-		a.node.Query(now)
-		a.elect(now)
-		if a.node.Dirty() || !due.IsZero() && !now.Before(due) {
-			var err error
-			if due, err = a.apply(ctx, now); err != nil {
-				return err
-			}
-			last = time.Now()
-			a.reportHealth()
-		}
-		probes := reconcile.Earliest(a.node.NextChoice(now), a.node.NextQuery(now))
-		timer.Reset(a.sleep(time.Now(), reconcile.Earliest(due, probes), refresh, probe))
+		timer.Reset(a.sleep(time.Now(), result, refresh, probe))
 	}
 }
 
 // sleep returns how long the event loop may wait for events before its next scheduled task.
-func (a *Agent) sleep(now, due, refresh, probe time.Time) time.Duration {
-	if a.node.Unfinished() {
+func (a *Agent) sleep(now time.Time, result manager.Result, refresh, probe time.Time) time.Duration {
+	if result.Unfinished {
 		return 0
 	}
 	until := min(tick, refresh.Sub(now), probe.Sub(now))
 	if !a.held.until.IsZero() {
 		until = min(until, a.held.until.Sub(now))
 	}
-	if due = reconcile.Earliest(due, a.node.NextElection()); !due.IsZero() {
-		until = min(until, due.Sub(now))
+	if !result.Next.IsZero() {
+		until = min(until, result.Next.Sub(now))
 	}
 	return max(until, applyEvery)
 }
@@ -161,7 +156,7 @@ func (a *Agent) onDesired(u update) {
 	a.node.OnSource(u.positions, u.rejected)
 }
 
-// take passes a change of the desired state to the checkpoint and the reconciler. It first removes any
+// take passes a change of the desired state to the checkpoint and the managers. It first removes any
 // locator that covers an address which this node needs.
 func (a *Agent) take(d model.Delta) { a.takeAdmitted(a.node.Admit(d)) }
 
@@ -170,26 +165,31 @@ func (a *Agent) takeAdmitted(d model.Delta) {
 	a.node.OnDesired(d)
 }
 
-// apply reconciles the kernel and the tables with the desired state, and returns when it must run again. It
+// apply runs one pass of the managers, and passes their results on to the API server and the checkpoint. It
 // does nothing until the agent has listed the network devices, and has either listed the objects or loaded a
 // checkpoint.
-func (a *Agent) apply(ctx context.Context, now time.Time) (next time.Time, err error) {
+func (a *Agent) apply(now time.Time) manager.Result {
 	if !a.linksSynced || !a.desiredSynced && !a.restored {
-		return time.Time{}, nil
+		return manager.Result{}
 	}
-	a.applies++
 	// Check all locators again. The agent refuses a locator that covers an address which this node needs, and
 	// those addresses may have changed.
 	if d := a.node.Admit(model.Delta{}); d.Len() > 0 {
 		a.takeAdmitted(d)
 	}
-	next, err = a.node.Apply(ctx, now)
-	if a.kube != nil {
+	result := a.node.Apply(now)
+	if result.Changed {
+		a.applies++
+	}
+	if a.kube == nil {
+		return result
+	}
+	if result.Changed {
 		a.kube.setPortStates(a.node.PortStates())
 		a.kube.publish(a.node.Self(), a.node.UnderlayMTU(), a.node.Receives())
-		next = reconcile.Earliest(next, a.checkpoint.Sync(now, *a.node.State()))
 	}
-	return next, err
+	result.Next = manager.Earliest(result.Next, a.checkpoint.Sync(now, *a.node.State()))
+	return result
 }
 
 // onPublished runs whenever the workers may have received new tables.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"picot.dev/picot/agent/device/devicetest"
-	"picot.dev/picot/agent/reconcile"
+	"picot.dev/picot/agent/ports"
 	"picot.dev/picot/internal/model"
 )
 
@@ -29,7 +29,7 @@ func (k slowUplink) OpenUplink(uplink, queue, ifindex int) (int, error) {
 // first, are in the workers' tables before the uplink's socket is opened, and the
 // rest follows without a pause.
 func TestFirstPortsForwardBeforeAllIsAttached(t *testing.T) {
-	const each, uplink = reconcile.AttachFor * 3 / 4, 5 * time.Second
+	const each, uplink = ports.AttachFor * 3 / 4, 5 * time.Second
 	inWorld(t, func(w *world) {
 		w.start()
 		var published []string
@@ -74,7 +74,7 @@ func TestClosingPortsIsPaced(t *testing.T) {
 		w.started()
 		var before, after uint64
 		w.ask(func() {
-			w.kernel.Kernel = slowDown{w.devices, 2 * reconcile.AttachFor}
+			w.kernel.Kernel = slowDown{w.devices, 2 * ports.AttachFor}
 			before = w.agent.applies
 		})
 		gone := model.Delta{Endpoints: map[model.EndpointKey]*model.Endpoint{}}

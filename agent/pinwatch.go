@@ -64,7 +64,7 @@ func watchPins(ctx context.Context, dir string, unpinned chan<- string, rewatch 
 	}
 }
 
-// keepPinDir recreates the pin directory if it was removed or unmounted, and makes the reconciler pin
+// keepPinDir recreates the pin directory if it was removed or unmounted, and makes the managers pin
 // everything again.
 func (a *Agent) keepPinDir() {
 	lost, err := a.owner.KeepPinDir()

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"picot.dev/picot/agent/linkmon"
-	"picot.dev/picot/agent/reconcile"
+	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/internal/model"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/resolve"
@@ -37,7 +37,7 @@ func TestProgramTakenOffIsSeenWithinASecond(t *testing.T) {
 				w.pass(10 * time.Minute)
 				w.want("before")
 				c.damage(w)
-				w.pass(reconcile.ProbeEvery + 2*applyEvery)
+				w.pass(manager.ProbeEvery + 2*applyEvery)
 				w.closed("within a second")
 				w.pass(time.Second) // a port is made again with a pause
 				w.want("then", c.want...)
@@ -65,11 +65,11 @@ func TestPodDeviceIsClosedBeforeItsEndpointIsKnown(t *testing.T) {
 		plug(202, "veth0")
 		plug(203, "picot0")
 		w.mutations()
-		w.pass(2 * reconcile.ProbeEvery)
+		w.pass(2 * manager.ProbeEvery)
 		w.want("without a device of a pod")
 		plug(204, pod)
 		w.mutations()
-		w.pass(reconcile.ProbeEvery + applyEvery)
+		w.pass(manager.ProbeEvery + applyEvery)
 		if open := w.devices.Open(pod); len(open) > 0 {
 			t.Errorf("%v are open", open)
 		}

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"picot.dev/picot/agent/reconcile"
+	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/agent/upgrade"
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/control/status"
@@ -127,9 +127,9 @@ func (t *trial) findings(self model.Ref) finding.List {
 // agent has replaced an old one, because this agent is not ready until another node has answered.
 func (a *Agent) probeEvery() time.Duration {
 	if a.trial != nil && len(a.trial.nodes) > 0 && time.Since(a.trial.began) < 3*time.Second {
-		return reconcile.ProbeEvery / 20
+		return manager.ProbeEvery / 20
 	}
-	return reconcile.ProbeEvery
+	return manager.ProbeEvery
 }
 
 // checkTrial ends the trial if the agent is ready. It returns ErrTrialFailed if the agent has stayed unready

@@ -18,7 +18,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/agent/metrics"
-	"picot.dev/picot/agent/reconcile"
+	"picot.dev/picot/agent/ports"
 	"picot.dev/picot/arpnd"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/fastpath/observe"
@@ -158,13 +158,13 @@ func (n *simNode) apply(k *kube, u update) {
 	if !u.synced {
 		return
 	}
-	states, ports := map[model.EndpointKey]reconcile.PortState{}, map[table.PortID]learning.Port{}
+	states, observed := map[model.EndpointKey]ports.State{}, map[table.PortID]learning.Port{}
 	for key, e := range n.state.Endpoints {
-		if states[key] = (reconcile.PortState{Device: e.Interface, Open: true}); key.Name == n.name {
-			ports[hostPort] = learning.Port{ID: hostPort, Endpoint: key, Up: true}
+		if states[key] = (ports.State{Device: e.Interface, Open: true}); key.Name == n.name {
+			observed[hostPort] = learning.Port{ID: hostPort, Endpoint: key, Up: true}
 		}
 	}
-	k.learner.ObservePorts(n, ports, &n.state, true)
+	k.learner.ObservePorts(n, observed, &n.state, true)
 	k.setPortStates(states)
 }
 

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"picot.dev/picot/agent/reconcile"
 	"picot.dev/picot/agent/trace"
+	"picot.dev/picot/agent/underlay"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/netdev"
 )
@@ -52,7 +52,7 @@ func (a *Agent) traceInputs() trace.Node {
 	n.Uplinks, n.PathProblems, n.Pod = a.node.UplinkNames(), a.node.PathProblems(), podAt
 	n.TransportReasons = a.node.TransportReasons()
 	if n.Snapshot.Secrets[0] != 0 && a.config.Transport != model.Native {
-		n.Uplinks, n.UDPUplink = slices.Concat(n.Uplinks, []string{reconcile.UDPUplinkName}), reconcile.UDPUplinkName
+		n.Uplinks, n.UDPUplink = slices.Concat(n.Uplinks, []string{underlay.UDPUplinkName}), underlay.UDPUplinkName
 	}
 	n.LastMinute, _ = a.node.LastMinute()
 	for device, p := range a.node.Ports() {

@@ -47,9 +47,9 @@ func (o *ownAddresses) covers(locator netip.Prefix) string {
 	return ""
 }
 
-// underlay keeps status.underlayMTU and status.receives of this node's SRv6Node up to date. The event loop
+// nodeStatus keeps status.underlayMTU and status.receives of this node's SRv6Node up to date. The event loop
 // supplies the values, and the goroutines of the API write queue patch the object.
-type underlay struct {
+type nodeStatus struct {
 	node string
 
 	// The following fields hold the two status fields, encoded by statusPatch.
@@ -93,13 +93,13 @@ func nullIfZero[T comparable](v T) any {
 	return v
 }
 
-func (u *underlay) key() source.Object {
+func (u *nodeStatus) key() source.Object {
 	return source.Object{Kind: v1alpha1.KindSRv6Node, Name: u.node}
 }
 
 // The method set records the status that the SRv6Node should show (want) and the one that it currently shows
 // (stored). It reports whether the SRv6Node must be updated.
-func (u *underlay) set(want, stored string) bool {
+func (u *nodeStatus) set(want, stored string) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.want = want
@@ -112,7 +112,7 @@ func (u *underlay) set(want, stored string) bool {
 }
 
 // Decide returns the patch that updates the status, or no operation if the status is current.
-func (u *underlay) Decide(k source.Object) writer.Op {
+func (u *nodeStatus) Decide(k source.Object) writer.Op {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if k.Kind != v1alpha1.KindSRv6Node || u.want == u.stored {
@@ -131,4 +131,4 @@ func (u *underlay) Decide(k source.Object) writer.Op {
 
 // Shows implements writer.Decider. It always returns true, which tells the Writer not to wait until a write
 // appears in the informer cache. Decide does not need that wait.
-func (u *underlay) Shows(source.Object, writer.Result) bool { return true }
+func (u *nodeStatus) Shows(source.Object, writer.Result) bool { return true }

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/agent/reconcile"
+	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/xsk/xdp"
 )
@@ -200,13 +200,13 @@ func TestWhatCannotBeShownClosedEndsTheAgent(t *testing.T) {
 		t.Run(m.name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
 				w.unrepaired(i, "down v1")
-				w.pass(reconcile.CloseWithin - 2*time.Second)
+				w.pass(manager.CloseWithin - 2*time.Second)
 				if err, ended := w.ended(); ended {
 					t.Fatalf("ended too early: %v", err)
 				}
 				w.pass(aRefresh + lastRetry)
 				err, ended := w.ended()
-				if !ended || !errors.Is(err, reconcile.ErrNotClosed) || !strings.Contains(err.Error(), "default/p1") || !strings.Contains(err.Error(), "v1") {
+				if !ended || !errors.Is(err, manager.ErrNotClosed) || !strings.Contains(err.Error(), "default/p1") || !strings.Contains(err.Error(), "v1") {
 					t.Fatalf("ended %v: %v", ended, err)
 				}
 			})

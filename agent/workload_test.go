@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/agent/reconcile"
+	"picot.dev/picot/agent/ports"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 )
@@ -92,7 +92,7 @@ func TestSettingsAreRestoredWhenThePortGoes(t *testing.T) {
 			if after := w.devices.State(); !slices.Contains(after, before[1]) {
 				t.Errorf("later %v: before %q, after %q", later, before, after)
 			}
-			if names := reconcile.OriginalsIn(w.config.RunDir).Names(); slices.Contains(names, "v1") {
+			if names := ports.OriginalsIn(w.config.RunDir).Names(); slices.Contains(names, "v1") {
 				t.Errorf("later %v: still recorded: %q", later, names)
 			}
 		})

@@ -17,7 +17,7 @@ import (
 	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/device/devicetest"
 	"picot.dev/picot/agent/linkmon"
-	"picot.dev/picot/agent/reconcile"
+	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/agent/routes/routestest"
 	"picot.dev/picot/agent/upgrade"
@@ -55,7 +55,7 @@ const (
 	workloads   = 3 // devices v1, v2, v3 with the indexes 101, 102, 103
 )
 
-// What the reconciler promises.
+// The managers promise these limits.
 const (
 	lastRetry   = 10 * time.Second // the longest backoff
 	earlyRetry  = time.Second      // the shortest time between retries that events cause
@@ -73,6 +73,7 @@ func inWorld(t *testing.T, test func(*world)) {
 			w.plug(100+i, fmt.Sprintf("v%d", i))
 		}
 		w.routes.SetLink(uplinkIndex, routes.Link{Name: uplinkName, MAC: packet.MAC{2, 0, 0, 0, 1, 0}, MTU: 1600})
+		w.routes.SetLinkAddresses(uplinkIndex, netip.MustParseAddr("fe80::1"))
 		gateway := netip.MustParseAddr("fd00::fe")
 		w.routes.SetPath(gateway, routes.Path{Link: uplinkIndex, MTU: 1600, OnLink: true})
 		w.routes.SetNeighbor(routes.Neighbor{
@@ -87,7 +88,7 @@ func inWorld(t *testing.T, test func(*world)) {
 		}
 		w.config = optiontest.Override(DefaultConfig(), Config{
 			NodeName: "node1", Uplinks: []string{uplinkName}, Manifests: t.TempDir(), RunDir: t.TempDir(), BPFFS: t.TempDir(),
-			MaxPorts: 16, Log: slog.New(slog.NewTextHandler(w.log, nil)),
+			Transport: model.Native, MaxPorts: 16, Log: slog.New(slog.NewTextHandler(w.log, nil)),
 		})
 		w.config.SweepGrace, w.config.DeletionHold, w.config.StateDir = 0, 0, ""
 		if err := w.config.Validate(); err != nil {
@@ -170,8 +171,8 @@ func (w *world) start() {
 }
 
 // use replaces parts of the agent's data path.
-func (w *world) use(sockets device.Sockets, sender reconcile.Sender) {
-	w.agent.node.SetDataPath(reconcile.DataPath{Engine: w.agent.engine, Sockets: sockets, Sender: sender, Prober: w.underlay})
+func (w *world) use(sockets device.Sockets, sender manager.Sender) {
+	w.agent.node.SetDataPath(manager.DataPath{Engine: w.agent.engine, Sockets: sockets, Sender: sender, Prober: w.underlay})
 }
 
 // loseSocket reports that a port's socket cannot send any more. Call it in the loop.

@@ -6,7 +6,8 @@ import (
 	"os"
 	"testing"
 
-	"picot.dev/picot/agent/reconcile"
+	"picot.dev/picot/agent/manager"
+	"picot.dev/picot/agent/node"
 	"picot.dev/picot/agent/routes/routestest"
 	"picot.dev/picot/fastpath/srv6"
 )
@@ -30,7 +31,7 @@ func FuzzCheckpoint(f *testing.F) {
 			t.Fatal(err)
 		}
 		if s, ok, _ := c.Load(); ok {
-			r := reconcile.New(reconcile.Config{NodeName: "node1", Function: srv6.DefaultFunction, Log: c.log, Routes: routestest.New()})
+			r := node.New(manager.Config{NodeName: "node1", Function: srv6.DefaultFunction, Log: c.log, Routes: routestest.New()}, nil)
 			r.Restore(s)
 			r.Compile()
 		}

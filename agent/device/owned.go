@@ -25,7 +25,7 @@ import (
 //   - On a device with picot's workload program, picot has disabled IPv6, removed the addresses
 //     and enabled promiscuous mode. With the tc program on a veth, it has also turned ARP off and
 //     set the device group. The previous settings are saved in the run directory
-//     (agent/reconcile/originals.go).
+//     (agent/ports/originals.go).
 //   - A VLAN device is picot's if it has the name that [VLANName] gives its parent and its VLAN ID.
 
 // errElsewhere reports that a pin's device is not in this network namespace.

@@ -31,8 +31,8 @@ type Takeover interface {
 	Disinherit() error
 }
 
-// Inventory lists the ports that have sockets, and all configured uplinks. The old agent sends it to the new
-// agent, so its field names must not change.
+// Inventory lists the ports that have sockets, and all configured uplinks. Package upgrade sends its fields
+// to the new agent.
 type Inventory struct {
 	Ports   []OpenPort
 	Uplinks []OpenUplink

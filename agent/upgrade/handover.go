@@ -11,7 +11,8 @@ import (
 	"sync"
 	"time"
 
-	"picot.dev/picot/agent/reconcile"
+	"picot.dev/picot/agent/manager"
+	"picot.dev/picot/agent/node"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/internal/retry"
@@ -52,8 +53,8 @@ type offer struct {
 	Instance string // a random ID of the old agent's process
 	Function uint16 // the value of the SRv6 function field in the old agent's SIDs
 	HashKey  packet.HashKey
-	Ports    []reconcile.OpenPort
-	Uplinks  []reconcile.OpenUplink
+	Ports    []manager.OpenPort
+	Uplinks  []manager.OpenUplink
 	OnUDP    []string // the nodes to which the old agent sends by the UDP transport
 }
 
@@ -62,8 +63,8 @@ type offer struct {
 // file descriptors of the statePage that both agents share.
 type ready struct {
 	Handover fastpath.Handover
-	Ports    []reconcile.OpenPort
-	Uplinks  []reconcile.OpenUplink
+	Ports    []manager.OpenPort
+	Uplinks  []manager.OpenUplink
 }
 
 const (
@@ -82,7 +83,7 @@ const (
 type Server struct {
 	*Owner
 	Engine *fastpath.Engine
-	Node   *reconcile.Reconciler
+	Node   *node.Node
 	// InLoop runs a function in the agent's event loop. If Replaced returns true after the function has run,
 	// the event loop must end.
 	InLoop func(context.Context, func()) error
@@ -244,8 +245,8 @@ func (a *Server) offer(h hello) offer {
 	if o.Refused != "" {
 		return o
 	}
-	o.Ports, o.Uplinks = a.Node.Inventory()
-	o.OnUDP = a.Node.NodesOnUDP()
+	inv := a.Node.Inventory()
+	o.Ports, o.Uplinks, o.OnUDP = inv.Ports, inv.Uplinks, inv.OnUDP
 	return o
 }
 
@@ -262,8 +263,8 @@ func (a *Server) transfer(conn *net.UnixConn) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, page.close()) }()
-	r := ready{Handover: *h}
-	r.Ports, r.Uplinks = a.Node.Inventory()
+	inv := a.Node.Inventory()
+	r := ready{Handover: *h, Ports: inv.Ports, Uplinks: inv.Uplinks}
 	if err := sendMessage(conn, r); err != nil {
 		return err
 	}

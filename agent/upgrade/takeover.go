@@ -14,7 +14,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/agent/reconcile"
+	"picot.dev/picot/agent/manager"
+	"picot.dev/picot/agent/node"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/xsk"
 )
@@ -91,19 +92,19 @@ func (a *Owner) OldFunction() uint16 { return a.old.offer.Function }
 // successor holds the new agent's state while it takes over from the old agent.
 type successor struct {
 	*Owner
-	node   *reconcile.Reconciler
+	node   *node.Node
 	engine *fastpath.Engine
 	pause  time.Duration
 }
 
-// TakeOver takes over the old agent's ports and sockets. The Reconciler in the argument node must already
+// TakeOver takes over the old agent's ports and sockets. The managers in n must already
 // know the desired state and the devices. TakeOver returns the running engine, and for how long forwarding
 // was paused. After an error, call StartCold.
-func (a *Owner) TakeOver(node *reconcile.Reconciler) (*fastpath.Engine, time.Duration, error) {
+func (a *Owner) TakeOver(n *node.Node) (*fastpath.Engine, time.Duration, error) {
 	if a.old.refused != nil {
 		return nil, 0, a.old.refused
 	}
-	s := &successor{Owner: a, node: node}
+	s := &successor{Owner: a, node: n}
 	r, err := s.takeSockets(a.old)
 	if errors.Is(err, unix.EBUSY) && fastpath.KernelMTU() == fastpath.ChunkMTU {
 		return nil, 0, fmt.Errorf("%w: before Linux 6.4 a new agent cannot map the rings of the old one", err)
@@ -116,7 +117,7 @@ func (a *Owner) TakeOver(node *reconcile.Reconciler) (*fastpath.Engine, time.Dur
 	if err != nil {
 		return nil, 0, err
 	}
-	node.CloseOrphanSockets(r.Ports)
+	n.TookOver(manager.Inventory{Ports: r.Ports, Uplinks: r.Uplinks})
 	// Wait until the old agent closes the connection. By then it has released its control socket and stopped
 	// writing to the API.
 	_ = a.old.conn.SetDeadline(time.Now().Add(15 * time.Second))
@@ -129,8 +130,8 @@ func (a *Owner) TakeOver(node *reconcile.Reconciler) (*fastpath.Engine, time.Dur
 }
 
 // StartCold abandons the takeover, and stops the old agent if it still runs.
-func (a *Owner) StartCold(node *reconcile.Reconciler) (err error) {
-	if err := errors.Join(a.dropOffer(), node.Disinherit()); err != nil {
+func (a *Owner) StartCold(n *node.Node) (err error) {
+	if err := errors.Join(a.dropOffer(), n.Disinherit()); err != nil {
 		a.config.Log.Warn("discard the prepared takeover", "error", err)
 	}
 	old := a.old
@@ -180,8 +181,7 @@ func (a *Owner) restartTakeover(cause error) error {
 // takeSockets takes over the old agent's sockets. If it succeeds, this agent's workers are running and the
 // old agent is about to exit.
 func (a *successor) takeSockets(t *takeover) (*ready, error) {
-	a.node.Inherit(t.offer.Ports, t.offer.Uplinks)
-	a.node.InheritNodesOnUDP(t.offer.OnUDP)
+	a.node.Inherit(manager.Inventory{Ports: t.offer.Ports, Uplinks: t.offer.Uplinks, OnUDP: t.offer.OnUDP})
 	// Wait until the old agent's frame memory is mapped in this process. Waiting later would prolong the
 	// pause of the old agent's event loop.
 	<-t.touched
@@ -198,7 +198,7 @@ func (a *successor) takeSockets(t *takeover) (*ready, error) {
 		}
 	}()
 	if !samePorts(t.offer.Ports, r.Ports) {
-		a.node.Inherit(r.Ports, r.Uplinks)
+		a.node.Inherit(manager.Inventory{Ports: r.Ports, Uplinks: r.Uplinks, OnUDP: t.offer.OnUDP})
 	}
 	a.node.ResolveNodes()
 	a.engine.Publish(a.node.Compile())
@@ -238,7 +238,7 @@ func (a *successor) prepare(t *takeover) (*ready, *statePage, error) {
 		return nil, nil, err
 	}
 	a.engine = engine
-	a.node.SetDataPath(reconcile.DataPathOf(engine))
+	a.node.SetDataPath(manager.DataPathOf(engine))
 	return r, page, nil
 }
 
@@ -270,10 +270,10 @@ func (a *successor) switchOver(t *takeover, r *ready, page *statePage) (time.Dur
 }
 
 // samePorts reports whether two lists have the same ports, in any order.
-func samePorts(a, b []reconcile.OpenPort) bool {
-	had := map[reconcile.OpenPort]bool{}
+func samePorts(a, b []manager.OpenPort) bool {
+	had := map[manager.OpenPort]bool{}
 	for _, p := range a {
 		had[p] = true
 	}
-	return len(a) == len(b) && !slices.ContainsFunc(b, func(p reconcile.OpenPort) bool { return !had[p] })
+	return len(a) == len(b) && !slices.ContainsFunc(b, func(p manager.OpenPort) bool { return !had[p] })
 }

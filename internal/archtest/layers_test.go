@@ -63,7 +63,7 @@ func TestFloorRuleCanFail(t *testing.T) {
 		{"k8s/source", "fastpath/table", false}, // the same floor
 		{"agent", "diag/doctor", false},
 		{"tools", "internal/packet", false}, // not in the table
-		{"agent", "agent/reconcile", true},
+		{"agent", "agent/ports", true},
 		{"agent", "k8s/source", true},
 	} {
 		bad := upwards(pkg{ImportPath: module + "/" + c.from, Imports: ours(c.to)}, floor)

@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package drops
+
+import (
+	"testing"
+	"time"
+
+	"picot.dev/picot/fastpath"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/fastpath/walk"
+)
+
+func TestDropsCountForOneMinute(t *testing.T) {
+	a, b := fastpath.UplinkDevice(0), fastpath.PortDevice(table.NewPortID(1, 1))
+	type counters = map[fastpath.Device]uint64
+	var d recentDrops
+	for _, c := range []struct {
+		name     string
+		second   int64
+		counters counters
+		want     uint64
+	}{
+		{"the old agent's drops", 0, counters{a: 1000}, 0},
+		{"before the next reading", 4, counters{a: 1005}, 5},
+		{"new drops", 5, counters{a: 1007}, 7},
+		{"a new port", 10, counters{a: 1007, b: 20}, 27},
+		{"its counter begins again", 15, counters{a: 1007, b: 1}, 28},
+		{"it is gone", 60, counters{a: 1007}, 28},
+		{"a minute after the first", 65, counters{a: 1007}, 21},
+		{"after all", 75, counters{a: 1007}, 0},
+	} {
+		current, reason := reading{}, int(walk.ReasonSpoofedIP)
+		for device, n := range c.counters {
+			current.add(device, reason, n)
+		}
+		d.read(time.Unix(c.second, 0), func() reading { return current })
+		sum := d.lastMinute(current)
+		if got := sum[a][reason] + sum[b][reason]; got != c.want {
+			t.Errorf("%s: %d, want %d", c.name, got, c.want)
+		}
+	}
+}
+
+func TestExpectedDropsAreLeftOut(t *testing.T) {
+	for _, r := range walk.Reasons() {
+		var c fastpath.Counters
+		c.Drops[r] = 1
+		got := reading{}
+		got.count(fastpath.UplinkDevice(0), c)
+		if counted := len(got) > 0; counted == (r.Info().Severity == walk.Expected) {
+			t.Errorf("%v counts: %t", r, counted)
+		}
+	}
+}

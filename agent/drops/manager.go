@@ -1,0 +1,47 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package drops counts the frames that each port and uplink has forwarded and dropped in the last minute.
+//
+// Only the agent's event loop may call a [Manager].
+package drops
+
+import (
+	"time"
+
+	"picot.dev/picot/agent/manager"
+	"picot.dev/picot/agent/ports"
+	"picot.dev/picot/agent/tables"
+	"picot.dev/picot/fastpath"
+	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
+)
+
+// Manager samples the frame counters of all ports and uplinks.
+type Manager struct {
+	tables *tables.Tables
+	ports  *ports.Manager
+	engine *fastpath.Engine
+	recent recentDrops
+}
+
+// New returns a manager that has no sample yet.
+func New(t *tables.Tables, p *ports.Manager) *Manager { return &Manager{tables: t, ports: p} }
+
+// OnUpdate implements [manager.Manager].
+func (m *Manager) OnUpdate(u *manager.Update) {
+	if u.DataPath != nil {
+		m.engine = u.DataPath.Engine
+	}
+}
+
+// Apply takes a sample if one is due.
+func (m *Manager) Apply(now time.Time) manager.Result {
+	m.recent.read(now, m.dropCounters)
+	return manager.Result{Next: m.recent.next}
+}
+
+// Findings returns nil, because a drop alone is no fault of the node.
+func (*Manager) Findings() finding.List { return nil }
+
+// Report adds the counts of the last minute.
+func (m *Manager) Report(s *status.Status) { s.LastMinute, s.DroppedLastMinute = m.LastMinute() }

@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package nexthop finds out which next hops of a Network's routes are alive, and programs those that get packets.
+//
+// It needs no API server for that (check.go), and moves no flow to another router without need (choose.go). Only
+// the agent's event loop may call a [Manager].
+package nexthop
+
+import (
+	"log/slog"
+	"time"
+
+	"picot.dev/picot/agent/manager"
+	"picot.dev/picot/agent/peers"
+	"picot.dev/picot/agent/tables"
+	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
+)
+
+// Manager checks the next hops of all networks.
+type Manager struct {
+	config manager.Config
+	log    *slog.Logger
+	tables *tables.Tables
+	peers  *peers.Manager
+	engine manager.Sender
+
+	networks map[string]*networkHops // the next hops of each network that has routes
+	started  time.Time               // the time at which the data path was set
+	answered map[srv6.Question]bool  // the questions for which the tables hold an answer
+	changed  bool                    // true if the findings were made again since the last Apply
+}
+
+// New returns a manager whose checks run in the rounds in which p queries other nodes.
+func New(c manager.Config, t *tables.Tables, p *peers.Manager) *Manager {
+	m := &Manager{config: c, log: c.Log, tables: t, peers: p, networks: map[string]*networkHops{}}
+	p.OnRound(m.busy, m.round)
+	return m
+}
+
+// OnUpdate implements [manager.Manager].
+func (m *Manager) OnUpdate(u *manager.Update) {
+	if u.DataPath != nil {
+		m.engine, m.started = u.DataPath.Sender, u.Now
+	}
+	m.onDesired(&u.Desired)
+}
+
+// Apply only reports whether a round has changed anything, because package peers starts the rounds.
+func (m *Manager) Apply(time.Time) (r manager.Result) {
+	r.Changed, m.changed = m.changed, false
+	return r
+}
+
+// Findings returns the faults of the routes of all networks.
+func (m *Manager) Findings() (list finding.List) {
+	for _, x := range m.networks {
+		list = append(list, x.findings...)
+	}
+	return list
+}
+
+// Report adds a row for each next hop that this node checks.
+func (m *Manager) Report(s *status.Status) { s.NextHops = m.rows() }

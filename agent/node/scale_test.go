@@ -1,0 +1,300 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"fmt"
+	"log/slog"
+	"math"
+	"net/netip"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/agent/device/devicetest"
+	"picot.dev/picot/agent/linkmon"
+	"picot.dev/picot/agent/manager"
+	"picot.dev/picot/agent/routes"
+	"picot.dev/picot/agent/routes/routestest"
+	"picot.dev/picot/agent/tables"
+	"picot.dev/picot/fastpath"
+	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/optiontest"
+	"picot.dev/picot/internal/packet"
+)
+
+const uplinkIndex, uplinkName = 10, "up0"
+
+// size is how large a cluster is.
+type size struct{ networks, nodes, macs int }
+
+// full is the cluster that an agent must keep up with: 100,000 MACs, each with
+// an address of either family.
+var full = size{networks: 10_000, nodes: 5_000, macs: 100_000}
+
+func (s size) times(n int) size { return size{s.networks * n, s.nodes * n, s.macs * n} }
+
+func bigName(kind string, i int) string { return fmt.Sprintf("%s-%d", kind, i) }
+
+func bigNetwork(i int) *model.Network {
+	return &model.Network{Name: bigName("network", i), ID: uint32(i + 1), LinkLocal: true,
+		Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("fd00::/64")}}
+}
+
+func bigNode(i int) *model.Node {
+	a := netip.MustParseAddr("2001:db8::").As16()
+	a[4], a[5], a[6], a[7] = byte(i>>24), byte(i>>16), byte(i>>8), byte(i)
+	return &model.Node{Name: bigName("node", i), Locator: netip.PrefixFrom(netip.AddrFrom16(a), 64), NextHop: netip.MustParseAddr("fd00::fe")}
+}
+
+// bind adds MAC i of a network, and its addresses, behind a node.
+func bind(d *model.Delta, network, node string, i int) {
+	mac := packet.MACFromUint64(0x020000000000 + uint64(i))
+	k := model.MACKey(network, mac)
+	d.FDB[k] = &model.Binding{Node: node}
+	for _, ip := range []netip.Addr{
+		netip.AddrFrom4([4]byte{10, byte(i >> 16), byte(i >> 8), byte(i)}),
+		netip.AddrFrom16([16]byte{0: 0xfd, 13: byte(i >> 16), 14: byte(i >> 8), 15: byte(i)}),
+	} {
+		k := model.AddrKey(network, ip)
+		d.Neighbors[k] = &model.Binding{Node: node, MAC: mac}
+	}
+}
+
+func emptyDelta() model.Delta {
+	return model.Delta{
+		Networks: map[string]*model.Network{}, Endpoints: map[model.EndpointKey]*model.Endpoint{}, Nodes: map[string]*model.Node{},
+		FDB: map[model.Key]*model.Binding{}, Neighbors: map[model.Key]*model.Binding{},
+	}
+}
+
+// cluster is an agent whose kernel is in memory, and all objects of a cluster of
+// that size, not given to the agent yet.
+func cluster(t testing.TB, s size) (*Node, *routestest.Kernel, model.Delta) {
+	t.Helper()
+	devices, kernel := devicetest.New(), routestest.New()
+	kernel.SetLink(uplinkIndex, routes.Link{Name: uplinkName, MAC: packet.MAC{2, 0, 0, 0, 1, 0}, MTU: 1600})
+	kernel.SetLinkAddresses(uplinkIndex, netip.MustParseAddr("fe80::1"))
+	kernel.SetNeighbor(routes.Neighbor{NeighborKey: routes.NeighborKey{Link: uplinkIndex, IP: netip.MustParseAddr("fd00::fe")},
+		MAC: packet.MAC{2, 0, 0, 0, 9, 9}, Usable: true})
+	a := New(manager.Config{
+		Transport: model.Native,
+		NodeName:  bigName("node", 0), Uplinks: []string{uplinkName}, Queues: []int{1}, RunDir: t.TempDir(), PinDir: t.TempDir(),
+		MaxMTU: fastpath.MaxMTU, Function: srv6.DefaultFunction, Owner: routes.DefaultOwner(), Devices: devices, Routes: kernel,
+		Log: slog.New(slog.DiscardHandler), Alive: func() {}, Published: func() {}, ChangeTook: func(float64) {},
+	}, nil)
+	engine, err := fastpath.New(optiontest.Override(fastpath.DefaultConfig(), fastpath.Config{Workers: 1, MaxPorts: 16, UplinkQueues: []int{1}}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := engine.Stop(); err != nil {
+			t.Error(err)
+		}
+	})
+	a.SetDataPath(manager.DataPath{Engine: engine, Sockets: devices})
+	devices.AddDevice(uplinkIndex, uplinkName, 1)
+	a.OnLinks([]linkmon.Event{{Kind: linkmon.Added, Link: linkmon.Link{
+		Index: uplinkIndex, Name: uplinkName, MTU: 1600, Admin: true, Carrier: true, Up: true,
+	}}})
+	a.OnListed()
+	d := emptyDelta()
+	for i := range s.networks {
+		d.Networks[bigName("network", i)] = bigNetwork(i)
+	}
+	for i := range s.nodes {
+		reachable(t, kernel, bigNode(i))
+		d.Nodes[bigName("node", i)] = bigNode(i)
+	}
+	for i := range s.macs {
+		bind(&d, bigName("network", i%s.networks), bigName("node", 1+i%(s.nodes-1)), i)
+	}
+	return a, kernel, d
+}
+
+func reachable(t testing.TB, k *routestest.Kernel, n *model.Node) {
+	l, err := srv6.LocatorFrom(n.Locator)
+	if err != nil {
+		t.Fatal(err)
+	}
+	k.SetHops(srv6.NewSID(l, srv6.DefaultFunction, 0, 0).Addr(), routes.Hop{Link: uplinkIndex, Gateway: netip.MustParseAddr("fd00::fe"), Weight: 1})
+}
+
+// syncOnce gives the agent a change and applies it.
+func syncOnce(a *Node, d model.Delta) {
+	a.OnDesired(d)
+	a.Apply(time.Now())
+}
+
+// oneMore are changes of one object in a cluster of size s; round tells one call
+// from the next.
+var oneMore = []struct {
+	name string
+	make func(t testing.TB, k *routestest.Kernel, s size, round int) model.Delta
+}{
+	{"a binding", func(_ testing.TB, _ *routestest.Kernel, s size, round int) model.Delta {
+		d := emptyDelta()
+		bind(&d, bigName("network", s.networks/2), bigName("node", 1+round%2), s.macs+1)
+		return d
+	}},
+	{"a Network", func(_ testing.TB, _ *routestest.Kernel, s size, round int) model.Delta {
+		d := emptyDelta()
+		d.Networks[bigName("network", s.networks+round)] = bigNetwork(s.networks + round)
+		return d
+	}},
+	{"the ID of a Network", func(_ testing.TB, _ *routestest.Kernel, s size, round int) model.Delta {
+		d, n := emptyDelta(), bigNetwork(s.networks/2)
+		n.ID = uint32(2*s.networks + round)
+		d.Networks[n.Name] = n
+		return d
+	}},
+	{"an SRv6Node", func(t testing.TB, k *routestest.Kernel, s size, round int) model.Delta {
+		d, n := emptyDelta(), bigNode(s.nodes+round)
+		reachable(t, k, n)
+		d.Nodes[n.Name] = n
+		return d
+	}},
+	{"nothing", func(testing.TB, *routestest.Kernel, size, int) model.Delta { return model.Delta{} }},
+}
+
+// TestOneMoreChangeAsksTheKernelOnlyOfItsNode counts what the kernel is asked: a
+// change of bindings or Networks asks for no route, one of an SRv6Node for its own.
+func TestOneMoreChangeAsksTheKernelOnlyOfItsNode(t *testing.T) {
+	s := size{networks: 20, nodes: 50, macs: 100}
+	want := map[string]int{"an SRv6Node": 1}
+	for _, c := range oneMore {
+		a, kernel, all := cluster(t, s)
+		syncOnce(a, all)
+		if n := kernel.Count(routestest.Lookup); n != s.nodes-1 {
+			t.Fatalf("%d lookups for %d nodes", n, s.nodes)
+		}
+		d := c.make(t, kernel, s, 0)
+		syncOnce(a, d)
+		if n := kernel.Count(routestest.Lookup) - (s.nodes - 1); n != want[c.name] {
+			t.Errorf("%s: %d lookups, want %d", c.name, n, want[c.name])
+		}
+		for name := range d.Nodes {
+			if len(a.tables.Path(name).NextHops) != 1 {
+				t.Errorf("%s has no next hop", name)
+			}
+		}
+	}
+}
+
+// TestTablesCostTheSameInALargeCluster: what one more change costs the tables does
+// not grow with the cluster, and all of them cost in proportion to how many they
+// are. The fastest of some rounds is compared, which other processes do not slow
+// down.
+func TestTablesCostTheSameInALargeCluster(t *testing.T) {
+	small, factor := size{networks: 250, nodes: 100, macs: 2_500}, 8
+	fill := func(s size) (*tables.Tables, time.Duration) {
+		_, _, all := cluster(t, s)
+		ts, least := tables.New(tables.Config{NodeName: bigName("node", 0), Function: srv6.DefaultFunction}), time.Duration(math.MaxInt64)
+		for range 3 {
+			ts = tables.New(tables.Config{NodeName: bigName("node", 0), Function: srv6.DefaultFunction})
+			least = min(least, testnet.CPUTime(func() { ts.Apply(all) }))
+		}
+		return ts, least
+	}
+	a, smallAll := fill(small)
+	b, largeAll := fill(small.times(factor))
+	if largeAll > smallAll*time.Duration(3*factor) {
+		t.Errorf("everything: %v, and %v for %d times as much", smallAll, largeAll, factor)
+	}
+	for _, c := range oneMore {
+		fastest := func(ts *tables.Tables, s size) time.Duration {
+			least := time.Duration(math.MaxInt64)
+			for round := range 50 {
+				d := c.make(t, routestest.New(), s, round)
+				least = min(least, testnet.CPUTime(func() { ts.Apply(d) }))
+			}
+			return least
+		}
+		if x, y := fastest(a, small), fastest(b, small.times(factor)); y > max(x, time.Microsecond)*time.Duration(factor)/2 {
+			t.Errorf("%s: %v, and %v in a cluster %d times as large", c.name, x, y, factor)
+		}
+	}
+}
+
+// cpuUsed reports the CPU time of an operation, which, unlike the time it takes,
+// does not depend on what else runs on the machine.
+func cpuUsed(b *testing.B) (report func()) {
+	used := func() int64 {
+		var u unix.Rusage
+		if err := unix.Getrusage(unix.RUSAGE_SELF, &u); err != nil {
+			b.Fatal(err)
+		}
+		return u.Utime.Nano() + u.Stime.Nano()
+	}
+	before := used()
+	return func() { b.ReportMetric(float64(used()-before)/float64(b.N)/1e6, "cpu-ms/op") }
+}
+
+// BenchmarkListToInSync gives an agent all of the full cluster.
+func BenchmarkListToInSync(b *testing.B) {
+	for b.Loop() {
+		b.StopTimer()
+		a, _, all := cluster(b, full)
+		b.StartTimer()
+		syncOnce(a, all)
+		if len(a.tables.Findings()) > 0 || a.tables.Dirty() {
+			b.Fatal(a.tables.Findings())
+		}
+	}
+}
+
+// BenchmarkOneMore applies one more change to the full cluster, and none.
+func BenchmarkOneMore(b *testing.B) {
+	a, kernel, all := cluster(b, full)
+	syncOnce(a, all)
+	for _, c := range oneMore {
+		b.Run(c.name, func(b *testing.B) {
+			defer cpuUsed(b)()
+			for round := 0; b.Loop(); round++ {
+				syncOnce(a, c.make(b, kernel, full, round%1000))
+			}
+		})
+	}
+}
+
+// foreignVeth reports the life of a veth of another CNI plugin, and applies each step.
+func foreignVeth(a *Node) {
+	for _, kind := range []linkmon.Kind{linkmon.Added, linkmon.Up, linkmon.Removed} {
+		a.OnLinks([]linkmon.Event{{Kind: kind, Link: linkmon.Link{Index: 77, Name: "veth77", Type: "veth", Up: kind == linkmon.Up}}})
+		syncOnce(a, a.Admit(model.Delta{}))
+	}
+}
+
+// A device of another program causes no route lookup. A change of the uplink causes one for each node.
+func TestForeignDeviceCausesNoLookup(t *testing.T) {
+	s := size{nodes: 50}
+	a, kernel, all := cluster(t, s)
+	syncOnce(a, a.Admit(all))
+	reads := func() int {
+		return kernel.Count(routestest.Lookup) + kernel.Count(routestest.Routes) + kernel.Count(routestest.Neighbors) + kernel.Count(routestest.Addresses)
+	}
+	before := reads()
+	foreignVeth(a)
+	if n := reads() - before; n != 0 {
+		t.Errorf("%d lookups and lists for a foreign veth", n)
+	}
+	before = kernel.Count(routestest.Lookup)
+	a.OnLinks([]linkmon.Event{{Kind: linkmon.MTUChanged, Link: linkmon.Link{Index: uplinkIndex, Name: uplinkName, MTU: 1500, Up: true}}})
+	syncOnce(a, model.Delta{})
+	if n := kernel.Count(routestest.Lookup) - before; n != s.nodes-1 {
+		t.Errorf("%d lookups for the uplink, want %d", n, s.nodes-1)
+	}
+}
+
+// BenchmarkForeignVeth is a plain pod's start and end among 5,000 nodes: three link events.
+func BenchmarkForeignVeth(b *testing.B) {
+	a, _, all := cluster(b, size{nodes: full.nodes})
+	syncOnce(a, a.Admit(all))
+	defer cpuUsed(b)()
+	for b.Loop() {
+		foreignVeth(a)
+	}
+}

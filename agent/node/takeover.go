@@ -1,0 +1,96 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"picot.dev/picot/agent/manager"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/packet"
+)
+
+// This file calls the managers that implement [manager.Takeover].
+
+func (n *Node) takeovers() (list []manager.Takeover) {
+	for _, m := range n.managers {
+		if t, ok := m.(manager.Takeover); ok {
+			list = append(list, t)
+		}
+	}
+	return list
+}
+
+// Inventory returns the open ports and uplinks for the handover to a new agent.
+func (n *Node) Inventory() (inv manager.Inventory) {
+	for _, m := range n.takeovers() {
+		m.Offer(&inv)
+	}
+	return inv
+}
+
+// ClosePrograms closes the agent's handles of all XDP programs. The pins keep the programs attached. Set
+// handedOver if a new agent has taken over the programs.
+func (n *Node) ClosePrograms(handedOver bool) (err error) {
+	for _, m := range n.takeovers() {
+		err = errors.Join(err, m.Release(handedOver))
+	}
+	return err
+}
+
+// CanReplace returns an error if this agent's settings would interrupt traffic that the old agent forwards.
+func (n *Node) CanReplace(old *status.Status, function uint16) error {
+	for _, m := range n.takeovers() {
+		if err := m.CanReplace(old, function); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Inherit adopts the old agent's ports and uplinks that are still desired and whose devices still exist. It runs the
+// managers in reverse order, so that an external port which is no longer offered frees its index for a workload.
+func (n *Node) Inherit(inv manager.Inventory) {
+	for _, m := range slices.Backward(n.takeovers()) {
+		m.Inherit(inv)
+	}
+}
+
+// TookOver closes the sockets that the old agent has handed over but that no manager has adopted.
+func (n *Node) TookOver(inv manager.Inventory) {
+	for _, m := range n.takeovers() {
+		m.TookOver(inv)
+	}
+}
+
+// Disinherit undoes Inherit after a takeover has failed.
+func (n *Node) Disinherit() (err error) {
+	for _, m := range n.takeovers() {
+		err = errors.Join(err, m.Disinherit())
+	}
+	return err
+}
+
+// Function returns the SRv6 function number that this agent uses. In a SID, this number follows the locator.
+func (n *Node) Function() uint16 { return n.config.Function }
+
+// HashKey returns the secret key of the flow hash.
+func (n *Node) HashKey() packet.HashKey { return n.config.HashKey }
+
+// PortsLost returns the endpoints that have an open port in the old agent but are unknown to this agent.
+func (n *Node) PortsLost(old *status.Status) []string { return n.ports.Lost(old) }
+
+// ResolveNodes looks up the next hops of the other nodes for the first snapshot. Call it after SetDataPath.
+func (n *Node) ResolveNodes() { n.underlay.ResolveNodes() }
+
+// Compile returns the first snapshot of the tables, before the workers have started.
+func (n *Node) Compile() *table.Snapshot { return n.publish.First() }
+
+// ReachesOneOf reports whether one of the named nodes answers; see [peers.Manager.ReachesOneOf].
+func (n *Node) ReachesOneOf(names []string) bool { return n.peers.ReachesOneOf(names) }
+
+// ReleaseExternalPorts lets other nodes take this node's external ports. Call it if no new agent has taken over.
+func (n *Node) ReleaseExternalPorts(ctx context.Context) error { return n.external.Resign(ctx) }

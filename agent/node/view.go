@@ -1,0 +1,51 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"picot.dev/picot/agent/ports"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/model"
+)
+
+// This file gives the rest of the agent read access to the facts that the managers own.
+
+// State returns the desired state. The caller must not change it.
+func (n *Node) State() *model.State { return n.tables.State() }
+
+// Self returns this node's SRv6Node, or nil.
+func (n *Node) Self() *model.Node { return n.tables.Self() }
+
+// Snapshot returns the last published tables, which the caller may pass to any goroutine.
+func (n *Node) Snapshot() *table.Snapshot { return n.tables.Last() }
+
+// NetworkID returns the ID that a network has in the tables.
+func (n *Node) NetworkID(name string) (table.NetworkID, bool) { return n.tables.NetworkID(name) }
+
+// UplinkNames returns the device name of each uplink, by uplink number.
+func (n *Node) UplinkNames() []string { return n.tables.Uplinks() }
+
+// Ports returns the ports that are attached or wait for their device, by device name.
+func (n *Node) Ports() map[string]ports.Port { return n.ports.All() }
+
+// PortStates returns the port state of each endpoint of this node.
+func (n *Node) PortStates() map[model.EndpointKey]ports.State { return n.ports.States() }
+
+// UnderlayMTU returns the MTU to publish in this node's SRv6Node.
+func (n *Node) UnderlayMTU() int { return n.underlay.UnderlayMTU() }
+
+// Receives returns the transports to publish in this node's SRv6Node, or nil if they are not known yet.
+func (n *Node) Receives() *model.Receives { return n.underlay.Receives() }
+
+// NeedsSecret reports whether this node may have to use the UDP transport to reach another node.
+func (n *Node) NeedsSecret() bool { return n.underlay.NeedsSecret() }
+
+// TransportReasons returns, by node, the reason for the transport in use.
+func (n *Node) TransportReasons() map[string]string { return n.underlay.TransportReasons() }
+
+// PathProblems returns, by node, the fault that the probes have found.
+func (n *Node) PathProblems() map[string]string { return n.peers.PathProblems() }
+
+// LastMinute returns the frame counts of the last minute for each device, and the total of the drops.
+func (n *Node) LastMinute() ([]status.Recent, uint64) { return n.drops.LastMinute() }
