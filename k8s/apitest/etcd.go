@@ -3,15 +3,18 @@
 package apitest
 
 import (
-	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
 	"io"
 	"iter"
+	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -29,31 +32,54 @@ type EtcdStatus struct {
 }
 
 // EtcdStatus returns the current state of etcd's database.
-func (s *Server) EtcdStatus(t testing.TB) (st EtcdStatus) {
+func (s *Server) EtcdStatus(t testing.TB) EtcdStatus {
 	t.Helper()
-	out := s.maintain(t, "status")
-	if _, err := fmt.Sscanf(out, "revision=%d size=%d inUse=%d nospace=%t", &st.Revision, &st.Size, &st.InUse, &st.NoSpace); err != nil {
-		t.Fatalf("etcd's status %q: %v", out, err)
+	var answer struct {
+		Header struct {
+			Revision int64 `json:",string"`
+		}
+		DBSize, DBSizeInUse int64 `json:",string"`
 	}
-	return st
+	testnet.Must(t, s.callEtcd("maintenance/status", struct{}{}, &answer))
+	return EtcdStatus{
+		Revision: answer.Header.Revision, Size: answer.DBSize, InUse: answer.DBSizeInUse,
+		NoSpace: slices.ContainsFunc(s.alarms(t), func(a alarm) bool { return a.Alarm == "NOSPACE" }),
+	}
+}
+
+// alarm is an active alarm of etcd, and also a request to list or clear alarms.
+type alarm struct {
+	Action   string `json:"action"`
+	MemberID string `json:"memberID,omitempty"`
+	Alarm    string `json:"alarm,omitempty"`
+}
+
+func (s *Server) alarms(t testing.TB) []alarm {
+	t.Helper()
+	var answer struct{ Alarms []alarm }
+	testnet.Must(t, s.callEtcd("maintenance/alarm", alarm{Action: "GET"}, &answer))
+	return answer.Alarms
 }
 
 // Compact discards etcd's history, so that no watch can resume from an earlier revision.
 func (s *Server) Compact(t testing.TB) {
 	t.Helper()
-	s.maintain(t, "compact")
+	testnet.Must(t, s.callEtcd("kv/compaction", map[string]any{"revision": s.EtcdStatus(t).Revision, "physical": true}, new(any)))
 }
 
 // Defragment shrinks etcd's database file by releasing its free space.
 func (s *Server) Defragment(t testing.TB) {
 	t.Helper()
-	s.maintain(t, "defrag")
+	testnet.Must(t, s.callEtcd("maintenance/defragment", struct{}{}, new(any)))
 }
 
 // Disarm clears etcd's alarms, so that etcd accepts writes again.
 func (s *Server) Disarm(t testing.TB) {
 	t.Helper()
-	s.maintain(t, "disarm")
+	for _, a := range s.alarms(t) {
+		a.Action = "DEACTIVATE"
+		testnet.Must(t, s.callEtcd("maintenance/alarm", a, new(any)))
+	}
 }
 
 // Backup copies etcd's data for a later Restore. Stop the server first.
@@ -75,39 +101,50 @@ func (s *Server) Restore(t testing.TB) {
 // creating them through the API server, and is meant for scale tests.
 func (s *Server) Load(t testing.TB, resource string, objects iter.Seq2[string, any]) {
 	t.Helper()
-	in, out := io.Pipe()
-	cmd := exec.Command(Binary(t), "etcd", "--endpoint", s.etcd, "load")
-	cmd.Stdin = in
-	failed := make(chan error, 1)
-	go func() {
-		output, err := cmd.CombinedOutput()
-		if err != nil {
-			err = fmt.Errorf("etcd load: %w: %s", err, output)
-		}
-		_ = in.CloseWithError(err)
-		failed <- err
-	}()
-	lines := bufio.NewWriter(out)
+	const maxPuts = 128 // etcd's limit for one transaction
+	var puts []map[string]keyValue
+	flush := func() {
+		testnet.Must(t, s.callEtcd("kv/txn", map[string]any{"success": puts}, new(any)))
+		puts = puts[:0]
+	}
 	for name, o := range objects {
 		raw, err := json.Marshal(o)
 		testnet.Must(t, err)
-		if _, err := fmt.Fprintf(lines, "/registry/%s/%s/%s\t%s\n", v1alpha1.Group, resource, name, raw); err != nil {
-			break
+		key := fmt.Appendf(nil, "/registry/%s/%s/%s", v1alpha1.Group, resource, name)
+		puts = append(puts, map[string]keyValue{"request_put": {key, raw}})
+		if len(puts) == maxPuts {
+			flush()
 		}
 	}
-	_ = lines.Flush()
-	_ = out.Close()
-	testnet.Must(t, <-failed)
+	flush()
 }
 
-// maintain runs an etcd maintenance command, such as "compact", and returns its output.
-func (s *Server) maintain(t testing.TB, what string) string {
-	t.Helper()
-	out, err := exec.Command(Binary(t), "etcd", "--endpoint", s.etcd, what).CombinedOutput()
+// keyValue is an entry of etcd, and also a request to write or delete one.
+type keyValue struct {
+	Key   []byte `json:"key"`
+	Value []byte `json:"value,omitempty"`
+}
+
+// callEtcd makes one call of etcd's API, such as "kv/put", through its JSON gateway.
+func (s *Server) callEtcd(call string, request, answer any) error {
+	body, err := json.Marshal(request)
 	if err != nil {
-		t.Fatalf("etcd %s: %v: %s", what, err, out)
+		return err
 	}
-	return strings.TrimSpace(string(out))
+	c := http.Client{Timeout: testnet.Patience, Transport: &http.Transport{DisableKeepAlives: true,
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, s.etcd.Network(), s.etcd.String())
+		}}}
+	r, err := c.Post("http://etcd/v3/"+call, "application/json", bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	defer r.Body.Close()
+	if r.StatusCode != http.StatusOK {
+		reason, _ := io.ReadAll(r.Body)
+		return fmt.Errorf("etcd %s: %s: %s", call, r.Status, reason)
+	}
+	return json.NewDecoder(r.Body).Decode(answer)
 }
 
 // Fill creates ConfigMaps until etcd's database is nearly full. The argument leave is the maximum number of

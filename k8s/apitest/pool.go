@@ -5,14 +5,10 @@ package apitest
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
-	"net/http"
 	"os"
 	"regexp"
-	"strings"
 	"sync"
 	"testing"
 
@@ -38,7 +34,8 @@ type pooled struct {
 // objects of a new one, and its audit log is empty. Only its metrics and resource versions are not reset.
 func (p *Pool) Get(t testing.TB) *Server {
 	t.Helper()
-	if testing.Short() || os.Getenv("PICOT_TEST_KUBECONFIG") != "" {
+	require(t)
+	if os.Getenv("PICOT_TEST_KUBECONFIG") != "" {
 		return Start(t, p.Options)
 	}
 	s := p.takeIdle(t)
@@ -46,10 +43,10 @@ func (p *Pool) Get(t testing.TB) *Server {
 	if isNew {
 		dir, err := os.MkdirTemp("", "picot-apitest-")
 		testnet.Must(t, err)
-		s = &pooled{Server: &Server{dir: dir, dead: true}}
+		s = &pooled{Server: &Server{dir: dir}}
 	}
 	t.Cleanup(func() {
-		if t.Failed() || s.dead {
+		if t.Failed() || !s.running() {
 			s.discard()
 			return
 		}
@@ -133,23 +130,17 @@ func (s *pooled) reset(t testing.TB) error {
 	return os.Truncate(s.AuditLog, 0)
 }
 
-// keyValue is an entry of etcd, and also a request to write or delete one.
-type keyValue struct {
-	Key   []byte `json:"key"`
-	Value []byte `json:"value,omitempty"`
-}
-
 // restore returns etcd to its state before the first test. The argument holds etcd's current entries.
 func (s *pooled) restore(now map[string][]byte) error {
 	changes := map[string]string{} // the call of etcd's API for each key
 	for key := range now {
 		if s.installed[key] == nil {
-			changes[key] = "deleterange"
+			changes[key] = "kv/deleterange"
 		}
 	}
 	for key, value := range s.installed {
 		if !bytes.Equal(now[key], value) {
-			changes[key] = "put"
+			changes[key] = "kv/put"
 		}
 	}
 	for key := range changes {
@@ -172,7 +163,7 @@ func (s *pooled) stored() (map[string][]byte, error) {
 		More bool
 	}
 	all := map[string]any{"key": []byte("/registry/"), "range_end": []byte("/registry0"), "limit": 2000}
-	if err := s.callEtcd("range", all, &answer); err != nil {
+	if err := s.callEtcd("kv/range", all, &answer); err != nil {
 		return nil, err
 	}
 	if answer.More {
@@ -185,25 +176,4 @@ func (s *pooled) stored() (map[string][]byte, error) {
 		}
 	}
 	return entries, nil
-}
-
-// callEtcd makes one call of etcd's key-value API, through its JSON gateway.
-func (s *pooled) callEtcd(call string, request, answer any) error {
-	body, err := json.Marshal(request)
-	if err != nil {
-		return err
-	}
-	c := http.Client{Timeout: testnet.Patience, Transport: &http.Transport{DisableKeepAlives: true,
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "unix", strings.TrimPrefix(s.etcd, "unix://"))
-		}}}
-	r, err := c.Post("http://etcd/v3/kv/"+call, "application/json", bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
-	defer r.Body.Close()
-	if r.StatusCode != http.StatusOK {
-		return fmt.Errorf("etcd %s: %s", call, r.Status)
-	}
-	return json.NewDecoder(r.Body).Decode(answer)
 }

@@ -3,18 +3,20 @@
 package apitest
 
 import (
-	"bufio"
 	"bytes"
+	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
@@ -29,13 +31,12 @@ type Server struct {
 	AuditLog   string // AuditLog is the path of the audit log, if Options.AuditPolicy is set.
 	PID        int
 
-	admin *rest.Config
-	args  []string
-	quota int64
-	etcd  string // etcd is the URL of the server's etcd.
-	dir   string
-	cmd   *exec.Cmd
-	dead  bool
+	admin     *rest.Config
+	args      []string
+	quota     int64
+	etcd      net.Addr // etcd is the address of the server's etcd.
+	dir       string
+	processes []*process // in the order of their start; empty while the server is stopped
 }
 
 // Options configures a Server.
@@ -50,20 +51,27 @@ type Options struct {
 	Quota int64
 }
 
-// Start starts an API server for a test, or skips the test with -short. If the binary is not cached, Start
-// builds it first, which takes minutes.
+// Start starts an API server for a test, or skips the test with -short and in make test. The package comment
+// explains where the server's program comes from.
 //
 // If PICOT_TEST_KUBECONFIG is set, Start uses the new, empty server that this file names instead, and ignores
 // Args and Quota. Only one test can use that server, and cannot stop it. See test/lab/vm/with-apiserver.
 func Start(t testing.TB, o Options) *Server {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("a real kube-apiserver is not for -short")
-	}
-	s := &Server{dir: t.TempDir(), dead: true}
+	require(t)
+	s := &Server{dir: t.TempDir()}
 	t.Cleanup(s.stop)
 	s.setUp(t, o)
 	return s
+}
+
+// require skips the test if this run must not start an API server.
+func require(t testing.TB) {
+	t.Helper()
+	testnet.SkipInCore(t, "an API server")
+	if testing.Short() {
+		t.Skip("a real kube-apiserver is not for -short")
+	}
 }
 
 // setUp starts the server for the first time, and installs picot's objects.
@@ -80,7 +88,7 @@ func (s *Server) setUp(t testing.TB, o Options) {
 		s.loadKubeconfig(t)
 	} else {
 		s.Kubeconfig = filepath.Join(s.dir, "admin.kubeconfig")
-		s.start(t, Binary(t), freePort)
+		s.start(t, freePort)
 	}
 	if !o.Bare {
 		s.install(t)
@@ -89,73 +97,40 @@ func (s *Server) setUp(t testing.TB, o Options) {
 
 const freePort = 0
 
-// start runs the server's binary and waits until it prints READY.
-func (s *Server) start(t testing.TB, binary string, port int) {
+// start runs the API server and etcd, and waits until they are ready.
+func (s *Server) start(t testing.TB, port int) {
 	t.Helper()
-	args := []string{"--kubeconfig", s.Kubeconfig, "--data-dir", filepath.Join(s.dir, "data"), "--keep-data", "--port", fmt.Sprint(port), "--quota-backend-bytes", fmt.Sprint(s.quota)}
-	if len(s.args) > 0 {
-		args = append(append(args, "--"), s.args...)
-	}
-	s.cmd = exec.Command(binary, args...)
-	if !testnet.Long() {
-		// Fewer garbage collections save a quarter of the server's CPU time, but cost too much memory in long runs.
-		s.cmd.Env = append(os.Environ(), "GOGC=300")
-	}
-	s.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
-	log, err := os.OpenFile(filepath.Join(s.dir, "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	programs, err := findPrebuilt(os.Getenv)
 	testnet.Must(t, err)
-	defer log.Close()
-	s.cmd.Stderr = log
-	out, err := s.cmd.StdoutPipe()
-	testnet.Must(t, err)
-	t.Log("starting the API server")
-	// The kernel sends the parent-death signal (Pdeathsig) to the API server's process as soon as the thread
-	// that started the process exits. Start the process from a thread that never exits.
-	started := make(chan error, 1)
-	go func() {
-		runtime.LockOSThread()
-		if err := s.cmd.Start(); err != nil {
-			started <- err
-			return
-		}
-		started <- nil
-		// Block forever, so that the thread that started the API server lives until the test binary exits.
-		select {}
-	}()
-	testnet.Must(t, <-started)
-	s.PID = s.cmd.Process.Pid
-	s.dead = false
-	ready := make(chan string, 1)
-	go func() {
-		sc := bufio.NewScanner(out)
-		for sc.Scan() {
-			if strings.HasPrefix(sc.Text(), "READY") {
-				ready <- sc.Text()
-				break
-			}
-		}
-		for sc.Scan() {
-		}
-		close(ready)
-	}()
-	select {
-	case line := <-ready:
-		if line == "" {
-			tail, _ := os.ReadFile(filepath.Join(s.dir, "log"))
-			t.Fatalf("the API server ended before it was ready:\n%s", last(tail, 2000))
-		}
-		t.Log(line)
-		for _, f := range strings.Fields(line) {
-			if url, ok := strings.CutPrefix(f, "etcd="); ok {
-				s.etcd = url
-			}
-		}
-	case <-time.After(5 * time.Minute):
-		_ = s.cmd.Process.Kill()
-		t.Fatal("the API server was not ready after 5 minutes")
+	if programs == (prebuilt{}) {
+		s.startLab(t, port)
+	} else {
+		s.startPrebuilt(t, programs, port)
 	}
+}
+
+// startLab runs test/lab/apiserver, which includes etcd.
+func (s *Server) startLab(t testing.TB, port int) {
+	t.Helper()
+	program, err := buildLab()
+	testnet.Must(t, err)
+	args := []string{"--kubeconfig", s.Kubeconfig, "--data-dir", filepath.Join(s.dir, "data"), "--keep-data",
+		"--port", fmt.Sprint(port), "--quota-backend-bytes", fmt.Sprint(s.quota), "--"}
+	p := s.launch(t, program, append(args, s.args...)...)
+	s.PID = p.Pid
+	p.await(t, func() error {
+		match := readyLine.FindSubmatch(p.output())
+		if match == nil {
+			return errors.New("it has not printed READY")
+		}
+		s.etcd = &net.UnixAddr{Net: "unix", Name: string(match[1])}
+		return nil
+	})
 	s.loadKubeconfig(t)
 }
+
+// readyLine matches the line that test/lab/apiserver prints when it is ready, and the path of etcd's socket.
+var readyLine = regexp.MustCompile(`READY .* etcd=unix://(\S+) `)
 
 func (s *Server) loadKubeconfig(t testing.TB) {
 	t.Helper()
@@ -173,29 +148,26 @@ func (s *Server) Stop(t testing.TB) {
 	s.stop()
 }
 
-func (s *Server) stop() {
-	if s.dead {
-		return
-	}
-	s.dead = true
-	_ = s.cmd.Process.Signal(syscall.SIGTERM)
-	done := make(chan error, 1)
-	go func() { done <- s.cmd.Wait() }()
-	select {
-	case <-done:
-	case <-time.After(30 * time.Second):
-		_ = s.cmd.Process.Kill()
-		<-done
-	}
-}
+func (s *Server) stop() { s.signal(syscall.SIGTERM) }
 
-// Kill kills the server with SIGKILL, to simulate a crash.
+// Kill kills the server and its etcd with SIGKILL, to simulate a crash.
 func (s *Server) Kill(t testing.TB) {
 	t.Helper()
-	s.dead = true
-	testnet.Must(t, s.cmd.Process.Kill())
-	_ = s.cmd.Wait()
+	if !s.running() {
+		t.Fatal("kill the API server: it is not running")
+	}
+	s.signal(syscall.SIGKILL)
 }
+
+// signal ends the server's processes, etcd last.
+func (s *Server) signal(sig syscall.Signal) {
+	for _, p := range slices.Backward(s.processes) {
+		p.end(sig)
+	}
+	s.processes = nil
+}
+
+func (s *Server) running() bool { return len(s.processes) > 0 }
 
 // Restart starts a stopped server again, with the same address and data.
 func (s *Server) Restart(t testing.TB) {
@@ -205,7 +177,7 @@ func (s *Server) Restart(t testing.TB) {
 	if _, err := fmt.Sscanf(host[strings.LastIndex(host, ":"):], ":%d", &port); err != nil {
 		t.Fatalf("port of %s: %v", host, err)
 	}
-	s.start(t, Binary(t), port)
+	s.start(t, port)
 }
 
 // Config returns a client configuration with an administrator's rights.
@@ -219,16 +191,8 @@ func (s *Server) Client(t testing.TB) *client.Client {
 	return c
 }
 
-// Binary returns the path of the API server's binary. It runs scripts/build-apiserver, which builds the
-// binary unless it is in the user's cache directory.
-func Binary(t testing.TB) string {
-	t.Helper()
-	path, err := binary()
-	testnet.Must(t, err)
-	return path
-}
-
-var binary = sync.OnceValues(func() (string, error) {
+// buildLab returns the path of test/lab/apiserver's binary, which it builds unless the user's cache has it.
+var buildLab = sync.OnceValues(func() (string, error) {
 	cmd := exec.Command(filepath.Join(Root(), "scripts", "build-apiserver"))
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr

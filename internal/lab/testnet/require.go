@@ -24,6 +24,16 @@ func RequireRoot(t testing.TB) {
 	}
 }
 
+// SkipInCore skips the test in make test, which sets PICOT_CORE=1. needs names the server that the test would
+// start. make test-rest runs a package's tests again if they import k8s/apitest or test/lab/ovn, so call
+// SkipInCore only from code that uses one of these two.
+func SkipInCore(t testing.TB, needs string) {
+	t.Helper()
+	if os.Getenv("PICOT_CORE") == "1" {
+		t.Skipf("needs %s, which PICOT_CORE excludes: run make test-rest", needs)
+	}
+}
+
 // RequireTool fails the test when a command is missing.
 func RequireTool(t testing.TB, names ...string) {
 	t.Helper()

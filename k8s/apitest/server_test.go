@@ -1,0 +1,84 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package apitest
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/k8s/api/v1alpha1"
+)
+
+// make apiserver runs this test, so that a wrong path gives one error and not one for each test.
+func TestEnvironmentNamesPrograms(t *testing.T) {
+	_, err := findPrebuilt(os.Getenv)
+	testnet.Must(t, err)
+}
+
+func TestPrebuiltProgramsAreFoundAsInEnvtest(t *testing.T) {
+	dir := t.TempDir()
+	apiserver, etcd, other := filepath.Join(dir, "kube-apiserver"), filepath.Join(dir, "etcd"), filepath.Join(dir, "other")
+	for _, path := range []string{apiserver, etcd, other} {
+		testnet.WriteProgram(t, path, nil)
+	}
+	for _, c := range []struct {
+		name, assets, apiserver, etcd string
+		want                          prebuilt
+		wantError                     string
+	}{
+		{name: "no variable"},
+		{name: "a directory", assets: dir, want: prebuilt{apiserver, etcd}},
+		{name: "a path overrides the directory", assets: dir, etcd: other, want: prebuilt{apiserver, other}},
+		{name: "two paths", apiserver: other, etcd: etcd, want: prebuilt{other, etcd}},
+		{name: "only one path", apiserver: other, wantError: "set TEST_ASSET_ETCD"},
+		{name: "a wrong directory", assets: "/nonexistent", wantError: "set KUBEBUILDER_ASSETS"},
+		{name: "a wrong path", assets: dir, apiserver: dir, wantError: "set TEST_ASSET_KUBE_APISERVER"},
+	} {
+		env := map[string]string{assetsVariable: c.assets, apiserverVariable: c.apiserver, etcdVariable: c.etcd}
+		got, err := findPrebuilt(func(name string) string { return env[name] })
+		if c.wantError == "" && (err != nil || got != c.want) || !strings.Contains(fmt.Sprint(err), c.wantError) {
+			t.Errorf("%s: %v, %v; want %v, error %q", c.name, got, err, c.want, c.wantError)
+		}
+	}
+}
+
+// The operations on etcd and a restart work with the server that the environment selects.
+func TestEtcdOperationsAndRestart(t *testing.T) {
+	s := Start(t, Options{Quota: 8 << 20})
+	api := s.Client(t)
+	wantNetworks := func(want int) {
+		t.Helper()
+		testnet.Until(t, fmt.Sprint(want, " Networks"), func() bool {
+			list, err := api.Networks().List(t.Context(), metav1.ListOptions{})
+			return err == nil && len(list.Items) == want
+		})
+	}
+	s.Stop(t)
+	s.Backup(t)
+	s.Restart(t)
+
+	networks := map[string]any{}
+	for i := range 200 {
+		name := fmt.Sprint("n", i)
+		networks[name] = map[string]any{"apiVersion": v1alpha1.APIVersion, "kind": "Network", "metadata": map[string]string{"name": name}}
+	}
+	s.Load(t, v1alpha1.ResourceNetworks, maps.All(networks))
+	wantNetworks(len(networks))
+
+	write := func() error { return s.callEtcd("kv/put", keyValue{[]byte("large"), make([]byte, 1<<20)}, new(any)) }
+	testnet.Until(t, "etcd to be full", func() bool { return write() != nil && s.EtcdStatus(t).NoSpace })
+	s.Free(t)
+	testnet.Must(t, write())
+
+	s.Kill(t)
+	s.Restore(t)
+	s.Restart(t)
+	wantNetworks(0)
+}
