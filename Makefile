@@ -37,12 +37,18 @@ build-release:
 needs-%:
 	@scripts/install-deps $*
 
-# The kube-apiserver of the tests, built once into the user's cache.
+# The kube-apiserver of the tests, built once into the user's cache. If envtest's variables name a prebuilt
+# one, this target only checks their paths.
 apiserver:
+ifeq ($(KUBEBUILDER_ASSETS)$(TEST_ASSET_KUBE_APISERVER)$(TEST_ASSET_ETCD),)
 	@scripts/build-apiserver >/dev/null
+else
+	@$(GO) test -vet=off -count=1 ./k8s/apitest -run TestEnvironmentNamesPrograms
+endif
 
-# The other Kubernetes programs of test/lab/cluster, unless KUBERNETES_BIN names a directory that has them.
-kubernetes: apiserver
+# The Kubernetes programs of test/lab/cluster. KUBERNETES_BIN may name a directory with all but the API server.
+kubernetes:
+	@scripts/build-apiserver >/dev/null
 ifndef KUBERNETES_BIN
 	@scripts/build-apiserver ./kube >/dev/null
 	@scripts/build-apiserver k8s.io/kubernetes/cmd/kubectl >/dev/null
@@ -156,11 +162,11 @@ profile:
 	$(GO) test -trimpath ./fastpath -run '^$$' -bench Round -cpuprofile bin/round.pprof -o /dev/null
 	$(GO) tool pprof -proto -output cmd/picot/hot.pgo bin/walk.pprof bin/round.pprof
 
-# The unit tests and the core of the end-to-end tests (scripts/core-tests).
-test: needs-test apiserver ovn
+# The unit tests and the main end-to-end tests (scripts/core-tests), without the race detector, an API server or OVN.
+test: needs-test
 	scripts/test core
 
-# test-all runs all tests in their large sizes (testnet.Long). test-rest runs the tests that make test leaves out.
+# test-all runs all tests in their large sizes (testnet.Long). test-rest runs all that make test leaves out.
 test-all: needs-test needs-test-rest apiserver ovn
 	PICOT_LONG=1 scripts/test all
 
@@ -181,7 +187,7 @@ chaos: needs-demo apiserver
 	$(GO) test ./test/e2ek8s -count=1 -v -timeout 4h -run TestCampaign -seed $(SEED) -schedules $(SCHEDULES)
 
 # Shows that the tests catch each bug in test/planted.
-planted: needs-test apiserver
+planted: needs-test needs-test-rest apiserver
 	scripts/planted
 
 # 50 schedules for each cluster; the second test holds two million objects in memory (docs/scale.md).
@@ -199,7 +205,7 @@ fuzz:
 
 demo: needs-demo
 	@echo "Building bin/picot and bin/picot-lab. The first build compiles about 600 packages, which takes some minutes."
-	@scripts/go-build -o bin/ ./cmd/picot ./cmd/picot-lab
+	@scripts/go-build -ldflags=-w -o bin/ ./cmd/picot ./cmd/picot-lab
 	bin/picot-lab demo
 
 # The same with a real kube-apiserver, and what kubectl sees of it.

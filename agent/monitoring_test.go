@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"sigs.k8s.io/yaml"
+
+	"picot.dev/picot/internal/lab/testnet"
 )
 
 const monitoring = "../deploy/monitoring"
@@ -71,6 +73,7 @@ func panels(t *testing.T) group {
 // promtool runs Prometheus' own check of rule files.
 func promtool(t *testing.T, dir string, args ...string) {
 	t.Helper()
+	testnet.SkipInCore(t, "promtool")
 	cmd := exec.Command("promtool", args...)
 	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil {

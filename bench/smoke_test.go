@@ -20,6 +20,7 @@ func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 func smoke(t *testing.T, name, binary string, rows int) *Report {
 	t.Helper()
 	testnet.RequireRoot(t)
+	testnet.SkipInCore(t, "the benchmarks' peers, such as Open vSwitch")
 	testnet.RequireTool(t, "ip", "unshare", "ethtool")
 	b, err := choose([]string{name})
 	if err != nil {

@@ -41,6 +41,7 @@ type rig struct {
 
 func newRig(t *testing.T, change ...func(*Config)) *rig {
 	t.Helper()
+	testnet.SkipInCore(t, "OVN")
 	s, err := gatewaytest.New("n1")
 	if err != nil {
 		t.Fatal(err)

@@ -29,6 +29,7 @@ var release = sync.OnceValues(ovn.Release("").Find)
 // Schema returns the content of the schema OVS, NB or SB.
 func Schema(t testing.TB, name string) []byte {
 	t.Helper()
+	testnet.SkipInCore(t, "OVN")
 	prefix, err := release()
 	testnet.Must(t, err)
 	b, err := os.ReadFile(prefix.Schema(name))
@@ -106,6 +107,7 @@ func (s *Server) Remote() string { return "unix:" + s.Socket }
 // Start runs a server until the test ends.
 func Start(t testing.TB, schema string, flags ...string) *Server {
 	t.Helper()
+	testnet.SkipInCore(t, "OVN")
 	// Do not use t.TempDir: its path contains the test's name, and can be too long for a unix socket.
 	dir, err := os.MkdirTemp("", "ovsdb")
 	if err != nil {

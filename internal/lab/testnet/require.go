@@ -24,9 +24,9 @@ func RequireRoot(t testing.TB) {
 	}
 }
 
-// SkipInCore skips the test in make test, which sets PICOT_CORE=1. needs names the server that the test would
-// start. make test-rest runs a package's tests again if they import k8s/apitest or test/lab/ovn, so call
-// SkipInCore only from code that uses one of these two.
+// SkipInCore skips the test in make test, which sets PICOT_CORE=1. needs names the server or large tool that
+// the test uses. make test-rest runs all tests of a package that calls SkipInCore, or that depends on
+// k8s/apitest or test/lab/ovn. Add any other support package that calls it to scripts/test.
 func SkipInCore(t testing.TB, needs string) {
 	t.Helper()
 	if os.Getenv("PICOT_CORE") == "1" {

@@ -70,6 +70,7 @@ type Lab struct {
 // require skips the test without root or with -short, and fails the test if a program is missing.
 func require(t testing.TB) {
 	t.Helper()
+	testnet.SkipInCore(t, "OVN")
 	testnet.RequireRoot(t)
 	if testing.Short() {
 		t.Skip("the OVN lab takes seconds: not in -short")

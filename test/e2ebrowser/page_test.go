@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package e2e
+// Package e2ebrowser tests the status page in a browser. It is separate from test/e2e so that make test need
+// not compile the browser's client library.
+package e2ebrowser
 
 import (
 	"context"
@@ -26,12 +28,38 @@ import (
 // screenshot is where docs/status-page.png is kept. PICOT_SCREENSHOT=1 has the test write it.
 const screenshot = "../../docs/status-page.png"
 
+func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
+
+// duo is a lab with two nodes, and a pod on each.
+type duo struct {
+	*lab.Lab
+	n1, n2 *lab.Node
+	a, b   *lab.Pod
+}
+
+// newDuo returns a duo whose lab is still empty. The lab is removed when the test ends.
+func newDuo(t *testing.T) *duo {
+	t.Helper()
+	testnet.RequireRoot(t)
+	l, err := lab.New(context.Background(), lab.Options{Picot: testnet.Program(t, "picot"), Underlay: lab.Routed})
+	testnet.Must(t, err)
+	t.Cleanup(func() {
+		if t.Failed() {
+			for _, n := range l.Nodes() {
+				t.Logf("log of %s:\n%s", n.Name, n.Log())
+			}
+		}
+		testnet.Must(t, l.Close())
+	})
+	return &duo{Lab: l}
+}
+
 // A browser shows the state of a real agent on the status page, with live rates and a search that
 // needs no mouse; nothing is loaded from elsewhere.
 func TestStatusPage(t *testing.T) {
 	t.Parallel()
 	testnet.RequireTool(t, "chromium")
-	d := &duo{Lab: newLab(t, lab.Routed), t: t}
+	d := newDuo(t)
 	testnet.Must(t, d.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, ""))
 	const metrics = "127.0.0.1:9415"
 	for i, n := range []**lab.Node{&d.n1, &d.n2} {
