@@ -53,7 +53,7 @@ func (t *transport) onDesired(d model.Delta) {
 // announces native SRv6, only its setting ends that.
 func (t *transport) update(ups *uplinks) (changed bool) {
 	self := t.tables.Self()
-	native := self != nil && t.setting() == model.Native && (t.native || ups.committed(self) || ups.receivesNative())
+	native := t.setting() == model.Native && (t.native || self != nil && (ups.committed(self) || ups.receivesNative()))
 	answer := uint32(answerUDP)
 	if native {
 		answer = answerNative

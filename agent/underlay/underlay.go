@@ -35,11 +35,14 @@ type inputs struct {
 	tables *tables.Tables
 	links  manager.Links
 	ports  Ports
+	// override is the spec.transport that this node's SRv6Node last had. It stays while that object is missing,
+	// because the list of objects may be stale.
+	override model.Transport
 }
 
 // setting returns the transport that the operator has chosen for this node.
 func (in *inputs) setting() model.Transport {
-	return cmp.Or(in.tables.State().Nodes[in.config.NodeName].Transport, in.config.Transport)
+	return cmp.Or(in.override, in.config.Transport)
 }
 
 // Manager owns the node's uplinks, its UDP port, picot's routes and rules, and the paths to other nodes.
@@ -85,6 +88,9 @@ func (m *Manager) OnUpdate(u *manager.Update) {
 			clear(m.locators.refused)
 		}
 		m.keepUntil, m.ups.dirty = u.Now.Add(m.config.SweepGrace), true
+	}
+	if self := u.Desired.Nodes[m.config.NodeName]; self != nil {
+		m.override = self.Transport
 	}
 	m.onSecrets(u.Replaced.Secrets, u.Desired.Secrets)
 	m.ups.onUpdate(u)
