@@ -62,8 +62,6 @@ type Agent struct {
 	// learner learns bindings from the workloads' traffic. It is nil if the agent reads manifests.
 	learner    *learner.Learner
 	checkpoint *checkpoint.File
-	// capture is the running packet capture, or nil. Only the event loop uses this field.
-	capture *capturing
 
 	applies uint64
 	// trial is non-nil from the moment this agent takes over from an old agent until this agent is ready.

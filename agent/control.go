@@ -12,6 +12,7 @@ import (
 	"net/http/pprof"
 	"time"
 
+	captureserver "picot.dev/picot/agent/capture/server"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/learning/learner"
@@ -47,7 +48,10 @@ func (a *Agent) handler(ctx context.Context) http.Handler {
 	a.handleLearning(mux)
 	a.handleTrace(mux)
 	a.handleSettings(mux)
-	a.handleCapture(ctx, mux)
+	captures := &captureserver.Server{
+		NodeName: a.config.NodeName, Node: a.node, Engine: a.engine, Log: a.log, InLoop: a.ask, ForRequest: a.runForRequest,
+	}
+	captures.Handle(ctx, mux)
 	a.handleCNI(mux)
 	mux.HandleFunc("GET /debug/pprof/", pprof.Index)
 	mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)

@@ -3,7 +3,7 @@
 // Package agent contains the configuration and the event loop of a node's agent, and connects the packages
 // that do the work.
 //
-//	manifests, API ─ model.Delta ───┐           ┌─ reconcile   ports, uplinks, routes, tables
+//	manifests, API ─ model.Delta ───┐           ┌─ node        the managers of ports, paths and tables
 //	linkmon ──────── link events ───┤           ├─ learner     source addresses to bindings
 //	routes ───────── route changes ─┼─ loop.go ─┼─ checkpoint  the desired state on disk
 //	data path ────── socket events ─┤           ├─ upgrade     ownership of the node, takeover

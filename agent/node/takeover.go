@@ -52,7 +52,7 @@ func (n *Node) CanReplace(old *status.Status, function uint16) error {
 }
 
 // Inherit adopts the old agent's ports and uplinks that are still desired and whose devices still exist. It runs the
-// managers in reverse order, so that an external port which is no longer offered frees its index for a workload.
+// managers in reverse order, so that an external port which is no longer offered first frees its table index.
 func (n *Node) Inherit(inv manager.Inventory) {
 	for _, m := range slices.Backward(n.takeovers()) {
 		m.Inherit(inv)

@@ -1,27 +1,31 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package agent
+// Package server serves picot pcap and picot flows on the agent's control socket.
+//
+// Each capture is one HTTP request on the control socket. The request's goroutine is the only reader of the
+// frames that the workers capture. The event loop starts the capture, and stops it when the client
+// disconnects, is too slow or asks to stop, when the frame count or duration is reached, or when the port is
+// removed.
+package server
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"slices"
 	"strconv"
 	"time"
 
 	"picot.dev/picot/agent/capture"
+	"picot.dev/picot/agent/ports"
 	"picot.dev/picot/agent/underlay"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/control/status"
 )
 
-// Each capture is one HTTP request on the control socket. The request's goroutine is the only reader of the
-// frames that the workers capture. The event loop starts the capture, and stops it when the client
-// disconnects, is too slow or asks to stop, when the frame count or duration is reached, or when the port is
-// removed.
 const (
 	// captureEvery is the interval at which captured frames are read from the workers. It is short, so that
 	// the workers' capture buffers do not fill up.
@@ -33,6 +37,28 @@ const (
 	lookupInterval = time.Second
 )
 
+// Node is the part of the agent's state that a capture needs. The server calls it only in the event loop.
+type Node interface {
+	NetworkID(name string) (table.NetworkID, bool)
+	Ports() map[string]ports.Port
+	UplinkNames() []string
+}
+
+// Server runs one capture at a time. Set all exported fields before calling Handle.
+type Server struct {
+	NodeName string
+	Node     Node
+	Engine   *fastpath.Engine
+	Log      *slog.Logger
+	// InLoop runs f in the agent's event loop and waits for it. It fails if ctx ends first.
+	InLoop func(ctx context.Context, f func()) error
+	// ForRequest is InLoop for a handler. If f cannot run, it answers the request and returns false.
+	ForRequest func(w http.ResponseWriter, r *http.Request, f func()) bool
+
+	// running is the running capture, or nil. Only the event loop uses this field.
+	running *capturing
+}
+
 // capturing is the state of a running capture.
 type capturing struct {
 	*fastpath.Capture
@@ -43,19 +69,20 @@ type capturing struct {
 
 	// Once the packet capture has started, only the goroutine that serves its HTTP request uses the following
 	// fields.
-	agent      *Agent
+	server     *Server
 	ctx        context.Context // this context is cancelled when the agent stops
 	uplinks    []string
 	endpoints  map[table.PortID]string
 	lastLookup time.Time
 }
 
-func (a *Agent) handleCapture(ctx context.Context, mux *http.ServeMux) {
-	mux.HandleFunc("GET /capture", func(w http.ResponseWriter, r *http.Request) { a.serveCapture(ctx, w, r) })
+// Handle registers the handlers. All captures end when ctx ends.
+func (s *Server) Handle(ctx context.Context, mux *http.ServeMux) {
+	mux.HandleFunc("GET /capture", func(w http.ResponseWriter, r *http.Request) { s.serveCapture(ctx, w, r) })
 	mux.HandleFunc("POST /capture/stop", func(w http.ResponseWriter, r *http.Request) {
 		found := false
-		if !a.runForRequest(w, r, func() {
-			if c := a.capture; c != nil && c.request.ID != "" && c.request.ID == r.URL.Query().Get("id") {
+		if !s.ForRequest(w, r, func() {
+			if c := s.running; c != nil && c.request.ID != "" && c.request.ID == r.URL.Query().Get("id") {
 				found = true
 				select {
 				case c.stop <- struct{}{}:
@@ -71,14 +98,14 @@ func (a *Agent) handleCapture(ctx context.Context, mux *http.ServeMux) {
 	})
 }
 
-func (a *Agent) serveCapture(ctx context.Context, w http.ResponseWriter, r *http.Request) {
+func (s *Server) serveCapture(ctx context.Context, w http.ResponseWriter, r *http.Request) {
 	request, err := capture.ParseQuery(r.URL.Query())
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
 	var c *capturing
-	if !a.runForRequest(w, r, func() { c, err = a.startCapture(ctx, request) }) {
+	if !s.ForRequest(w, r, func() { c, err = s.startCapture(ctx, request) }) {
 		return
 	}
 	if err != nil {
@@ -89,57 +116,57 @@ func (a *Agent) serveCapture(ctx context.Context, w http.ResponseWriter, r *http
 		http.Error(w, err.Error(), code)
 		return
 	}
-	a.log.Info("capture started", "filter", request.Query().Encode())
+	s.Log.Info("capture started", "filter", request.Query().Encode())
 	why, err := c.serve(r.Context(), w)
-	a.log.Info("capture ended", "why", why, "error", err)
+	s.Log.Info("capture ended", "why", why, "error", err)
 }
 
 // startCapture starts a capture in the workers. Only the event loop may call it.
-func (a *Agent) startCapture(ctx context.Context, r capture.Request) (*capturing, error) {
-	if c := a.capture; c != nil {
+func (s *Server) startCapture(ctx context.Context, r capture.Request) (*capturing, error) {
+	if c := s.running; c != nil {
 		return nil, fmt.Errorf("%w since %s: stop it first", fastpath.ErrCapturing, c.since.Format(time.TimeOnly))
 	}
 	o := r.Options()
 	if r.Network != "" {
-		id, ok := a.node.NetworkID(r.Network)
+		id, ok := s.Node.NetworkID(r.Network)
 		if !ok {
-			return nil, fmt.Errorf(`%w: --network %q: no such network on node %s: choose one of "picot show fdb"`, capture.ErrRequest, r.Network, a.config.NodeName)
+			return nil, fmt.Errorf(`%w: --network %q: no such network on node %s: choose one of "picot show fdb"`, capture.ErrRequest, r.Network, s.NodeName)
 		}
 		o.Network = id
 	}
 	if r.Port != "" {
-		d, ok := a.deviceOf(r.Port)
+		d, ok := s.deviceOf(r.Port)
 		if !ok {
-			return nil, fmt.Errorf(`%w: --port %q: no such port or uplink on node %s: choose one of "picot show ports"`, capture.ErrRequest, r.Port, a.config.NodeName)
+			return nil, fmt.Errorf(`%w: --port %q: no such port or uplink on node %s: choose one of "picot show ports"`, capture.ErrRequest, r.Port, s.NodeName)
 		}
 		o.Device = d
 	}
-	c := &capturing{request: r, device: o.Device, since: time.Now(), stop: make(chan struct{}, 1), agent: a, ctx: ctx, endpoints: a.endpointNames()}
-	c.uplinks = a.node.UplinkNames()
+	c := &capturing{request: r, device: o.Device, since: time.Now(), stop: make(chan struct{}, 1), server: s, ctx: ctx, endpoints: s.endpointNames()}
+	c.uplinks = s.Node.UplinkNames()
 	var err error
-	if c.Capture, err = a.engine.StartCapture(o); err != nil {
+	if c.Capture, err = s.Engine.StartCapture(o); err != nil {
 		return nil, err
 	}
-	a.capture = c
+	s.running = c
 	return c, nil
 }
 
 // deviceOf returns the port with the given device or endpoint name, or the uplink with that name.
-func (a *Agent) deviceOf(name string) (fastpath.Device, bool) {
-	for device, p := range a.node.Ports() {
+func (s *Server) deviceOf(name string) (fastpath.Device, bool) {
+	for device, p := range s.Node.Ports() {
 		if p.ID != 0 && (device == name || p.Endpoint.String() == name) {
 			return fastpath.PortDevice(p.ID), true
 		}
 	}
-	if i := slices.Index(a.node.UplinkNames(), name); i >= 0 {
+	if i := slices.Index(s.Node.UplinkNames(), name); i >= 0 {
 		return fastpath.UplinkDevice(i), true
 	}
-	return fastpath.UplinkDevice(a.engine.UDPUplink()), name == underlay.UDPUplinkName
+	return fastpath.UplinkDevice(s.Engine.UDPUplink()), name == underlay.UDPUplinkName
 }
 
-func (a *Agent) endpointNames() map[table.PortID]string {
+func (s *Server) endpointNames() map[table.PortID]string {
 	names := map[table.PortID]string{}
-	for _, p := range a.node.Ports() {
+	for _, p := range s.Node.Ports() {
 		if p.ID != 0 {
 			names[p.ID] = p.Endpoint.String()
 		}
@@ -150,10 +177,10 @@ func (a *Agent) endpointNames() map[table.PortID]string {
 // end stops the packet capture in the workers. It returns when the capture has stopped or the agent is
 // shutting down.
 func (c *capturing) end() {
-	_ = c.agent.ask(c.ctx, func() {
-		if c.agent.capture == c {
-			c.agent.engine.EndCapture(c.Capture)
-			c.agent.capture = nil
+	_ = c.server.InLoop(c.ctx, func() {
+		if c.server.running == c {
+			c.server.Engine.EndCapture(c.Capture)
+			c.server.running = nil
 		}
 	})
 }
@@ -178,7 +205,7 @@ func (c *capturing) serve(ctx context.Context, w http.ResponseWriter) (why strin
 	if first == (fastpath.Device{}) {
 		first = fastpath.UplinkDevice(0)
 	}
-	file, err := capture.NewWriter(out, c.request, c, c.agent.config.NodeName, first)
+	file, err := capture.NewWriter(out, c.request, c, c.server.NodeName, first)
 	if err == nil {
 		err = out.flush()
 	}
@@ -259,7 +286,7 @@ func (c *capturing) gone() bool {
 }
 
 // Snapshot returns the current forwarding tables, from which a capture.Writer reads port and network names.
-func (c *capturing) Snapshot() *table.Snapshot { return c.agent.engine.Published() }
+func (c *capturing) Snapshot() *table.Snapshot { return c.server.Engine.Published() }
 
 // Uplink returns the name of the uplink with the given index. The UDP transport follows the devices.
 func (c *capturing) Uplink(number int) string {
@@ -281,7 +308,7 @@ func (c *capturing) Endpoint(id table.PortID) string {
 	ctx, cancel := context.WithTimeout(c.ctx, lookupInterval)
 	defer cancel()
 	var names map[table.PortID]string
-	if c.agent.ask(ctx, func() { names = c.agent.endpointNames() }) == nil {
+	if c.server.InLoop(ctx, func() { names = c.server.endpointNames() }) == nil {
 		c.endpoints = names
 	}
 	return c.endpoints[id]
