@@ -109,7 +109,7 @@ func TestBadManifestCostsOnlyItself(t *testing.T) {
 		{"unknown network", endpoint("x", `network: green, mac: "02:00:00:00:00:99", interface: v-x`),
 			[]string{"bad.yaml:4: NetworkEndpoint default/x: spec.network: ", "Network green does not exist", "create the Network"}},
 		{"device missing", endpoint("x", `network: red, mac: "02:00:00:00:00:99", interface: v-none`),
-			[]string{"bad.yaml:1: NetworkEndpoint default/x: spec.interface: ", "device v-none does not exist", "give another"}},
+			[]string{"NetworkEndpoint default/x: ", "bad.yaml:1: spec.interface: ", "device v-none does not exist", "name another"}},
 		{"device of another endpoint", endpoint("x", `network: red, mac: "02:00:00:00:00:99", interface: v-p1`),
 			[]string{"bad.yaml:4: NetworkEndpoint default/x: spec.interface: ", "default/p1", "its own device"}},
 		{"locator malformed", manifest("SRv6Node", "node9", `{locator: "2001:db8:0:9::1/64"}`),
@@ -246,7 +246,7 @@ func TestForeignProgramOnWorkloadDevice(t *testing.T) {
 	s := newSite(t)
 	plantForeign(t, s, "theirs")
 	s.must(s.WriteManifest("theirs", manifest("NetworkEndpoint", "x", `{nodeName: node1, network: red, mac: "02:00:00:00:00:99", interface: theirs}`)))
-	s.told(s.n1, "theirs.yaml:1: NetworkEndpoint default/x: interface theirs: ", "foreign XDP program", "xdp off")
+	s.told(s.n1, "NetworkEndpoint default/x: ", "theirs.yaml:1: interface theirs: ", "foreign XDP program", "xdp off")
 	if out := s.ip(s.n1.Netns(), "link show theirs"); !strings.Contains(out, "prog/xdp") {
 		t.Errorf("its program is gone: %s", out)
 	}
