@@ -4,22 +4,15 @@ package agent
 
 import (
 	"net/http"
-	"path/filepath"
 
 	"picot.dev/picot/agent/cpus"
 	"picot.dev/picot/agent/routes"
-	"picot.dev/picot/internal/model"
 )
 
 // Settings is the part of a running agent's configuration that "picot doctor" reads from the control socket.
 type Settings struct {
-	Manifests  string          `json:"manifests,omitempty"`
-	Kubeconfig string          `json:"kubeconfig,omitempty"`
-	InCluster  bool            `json:"inCluster,omitempty"`
-	Function   uint16          `json:"sidFunction"`
-	Owner      routes.Owner    `json:"routes"`
-	Transport  model.Transport `json:"transport"`
-	UDPPort    uint16          `json:"udpPort"`
+	Owner   routes.Owner `json:"routes"`
+	UDPPort uint16       `json:"udpPort"`
 
 	Placement   cpus.Placement `json:"placement"`
 	Polling     bool           `json:"polling"`
@@ -32,15 +25,7 @@ type Settings struct {
 
 func (a *Agent) handleSettings(mux *http.ServeMux) {
 	c := &a.config
-	s := Settings{Manifests: absolute(c.Manifests), Kubeconfig: absolute(c.Kubeconfig), InCluster: c.InCluster, Function: c.Function, Owner: c.Owner,
-		Transport: c.Transport, UDPPort: c.UDPPort, Placement: c.placement, Polling: c.Polling, FixedSource: c.FixedSource,
+	s := Settings{Owner: c.Owner, UDPPort: c.UDPPort, Placement: c.placement, Polling: c.Polling, FixedSource: c.FixedSource,
 		MaxPorts: c.MaxPorts, HugePages: c.HugePages, OnNormalPages: !a.engine.Memory().HugePages()}
 	mux.HandleFunc("GET /settings", func(w http.ResponseWriter, _ *http.Request) { reply(w, http.StatusOK, s) })
-}
-
-func absolute(path string) string {
-	if abs, err := filepath.Abs(path); path != "" && err == nil {
-		return abs
-	}
-	return path
 }

@@ -16,7 +16,6 @@ import (
 	"slices"
 	"strings"
 
-	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/resolve"
@@ -46,15 +45,7 @@ func (s *State) At(ref model.Ref) string {
 
 // Load reads the manifests in dir once. It returns the state of all valid objects, and the errors sorted by
 // file and line.
-//
-// When two objects conflict, the older one wins, but the files do not show which one is older. If an agent is
-// running on dir, pass its findings in the argument "reported". Load then chooses the same winner as
-// the agent.
-func Load(dir string, reported ...finding.Finding) (State, []Error) {
-	r := newReader(dir)
-	r.reported = reported
-	return r.read()
-}
+func Load(dir string) (State, []Error) { return newReader(dir).read() }
 
 // reader reads a directory repeatedly, and remembers the last valid state of each object.
 type reader struct {
@@ -63,9 +54,6 @@ type reader struct {
 	last  State            // the desired state that the last read of the directory returned
 
 	resolver resolve.Standalone
-	// reported holds the findings that the running agent reports. They show which objects lost a conflict in
-	// that agent, so that Load can choose the same winners.
-	reported finding.List
 }
 
 // file holds the last contents that were read from one manifest file.
@@ -269,26 +257,13 @@ func (r *reader) refusedNetworks(objects map[model.Ref]*object) (names []string)
 	return names
 }
 
-// lostConflict returns 1 if the running agent reports that it rejected the object because of a conflict with
-// another object, and 0 otherwise. The result is a sort key that puts such objects last.
-func (r *reader) lostConflict(o *object) int {
-	if len(r.reported.About(o.ref).WithCode(finding.ObjectConflict)) > 0 {
-		return 1
-	}
-	return 0
-}
-
 // resolve checks the objects for conflicts with each other, such as duplicate IDs. It returns the resulting
 // state and the problems. The older object wins a conflict. Among objects that are read for the first time,
 // the first one by file name and line counts as the oldest.
 func (r *reader) resolve(objects map[model.Ref]*object) (State, []model.Problem) {
-	order := make([]*object, 0, len(objects))
-	lost := make(map[*object]int, len(objects))
-	for _, o := range objects {
-		order, lost[o] = append(order, o), r.lostConflict(o)
-	}
+	order := slices.Collect(maps.Values(objects))
 	slices.SortFunc(order, func(a, b *object) int {
-		return cmp.Or(lost[a]-lost[b], strings.Compare(a.pos.File, b.pos.File), a.index-b.index, strings.Compare(a.ref.String(), b.ref.String()))
+		return cmp.Or(strings.Compare(a.pos.File, b.pos.File), a.index-b.index, strings.Compare(a.ref.String(), b.ref.String()))
 	})
 	c := resolve.Candidates{Refused: r.refusedNetworks(objects)}
 	state := State{Positions: make(map[model.Ref]Position, len(objects))}

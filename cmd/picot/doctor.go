@@ -16,19 +16,19 @@ import (
 func doctorCommand() *cobra.Command {
 	s := settings.Default()
 	var workloads []string
-	output, ping, quiet := "table", false, false
+	output, quiet := "table", false
 	cmd := &cobra.Command{
 		Use:   "doctor",
-		Short: "Check everything an agent of this node depends on",
-		Long: `Check everything that the agent of this node depends on, and print how to fix what is
-wrong: kernel, limits, bpffs, devices, offloads, MTU, locators, routes, next hops,
-transports, and the agent itself if it runs. It works before the agent starts and while it
-runs, and changes nothing. A fault of native SRv6 counts only where UDP cannot replace it.
+		Short: "Check this node, and print how to fix each fault",
+		Long: `Check the host of this node's agent, and print how to fix what is wrong: kernel, rights,
+limits, CPUs, bpffs, devices, and the programs, ports and routing tables of other software.
+It changes nothing.
 
-Give the same flags as to the agent. A running agent reports its node name, its directories and
-its source of objects itself, and flags that no check needs are ignored.
+If the agent runs, doctor needs no flags, and prints the agent's findings too. Before the agent
+starts, give doctor the agent's flags: it then also checks the objects and the devices that they
+name. Only a running agent checks the paths to other nodes and their MTUs.
 
-The exit status is 0 if no check fails, 1 otherwise. Warnings do not count as failures.`,
+The exit status is 1 if there is a problem, and otherwise 0. Notes do not count.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := cli.CheckOutput(output, "table", "json", "yaml"); err != nil {
@@ -38,12 +38,6 @@ The exit status is 0 if no check fails, 1 otherwise. Warnings do not count as fa
 			if err != nil {
 				return err
 			}
-			if cmd.Flags().Changed("ping") {
-				c.Ping = doctor.PingNever
-				if ping {
-					c.Ping = doctor.PingAlways
-				}
-			}
 			facts := doctor.Read(cmd.Context(), c)
 			if err := cmd.Context().Err(); err != nil {
 				return err
@@ -52,21 +46,20 @@ The exit status is 0 if no check fails, 1 otherwise. Warnings do not count as fa
 			if err := report.Print(cmd.OutOrStdout(), output, quiet); err != nil {
 				return err
 			}
-			if report.Failed > 0 {
-				return fmt.Errorf("doctor: %d of %d checks fail", report.Failed, len(report.Checks))
+			if report.Problems() > 0 {
+				return fmt.Errorf("doctor: node %s has problems", report.Node)
 			}
 			return nil
 		},
 	}
-	addLocationFlags(cmd, s, "workers", "cpus", "polling", "fixed-source", "max-ports", "sid-function", "allow-generic-xdp", "huge-pages", "transport", "udp-port")
+	addLocationFlags(cmd, s, "workers", "cpus", "polling", "fixed-source", "max-ports", "allow-generic-xdp", "huge-pages", "transport", "udp-port")
 	f := cmd.Flags()
-	f.StringSliceVar(&s.Uplinks, "uplink", nil, "uplinks of the agent, `DEV[,DEV]`; a pattern or a CIDR may replace a name (default: those of the running agent, else the device that leads to the other nodes)")
+	f.StringSliceVar(&s.Uplinks, "uplink", nil, "uplinks of the agent, `DEV[,DEV]`; a pattern or a CIDR may replace a name (default: those of the running agent)")
 	f.StringSliceVar(&workloads, "workload", nil, "workload devices, `DEV[,DEV]` (default: ports of the running agent and devices of this node's endpoints)")
-	f.StringVar(&s.Manifests, "manifests", "", "`DIR` with the agent's manifests, to check locators, networks and other nodes")
-	f.StringVar(&s.Kubeconfig, "kubeconfig", "", "kubeconfig `FILE` of the agent's API server, to check locators, networks and other nodes")
-	f.BoolVar(&s.InCluster, "in-cluster", false, "check locators, networks and other nodes with the API server of the cluster that this pod runs in")
-	f.BoolVar(&ping, "ping", false, "ping a SID of every other node (default: if an agent runs here)")
-	f.BoolVarP(&quiet, "quiet", "q", false, "show only warnings and failures")
+	f.StringVar(&s.Manifests, "manifests", "", "`DIR` with the agent's manifests, to check the objects while no agent runs")
+	f.StringVar(&s.Kubeconfig, "kubeconfig", "", "kubeconfig `FILE` of the agent's API server, to check the objects while no agent runs")
+	f.BoolVar(&s.InCluster, "in-cluster", false, "while no agent runs, check the objects in the API server of the cluster that this pod runs in")
+	f.BoolVarP(&quiet, "quiet", "q", false, "show only the findings")
 	f.StringVarP(&output, "output", "o", output, "table, json or yaml")
 	// "picot doctor" accepts even the agent flags that it does not use, so that a user can pass it the
 	// agent's whole command line.

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/diag/doctor"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab/testnet"
 )
 
@@ -40,7 +41,6 @@ func TestDoctorRefusesWrongInput(t *testing.T) {
 		"--workers 0":                      "--workers: 0: give 1 to 64",
 		"--workers 2 --cpus 0":             "1 CPUs for 2 workers",
 		"--max-ports 0":                    "--max-ports: 0: give 1 to 16384",
-		"--sid-function 0":                 "--sid-function",
 		"--manifests /nonexistent":         "--manifests: stat /nonexistent",
 		"--kubeconfig /nonexistent":        "--kubeconfig: stat /nonexistent",
 		"--manifests /tmp --in-cluster":    "2 given",
@@ -71,34 +71,25 @@ func TestDoctorTellsOfCPUs(t *testing.T) {
 	for !set.IsSet(there) {
 		there++
 	}
-	for cpu, want := range map[int]doctor.Outcome{1023: doctor.Fail, there: doctor.OK} {
+	for cpu, want := range map[int]int{1023: 1, there: 0} {
 		line := fmt.Sprintf("doctor --node-name n1 --run-dir %s --max-ports 1 --workers 1 --cpus %d", t.TempDir(), cpu)
 		out, err := doctorSays(t, line+" -o json")
 		var r doctor.Report
 		if jerr := json.Unmarshal([]byte(out), &r); jerr != nil {
 			t.Fatalf("%v: %s", jerr, out)
 		}
-		if (err != nil) != (r.Failed > 0) {
-			t.Errorf("%d fail, and the exit says %v", r.Failed, err)
+		if (err != nil) != (r.Problems() > 0) {
+			t.Errorf("%d fail, and the exit says %v", r.Problems(), err)
 		}
-		found := false
-		for _, c := range r.Checks {
-			if c.Check == "cpus" {
-				found = true
-				if c.Outcome != want || want == doctor.Fail && !strings.Contains(c.Remedy, "--cpus") {
-					t.Errorf("CPU %d: %+v", cpu, c)
-				}
-			}
-		}
-		if !found {
-			t.Error("CPUs are not checked")
+		if got := r.Findings.WithCode(finding.CPUUnavailable); len(got) != want {
+			t.Errorf("CPU %d: %q", cpu, got)
 		}
 	}
 	line := fmt.Sprintf("doctor --node-name n1 --run-dir %s --cpus 1023", t.TempDir())
 	table, _ := doctorSays(t, line)
 	quiet, _ := doctorSays(t, line+" -q")
 	yaml, _ := doctorSays(t, line+" -o yaml")
-	for out, want := range map[string]string{table: "=> give CPUs", quiet: "=> give CPUs", yaml: "outcome: fail"} {
+	for out, want := range map[string]string{table: "=> give CPUs", quiet: "=> give CPUs", yaml: "code: CPUUnavailable"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("no %q in:\n%s", want, out)
 		}
@@ -129,16 +120,10 @@ func TestDoctorTellsOfAnAgentElsewhere(t *testing.T) {
 	if err := json.Unmarshal([]byte(out), &r); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	for _, c := range r.Checks {
-		if c.Part != "agent" || c.Check != "runs" {
-			continue
-		}
-		if c.Outcome != doctor.Warn || !strings.Contains(c.Found, "n1 is running, but does not answer at "+runDir) || !strings.Contains(c.Remedy, "--run-dir") {
-			t.Errorf("%+v", c)
-		}
-		return
+	got := r.Findings.WithCode(finding.AgentSettingsDiffer).About(finding.Node("n1"))
+	if len(got) != 1 || !strings.Contains(got[0].Cause, "is running, but does not answer at "+runDir) || !strings.Contains(got[0].Remedy, "--run-dir") {
+		t.Errorf("findings: %q", r.Findings)
 	}
-	t.Errorf("nothing is said: %s", out)
 }
 
 // A copied command line of an agent is taken, flag by flag, with the same kinds of
@@ -173,7 +158,7 @@ func TestDoctorTakesEveryFlagOfTheAgent(t *testing.T) {
 	line := "doctor --node-name n1 --run-dir " + t.TempDir() + " --max-ports 1 --metrics-addr 127.0.0.1:9 --refresh 10s --sweep-grace 0s --fixed-source --takeover" +
 		" --lease-interval 5s --log-level debug --answer-rate 7 --learn-expiry 10m --cpus 1023 -o json"
 	out, err := doctorSays(t, line)
-	if err == nil || !strings.Contains(err.Error(), "checks fail") || !strings.Contains(out, `"checks"`) {
+	if err == nil || !strings.Contains(err.Error(), "has problems") || !strings.Contains(out, `"checks"`) {
 		t.Errorf("a copied command line: %v: %s", err, out)
 	}
 	help, err := doctorSays(t, "doctor --help")

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -92,13 +91,6 @@ func outcomeOf(s model.State, problems []string) outcome {
 	return o
 }
 
-func (w *Desired) texts() (list []string) {
-	for _, p := range w.Problems {
-		list = append(list, p.Text+": "+p.Remedy)
-	}
-	return list
-}
-
 // follow runs the parts of a node's agent that read objects and write static bindings.
 func follow(t *testing.T, api *client.Client, node string) *source.Source {
 	s := source.New(source.Options{Client: api, Node: node})
@@ -138,12 +130,12 @@ func inCluster(t *testing.T, c conflict) (agent, doctor outcome) {
 		var problems []string
 		for _, list := range s.Problems() {
 			for _, p := range list {
-				problems = append(problems, p.Error())
+				problems = append(problems, finding.Of(p).String())
 			}
 		}
 		w, err := resolveCluster(t.Context(), config, api)
 		testnet.Must(t, err)
-		agent, doctor = outcomeOf(state, problems), outcomeOf(w.State, w.texts())
+		agent, doctor = outcomeOf(state, problems), outcomeOf(w.State, w.findings.Strings())
 	})
 	return agent, doctor
 }
@@ -201,30 +193,11 @@ func TestManifestsResolveLikeTheAPI(t *testing.T) {
 			state, errs := inManifests(t, t.TempDir(), c)
 			var problems []string
 			for _, e := range errs {
-				problems = append(problems, e.Problem.Error())
+				problems = append(problems, finding.Of(e.Problem).String())
 			}
 			got := outcomeOf(state.State, problems)
 			if want, _ := inCluster(t, conflicts()[i]); !reflect.DeepEqual(got, want) {
 				t.Errorf("manifests give %+v\nthe API gives  %+v", got, want)
-			}
-		})
-	}
-}
-
-func TestDoctorAgreesWithAnAgentThatReadsManifests(t *testing.T) {
-	for _, c := range conflicts() {
-		if c.want == "Network red: spec.gateway.addresses" {
-			continue // only the agent knows that the endpoint had the address before the gateway
-		}
-		t.Run(c.name, func(t *testing.T) {
-			config, agent := &Config{Node: "node1", Manifests: t.TempDir()}, &Agent{}
-			_, errs := inManifests(t, config.Manifests, c)
-			for _, e := range errs {
-				agent.Status.Findings = append(agent.Status.Findings, e.Finding())
-			}
-			w := readDesired(t.Context(), config, agent)
-			if len(errs) != 1 || !slices.EqualFunc(w.Problems, errs, func(p ObjectProblem, e manifests.Error) bool { return p.Object == e.Object && p.Holder == e.Holder }) {
-				t.Errorf("doctor reports %q, the agent %q", w.texts(), agent.Status.Findings.Only(finding.Problem).Strings())
 			}
 		})
 	}

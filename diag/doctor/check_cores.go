@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/xsk"
 )
 
@@ -21,13 +21,13 @@ func hugePagesCheck(a subject, c *Config, f *Facts) Check {
 	case !c.HugePages:
 		return a.none(name, "not used: --huge-pages is not given")
 	case c.OnNormalPages:
-		return a.warn(name, fmt.Sprintf("reserve %d (sysctl vm.nr_hugepages), give the pod hugepages-2Mi: %dMi, and then stop the agent or delete its pod, because an upgrade keeps the old memory", h.NeedHuge, 2*h.NeedHuge),
+		return a.note(finding.HugePagesMissing, fmt.Sprintf("reserve %d (sysctl vm.nr_hugepages), give the pod hugepages-2Mi: %dMi, and then stop the agent or delete its pod, because an upgrade keeps the old memory", h.NeedHuge, 2*h.NeedHuge),
 			"the running agent uses normal pages, although --huge-pages is given")
 	case f.Agent.Runs:
 		return a.none(name, "an agent is running and has already allocated its memory")
 	case h.HugePages < h.NeedHuge:
-		return a.warn(name, fmt.Sprintf("sysctl -w vm.nr_hugepages=%d, or start the agent without --huge-pages", h.NeedHuge),
-			"%d free, %d needed: the agent uses normal pages instead", h.HugePages, h.NeedHuge)
+		return a.note(finding.HugePagesMissing, fmt.Sprintf("sysctl -w vm.nr_hugepages=%d, or start the agent without --huge-pages", h.NeedHuge),
+			"%d huge pages are free, %d needed: the agent uses normal pages instead", h.HugePages, h.NeedHuge)
 	}
 	return a.ok(name, "%d free, %d needed", h.HugePages, h.NeedHuge)
 }
@@ -37,34 +37,35 @@ func cpusCheck(a subject, c *Config, h *Host) Check {
 	case len(c.CPUs) == 0:
 		return a.none("cpus", "workers are not pinned")
 	case h.CPUs != nil:
-		return a.fail("cpus", "give CPUs in --cpus that are online (/sys/devices/system/cpu/online) and allowed for the process (taskset -p, cpuset)", "%v", h.CPUs)
+		return a.problem(finding.CPUUnavailable, "give CPUs in --cpus that are online (/sys/devices/system/cpu/online) and allowed for the process (taskset -p, cpuset)", "%v", h.CPUs)
 	}
 	return a.ok("cpus", "threads can be pinned to %v", c.CPUs)
 }
 
-// maxWaiting is the share of time that a polling worker may wait for its CPU before doctor warns.
+// maxWaiting is the share of time that a polling worker may wait for its CPU before doctor reports it.
 const maxWaiting = 0.05
 
 // pollingCheck checks that each polling worker has a whole CPU.
-func pollingCheck(a subject, c *Config, h *Host) Check {
+func pollingCheck(a subject, c *Config, f *Facts) Check {
 	const name = "polling"
+	h := &f.Host
 	switch {
 	case !c.Polling:
 		return a.none(name, "not used: --polling is not given")
-	case len(c.Throttled) > 0:
-		return a.warn(name, c.Throttled[0].Remedy, "%s", c.Throttled[0].Cause)
+	case len(f.Reported.WithCode(finding.CPULimitTooLow)) > 0:
+		return a.none(name, "not checked, because the CPU limit is too low")
 	case len(c.CPUs) == 0:
-		return a.warn(name, "set the kubelet's cpuManagerPolicy to static, give every container of the pod limits that equal its requests, and request one whole CPU more than there are workers; without Kubernetes, give --cpus",
+		return a.note(finding.CPUsShared, "set the kubelet's cpuManagerPolicy to static, give every container of the pod limits that equal its requests, and request one whole CPU more than there are workers; without Kubernetes, give --cpus",
 			"the workers poll, but have no CPUs to themselves")
 	case h.WorkerWaiting > maxWaiting:
-		return a.warn(name, "move other processes and the uplink's interrupts off these CPUs (ps -eLo psr,pcpu,comm; /proc/interrupts)",
+		return a.note(finding.CPUsShared, "move other processes and the uplink's interrupts off these CPUs (ps -eLo psr,pcpu,comm; /proc/interrupts)",
 			"other threads use the CPUs %v: a worker has waited for its CPU %.0f %% of the time", c.CPUs, 100*h.WorkerWaiting)
 	}
 	return a.ok(name, "the workers poll on the CPUs %v, without a CPU limit that pauses them", c.CPUs)
 }
 
 // rssCheck checks that an uplink with n receive queues spreads picot's packets over all workers.
-func rssCheck(a subject, c *Config, d *Device, n int) Check {
+func rssCheck(a subject, c *Config, f *Facts, d *Device, n int) Check {
 	const name = "rss"
 	if c.Workers < 2 || n < 2 {
 		return a.none(name, "not needed for one worker or one queue")
@@ -78,7 +79,7 @@ func rssCheck(a subject, c *Config, d *Device, n int) Check {
 		reached[int(queue)%c.Workers] = true
 	}
 	if len(reached) > 0 && len(reached) < min(n, c.Workers) {
-		return a.warn(name, fmt.Sprintf("ethtool -X %s equal %d", d.Name, n), "the indirection table sends packets to the queues of only %d of %d workers", len(reached), c.Workers)
+		return a.note(finding.RSSUneven, fmt.Sprintf("ethtool -X %s equal %d", d.Name, n), "the indirection table sends packets to the queues of only %d of %d workers", len(reached), c.Workers)
 	}
 	// Between two nodes, the packets of different flows differ only in the following fields.
 	native, nativeRemedy := xsk.HashSourceAddress|xsk.HashFlowLabel, "make the card hash the source address of IPv6 packets; its driver's documentation tells how"
@@ -87,17 +88,16 @@ func rssCheck(a subject, c *Config, d *Device, n int) Check {
 	}
 	for _, x := range []struct {
 		flowType     uint32
-		transport    model.Transport
+		used         bool
 		varying      xsk.HashFields
 		name, remedy string
 	}{
-		{unix.IPV6_FLOW, model.Native, native, "native SRv6", nativeRemedy},
-		{unix.UDP_V4_FLOW, model.UDP, xsk.HashSourcePort, "UDP over IPv4", "ethtool -N " + d.Name + " rx-flow-hash udp4 sdfn"},
-		{unix.UDP_V6_FLOW, model.UDP, xsk.HashSourcePort, "UDP over IPv6", "ethtool -N " + d.Name + " rx-flow-hash udp6 sdfn"},
+		{unix.IPV6_FLOW, d.ForNative, native, "native SRv6", nativeRemedy},
+		{unix.UDP_V4_FLOW, f.usesUDP(), xsk.HashSourcePort, "UDP over IPv4", "ethtool -N " + d.Name + " rx-flow-hash udp4 sdfn"},
+		{unix.UDP_V6_FLOW, f.usesUDP(), xsk.HashSourcePort, "UDP over IPv6", "ethtool -N " + d.Name + " rx-flow-hash udp6 sdfn"},
 	} {
-		used := c.Transport == model.Auto || c.Transport == x.transport
-		if fields, known := d.RSS.Fields[x.flowType]; used && known && fields&x.varying == 0 {
-			return a.warn(name, x.remedy, "with %s the card hashes no field that differs between flows, so all packets from one node arrive on one queue", x.name)
+		if fields, known := d.RSS.Fields[x.flowType]; x.used && known && fields&x.varying == 0 {
+			return a.note(finding.RSSUneven, x.remedy, "with %s the card hashes no field that differs between flows, so all packets from one node arrive on one queue", x.name)
 		}
 	}
 	return a.ok(name, "the settings that the driver reports spread picot's packets over the queues")

@@ -5,36 +5,35 @@ package doctor
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/fastpath"
+	"picot.dev/picot/internal/finding"
 )
 
 func kernelChecks(c *Config, f *Facts) []Check {
-	a, h := subject{"kernel", ""}, &f.Host
+	a, h := c.subject("kernel"), &f.Host
 	out := []Check{versionCheck(a, h.Release), longFramesCheck(a, h)}
 	if h.Capabilities != nil {
-		out = append(out, a.fail("capabilities", "run the agent as root, or give it CAP_NET_ADMIN, CAP_NET_RAW and CAP_BPF (CAP_SYS_ADMIN where it mounts the bpffs)", "%v", h.Capabilities))
+		out = append(out, a.problem(finding.CapabilitiesMissing, "run doctor and the agent as root, or give them CAP_NET_ADMIN, CAP_NET_RAW and CAP_BPF (CAP_SYS_ADMIN to mount the bpffs)", "%v", h.Capabilities))
 	} else {
 		out = append(out, a.ok("capabilities", "CAP_NET_ADMIN, CAP_NET_RAW, CAP_BPF"))
 	}
 	if h.BTF != nil {
-		out = append(out, a.fail("btf", "use a kernel with CONFIG_DEBUG_INFO_BTF=y", "%v: the program that reads VLAN tags cannot be loaded", h.BTF))
+		out = append(out, a.problem(finding.KernelFeatureMissing, "use a kernel with CONFIG_DEBUG_INFO_BTF=y", "%v: the program that reads VLAN tags cannot be loaded", h.BTF))
 	} else {
 		out = append(out, a.ok("btf", "available"))
 	}
 	for _, s := range f.Steps {
+		if s.Err != nil && !f.Native && slices.Contains([]string{stepUplink, stepRules, stepManaged}, s.Name) {
+			out = append(out, a.none(s.Name, "only native SRv6 needs this: %v", s.Err))
+			continue
+		}
 		out = append(out, stepCheck(a, h, s))
 	}
-	if h.IPv6 != "" {
-		out = append(out, a.fail("ipv6", "boot without ipv6.disable=1, and: sysctl -w net.ipv6.conf.all.disable_ipv6=0 net.ipv6.conf.default.disable_ipv6=0", "%s: native SRv6 needs IPv6", h.IPv6))
-	} else {
-		out = append(out, a.ok("ipv6", "on"))
-	}
-	return append(out, seg6Check(a, f), memlockCheck(a, c, h), filesCheck(a, c, h), memoryCheck(a, c, f),
-		hugePagesCheck(a, c, f), cpusCheck(a, c, h), pollingCheck(a, c, h))
+	return append(out, memlockCheck(a, c, h), filesCheck(a, c, h), memoryCheck(a, c, f),
+		hugePagesCheck(a, c, f), cpusCheck(a, c, h), pollingCheck(a, c, f))
 }
 
 // newerKernel is the remedy for a kernel that lacks features that picot uses.
@@ -44,13 +43,13 @@ const newerKernel = "boot Linux 6.8 or later (Debian 12: apt install -t bookworm
 func versionCheck(a subject, release string) Check {
 	var major, minor int
 	if _, err := fmt.Sscanf(release, "%d.%d", &major, &minor); err != nil {
-		return a.warn("version", "check that uname -r prints 6.1 or later", "Linux %q: cannot parse the version; picot needs Linux 6.1 or later", release)
+		return a.note(finding.NotChecked, "check that uname -r prints 6.1 or later", "Linux %q: cannot parse the version; picot needs Linux 6.1 or later", release)
 	}
 	switch {
 	case major < 6 || major == 6 && minor < 1:
-		return a.fail("version", newerKernel, "Linux %s; picot needs 6.1 or later", release)
+		return a.problem(finding.KernelTooOld, newerKernel, "Linux %s; picot needs 6.1 or later", release)
 	case major == 6 && minor < 8:
-		return a.warn("version", "ethtool -K DEVICE tx-vlan-offload off tx-vlan-stag-hw-insert off in pods that use VLANs (picot's CNI plugin does it), or "+newerKernel,
+		return a.note(finding.KernelTooOld, newerKernel+"; until then, pods that use VLANs need ethtool -K DEVICE tx-vlan-offload off tx-vlan-stag-hw-insert off, which picot's CNI plugin does",
 			"Linux %s; before 6.8 frames lose a VLAN tag that their sender offloads, and before 6.4 an upgrade of the agent interrupts traffic", release)
 	}
 	return a.ok("version", "Linux %s", release)
@@ -58,7 +57,7 @@ func versionCheck(a subject, release string) Check {
 
 func longFramesCheck(a subject, h *Host) Check {
 	if h.MaxMTU == fastpath.ChunkMTU {
-		return a.warn("long frames", "keep MTUs below it and TSO off in virtual machines, or "+newerKernel,
+		return a.note(finding.KernelLimitsMTU, newerKernel+"; until then, keep MTUs below it and TSO off in virtual machines",
 			"the maximum MTU is %d: AF_XDP has no multi-buffer frames before Linux 6.6", h.MaxMTU)
 	}
 	return a.ok("long frames", "the maximum MTU is %d", h.MaxMTU)
@@ -82,46 +81,15 @@ var stepRemedies = map[string]string{
 func stepCheck(a subject, h *Host, s Step) Check {
 	switch {
 	case s.Needs != "":
-		return a.warn(s.Name, "fix "+s.Needs+" first", skippedFormat, s.Err)
+		return a.none(s.Name, "not checked, because the check %q did not pass", s.Needs)
 	case s.Skipped, isPermission(s.Err) && h.Capabilities != nil:
 		return a.skipped(s.Name, s.Err)
 	case isPermission(s.Err):
-		return a.fail(s.Name, remedyForbidden, "denied, although all capabilities that an agent needs are present: %v", s.Err)
+		return a.problem(finding.KernelDenies, remedyForbidden, "%s: denied despite the capabilities: %v", s.Name, s.Err)
 	case s.Err != nil:
-		return a.fail(s.Name, stepRemedies[s.Name], "%v", s.Err)
+		return a.problem(finding.KernelFeatureMissing, stepRemedies[s.Name], "%s: %v", s.Name, s.Err)
 	}
 	return a.ok(s.Name, "%s", s.Note)
-}
-
-// seg6Check checks the kernel's SRv6 settings. They matter only if the spec.via of a node lists an address of
-// this host, because picot encapsulates and decapsulates packets itself.
-func seg6Check(a subject, f *Facts) Check {
-	if f.Desired == nil {
-		return a.none("seg6", "not needed, unless a path (spec.via) passes this host: give --manifests or --kubeconfig to check")
-	}
-	for _, n := range f.Desired.State.Nodes {
-		for _, via := range n.Via {
-			if !slices.ContainsFunc(f.Routing.Local, func(x LocalAddress) bool { return x.Prefix.Addr() == via }) {
-				continue
-			}
-			if !f.Host.Seg6All {
-				return a.fail("seg6", "sysctl -w net.ipv6.conf.all.seg6_enabled=1", "the path to node %s passes %s of this host, but the kernel drops packets with a segment list: net.ipv6.conf.all.seg6_enabled is 0", n.Name, via)
-			}
-			for name, d := range f.Devices {
-				if d.Exists && !d.Seg6 && d.uplink {
-					return a.fail("seg6", "sysctl -w "+deviceSysctl(name, "seg6_enabled")+"=1", "the path to node %s passes %s of this host, but %s is 0", n.Name, via, deviceSysctl(name, "seg6_enabled"))
-				}
-			}
-			return a.ok("seg6", "the path to node %s passes %s of this host, and the kernel accepts segment lists", n.Name, via)
-		}
-	}
-	return a.none("seg6", "not needed: no path (spec.via) passes this host")
-}
-
-// deviceSysctl returns the sysctl(8) name of a device's IPv6 setting, in which each dot of the device name
-// becomes a slash.
-func deviceSysctl(device, knob string) string {
-	return "net.ipv6.conf." + strings.ReplaceAll(device, ".", "/") + "." + knob
 }
 
 func memlockCheck(a subject, c *Config, h *Host) Check {
@@ -130,7 +98,7 @@ func memlockCheck(a subject, c *Config, h *Host) Check {
 		return a.ok("memlock", "CAP_IPC_LOCK (%s): no limit for the %s that the sockets of %d ports lock", p.describe(), size(h.NeedLocked), c.MaxPorts)
 	}
 	if p.Memlock != unix.RLIM_INFINITY && p.Memlock < h.NeedLocked {
-		return a.fail("memlock", "give the agent CAP_IPC_LOCK or LimitMEMLOCK=infinity, or fewer --max-ports",
+		return a.problem(finding.MemlockTooLow, "give the agent CAP_IPC_LOCK or LimitMEMLOCK=infinity, or fewer --max-ports",
 			"RLIMIT_MEMLOCK %s (%s); the sockets of %d ports lock up to %s", size(p.Memlock), p.describe(), c.MaxPorts, size(h.NeedLocked))
 	}
 	return a.ok("memlock", "RLIMIT_MEMLOCK (%s) suffices for the %s that the sockets of %d ports pin", p.describe(), size(h.NeedLocked), c.MaxPorts)
@@ -139,7 +107,7 @@ func memlockCheck(a subject, c *Config, h *Host) Check {
 func filesCheck(a subject, c *Config, h *Host) Check {
 	p := &h.Process
 	if p.Files < h.NeedFiles {
-		return a.fail("open files", fmt.Sprintf("give the agent LimitNOFILE=%d (a shell: ulimit -n), or fewer --max-ports", h.NeedFiles),
+		return a.problem(finding.FileLimitTooLow, fmt.Sprintf("give the agent LimitNOFILE=%d (a shell: ulimit -n), or fewer --max-ports", h.NeedFiles),
 			"RLIMIT_NOFILE %d (%s); %d ports need %d", p.Files, p.describe(), c.MaxPorts, h.NeedFiles)
 	}
 	return a.ok("open files", "RLIMIT_NOFILE %d (%s); %d ports need %d", p.Files, p.describe(), c.MaxPorts, h.NeedFiles)
@@ -151,8 +119,8 @@ func memoryCheck(a subject, c *Config, f *Facts) Check {
 		return a.none("memory", "an agent is running and has already allocated its memory")
 	}
 	if h.Available < h.NeedMemory && !(c.HugePages && h.HugePages >= h.NeedHuge) {
-		return a.fail("memory", "lower --max-ports, or give the node (and the pod's limit) more memory",
-			"%s available; %d ports need up to %s", size(h.Available), c.MaxPorts, size(h.NeedMemory))
+		return a.problem(finding.MemoryTooLow, "lower --max-ports, or give the node (and the pod's limit) more memory",
+			"%s of memory are available; %d ports need up to %s", size(h.Available), c.MaxPorts, size(h.NeedMemory))
 	}
 	return a.ok("memory", "%s available; %d ports need up to %s", size(h.Available), c.MaxPorts, size(h.NeedMemory))
 }
@@ -169,22 +137,22 @@ func size(n uint64) string {
 
 func placeChecks(c *Config, f *Facts) []Check {
 	var out []Check
-	a := subject{"place", c.BPFFS}
+	a := subject{"place", finding.File(c.BPFFS)}
 	switch b := f.Host.BPFFS; {
 	case b.Err != nil && isPermission(b.Err) && f.Host.Capabilities != nil:
 		out = append(out, a.skipped("bpffs", b.Err))
 	case b.Err != nil:
-		out = append(out, a.fail("bpffs", "mount -t bpf bpf "+mountPoint(c.BPFFS)+", in the mount namespace of process 1, or give another --bpffs", "%v", b.Err))
+		out = append(out, a.problem(finding.BPFFSUnusable, "mount -t bpf bpf "+mountPoint(c.BPFFS)+", in the mount namespace of process 1, or give another --bpffs", "%v", b.Err))
 	case !b.Mounted:
-		out = append(out, a.warn("bpffs", "mount -t bpf bpf "+mountPoint(c.BPFFS), "no bpffs is mounted there: the agent mounts one if it has CAP_SYS_ADMIN"))
+		out = append(out, a.note(finding.BPFFSNotMounted, "mount -t bpf bpf "+mountPoint(c.BPFFS), "no bpffs is mounted there: the agent mounts one if it has CAP_SYS_ADMIN"))
 	default:
 		out = append(out, a.ok("bpffs", "mounted and writable"))
 	}
-	a = subject{"place", c.RunDir}
+	a = subject{"place", finding.File(c.RunDir)}
 	if f.Host.RunDir != nil && isPermission(f.Host.RunDir) && f.Host.Capabilities != nil {
 		out = append(out, a.skipped("run directory", f.Host.RunDir))
 	} else if f.Host.RunDir != nil {
-		out = append(out, a.fail("run directory", "make it writable for the agent, or give another --run-dir", "%v", f.Host.RunDir))
+		out = append(out, a.problem(finding.RunDirectoryUnusable, "make it writable for the agent, or give another --run-dir", "%v", f.Host.RunDir))
 	} else {
 		out = append(out, a.ok("run directory", "writable"))
 	}

@@ -11,8 +11,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"golang.org/x/sys/unix"
-
 	"picot.dev/picot/agent"
 	"picot.dev/picot/agent/cpus"
 	"picot.dev/picot/agent/routes"
@@ -41,9 +39,14 @@ func NewConfig(ctx context.Context, a agent.Config, workloads []string, given fu
 		return nil, fmt.Errorf("--bpffs: %w", err)
 	}
 	c.Node, c.Uplinks, c.BPFFS, c.RunDir, c.Owner = a.NodeName, a.Uplinks, a.BPFFS, a.RunDir, a.Owner
-	c.Manifests, c.Kubeconfig, c.InCluster = a.Manifests, a.Kubeconfig, a.InCluster
+	c.Manifests, c.uplinkQueues = a.Manifests, a.UplinkQueues()
+	if c.Living == nil && (a.Kubeconfig != "" || a.InCluster) {
+		if c.api, err = newClient(a.Kubeconfig); err != nil {
+			return nil, fmt.Errorf("configure the client of the API server: %w", err)
+		}
+	}
 	c.MaxPorts, c.HugePages, c.Polling, c.FixedSource = a.MaxPorts, a.HugePages, a.Polling, a.FixedSource
-	c.Function, c.AllowGeneric, c.Transport, c.UDPPort = a.Function, a.AllowGeneric, a.Transport, a.UDPPort
+	c.AllowGeneric, c.Transport, c.UDPPort = a.AllowGeneric, a.Transport, a.UDPPort
 	// Do not look for leftovers in the agent's state directory, because its files are meant to outlive the
 	// agent.
 	a.StateDir = ""
@@ -95,9 +98,7 @@ func (c *Config) askRunningAgent(ctx context.Context, a *agent.Config, given fun
 	return nil
 }
 
-// useAgentSettings asks the running agent for its settings, and copies those that the user did not set. The
-// agent may run in a container with other files, so its manifest directory or kubeconfig is copied only if
-// this process can read it too.
+// useAgentSettings asks the running agent for its settings, and copies those that the user did not set.
 func (c *Config) useAgentSettings(ctx context.Context, a *agent.Config, given func(flag string) bool) {
 	var s agent.Settings
 	if body, err := control.Get(ctx, a.RunDir, "/settings"); err != nil || json.Unmarshal(body, &s) != nil {
@@ -106,27 +107,11 @@ func (c *Config) useAgentSettings(ctx context.Context, a *agent.Config, given fu
 		return
 	}
 	c.useAgentResources(&s, a, given)
-	if !given("sid-function") {
-		a.Function = s.Function
-	}
-	if !given("transport") {
-		a.Transport = s.Transport
-	}
 	if !given("udp-port") {
 		a.UDPPort = s.UDPPort
 	}
 	if a.Owner == routes.DefaultOwner() {
 		a.Owner = s.Owner
-	}
-	readable := func(path string) bool { return path != "" && unix.Access(path, unix.R_OK) == nil }
-	switch {
-	case a.Manifests != "" || a.Kubeconfig != "" || a.InCluster:
-	case s.InCluster:
-		a.InCluster = os.Getenv("KUBERNETES_SERVICE_HOST") != ""
-	case readable(s.Manifests):
-		a.Manifests = s.Manifests
-	case readable(s.Kubeconfig):
-		a.Kubeconfig = s.Kubeconfig
 	}
 }
 

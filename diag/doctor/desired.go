@@ -5,7 +5,6 @@ package doctor
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -15,10 +14,12 @@ import (
 
 	"picot.dev/picot/agent/checkpoint"
 	"picot.dev/picot/agent/manifests"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/resolve"
+	"picot.dev/picot/k8s/source"
 )
 
 // serverTimeout limits the total time of doctor's requests to the API server.
@@ -27,66 +28,77 @@ const serverTimeout = 6 * time.Second
 // parallelGets is the maximum number of concurrent requests for bindings.
 const parallelGets = 16
 
-// readDesired reads the objects from the manifests or the API server. It returns nil if c names neither.
-func readDesired(ctx context.Context, c *Config, agent *Agent) *Desired {
+// desired is the state that an agent would compute from the manifests or the API objects.
+type desired struct {
+	model.State
+	findings finding.List // about rejected objects, or about the failure to read any
+	known    bool         // true if doctor has read the objects
+	// nodeLabels are the labels of the node. Doctor reads them only if an external port has a node selector.
+	nodeLabels map[string]string
+}
+
+// readDesired reads the objects from the manifests or the API server, if c names either.
+func readDesired(ctx context.Context, c *Config) desired {
 	switch {
 	case c.Manifests != "":
-		state, errs := manifests.Load(c.Manifests, agent.Status.Findings...)
-		w := &Desired{State: state.State}
+		state, errs := manifests.Load(c.Manifests)
+		w := desired{State: state.State, known: true}
 		for _, e := range errs {
-			w.add(e.Error(), e.Problem)
+			w.findings = append(w.findings, e.Finding())
 		}
 		return w
-	case c.Kubeconfig != "" || c.InCluster:
+	case c.api != nil:
 		ctx, cancel := context.WithTimeout(ctx, serverTimeout)
 		defer cancel()
-		w, err := fromServer(ctx, c)
+		w, err := resolveCluster(ctx, c, c.api)
 		if err != nil {
-			return &Desired{Err: err, State: model.NewState()}
+			w.findings = finding.List{source.ReadFailed(c.api, err)}
 		}
 		return w
 	}
-	return nil
+	return desired{}
 }
 
-// add records a problem with one Kubernetes object. The argument "text" is the full error message; add strips
-// the remedy from its end, because the report prints the remedy separately.
-func (w *Desired) add(text string, p model.Problem) {
-	w.Problems = append(w.Problems, ObjectProblem{Text: strings.TrimSuffix(text, ": "+p.Remedy), Remedy: p.Remedy, Object: p.Object, Holder: p.Holder, Kept: p.Kept})
-}
-
-func fromServer(ctx context.Context, c *Config) (*Desired, error) {
-	config, err := client.Config(c.Kubeconfig)
+// newClient returns a client for the API server in a kubeconfig file, or for that of this pod if the path is empty.
+func newClient(kubeconfig string) (*client.Client, error) {
+	config, err := client.Config(kubeconfig)
 	if err != nil {
 		return nil, err
 	}
-	api, err := client.New(config)
-	if err != nil {
-		return nil, err
-	}
-	return resolveCluster(ctx, c, api)
+	return client.New(config)
 }
 
 // resolveCluster computes the node's desired state from the objects in the API server. It uses the agent's
 // own code and the checkpoint that the agent saved, so that when two objects conflict, doctor accepts the
 // same object as the agent does.
-func resolveCluster(ctx context.Context, c *Config, api *client.Client) (*Desired, error) {
+func resolveCluster(ctx context.Context, c *Config, api *client.Client) (desired, error) {
 	s := resolve.NewSnapshot(c.Node)
 	// Ignore a checkpoint file that cannot be read, because the agent also works without its checkpoint.
 	if last, ok, _ := checkpoint.New(c.RunDir, c.Node).LoadObjects(); ok {
 		s.Remember(last)
 	}
 	if err := listObjects(ctx, api, c.Node, s); err != nil {
-		return nil, err
+		return desired{}, err
 	}
 	if err := getBindings(ctx, api, s); err != nil {
-		return nil, err
+		return desired{}, err
 	}
 	state, problems := s.Result()
-	w := &Desired{State: state}
-	w.readNodeLabels(ctx, api, c.Node)
+	w := desired{State: state, known: true}
 	for _, p := range problems {
-		w.add(p.Error(), p)
+		w.findings = append(w.findings, finding.Of(p))
+	}
+	for _, n := range state.Networks {
+		if n.External.NodeSelector == "" {
+			continue
+		}
+		switch node, err := api.Core().Nodes().Get(ctx, c.Node, metav1.GetOptions{}); {
+		case err == nil:
+			w.nodeLabels = node.Labels
+		case !apierrors.IsNotFound(err):
+			return desired{}, fmt.Errorf("get Node %s: %w", c.Node, err)
+		}
+		break
 	}
 	return w, nil
 }
@@ -130,8 +142,7 @@ func listObjects(ctx context.Context, api *client.Client, node string, s *resolv
 }
 
 // getBindings reads the FDBEntries and Neighbors that are needed to decide conflicts between endpoints, and
-// adds them to the snapshot s. It gets each by name, because a list of all bindings might not fit into the
-// memory that doctor shares with the agent.
+// adds them to the snapshot s. It gets each by name, because a list of all bindings can be very long.
 func getBindings(ctx context.Context, api *client.Client, s *resolve.Snapshot) error {
 	keys := s.NeededBindings()
 	found := make([]*model.Binding, len(keys))

@@ -3,22 +3,42 @@
 package doctor
 
 import (
-	"errors"
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
-	"github.com/cilium/ebpf"
-	"github.com/cilium/ebpf/link"
 	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/internal/finding"
 )
 
 // The kernel does not report the owner of a BPF program or an AF_XDP socket, so doctor searches /proc for the
 // processes that have a file descriptor for it.
+
+// readHolders names the processes behind the findings about foreign programs, sockets and ports. The agent does
+// not search for them, because that takes long on a node with many processes.
+func readHolders(c *Config, f *Facts) (out []string) {
+	if len(f.Reported.WithCode(finding.UplinkHasForeignProgram, finding.PortForeignProgram)) > 0 {
+		for _, d := range f.Devices {
+			if d.Faulty && d.Program != 0 {
+				out = append(out, fmt.Sprintf("XDP program %d of %s is held by %s", d.Program, d.Name, programHolders(d.Program)))
+			}
+		}
+	}
+	if len(f.Reported.WithCode(finding.UplinkQueueBusy, finding.PortQueueBusy)) > 0 {
+		out = append(out, "AF_XDP sockets are held by "+xskHolders())
+	}
+	if len(f.Reported.WithCode(finding.UDPPortUnavailable)) > 0 {
+		if holder := portHolder(c.UDPPort); holder != "" {
+			out = append(out, fmt.Sprintf("UDP port %d is held by %s", c.UDPPort, holder))
+		}
+	}
+	return out
+}
 
 // holders returns the other processes that have a matching file descriptor open, each as "name[pid]". The
 // callback decides whether a descriptor matches, given its paths in /proc/PID/fd and /proc/PID/fdinfo.
@@ -43,7 +63,7 @@ func holders(is func(fd, info string) bool) []string {
 }
 
 // programHolders describes the processes that have a BPF program, or the bpf_link that attaches it, open.
-func programHolders(id, link uint32) string {
+func programHolders(id uint32) string {
 	line := fmt.Sprintf("prog_id:\t%d\n", id)
 	found := holders(func(fd, info string) bool {
 		target, err := os.Readlink(fd)
@@ -53,13 +73,7 @@ func programHolders(id, link uint32) string {
 		text, err := os.ReadFile(info)
 		return err == nil && strings.Contains(string(text), line)
 	})
-	if len(found) == 0 {
-		if link != 0 {
-			return "no process has it open: its link is pinned"
-		}
-		return "no process has it open: it was attached without a link"
-	}
-	return "held by " + strings.Join(found, ", ")
+	return cmp.Or(strings.Join(found, ", "), "no process that is visible from here")
 }
 
 // xskHolders describes all processes that have an AF_XDP socket. It does not select them by device, because
@@ -74,65 +88,29 @@ func xskHolders() string {
 		n, err := unix.Getxattr(fd, "system.sockprotoname", name[:])
 		return err == nil && n > 0 && unix.ByteSliceToString(name[:n]) == "XDP"
 	})
-	if len(found) == 0 {
-		return "of a process that is not visible from here"
-	}
-	return "processes with AF_XDP sockets: " + strings.Join(found, ", ")
+	return cmp.Or(strings.Join(found, ", "), "no process that is visible from here")
 }
 
-// programName returns the name of the BPF program with the given ID.
-func programName(id uint32) (string, error) {
-	p, err := ebpf.NewProgramFromID(ebpf.ProgramID(id))
-	if err != nil {
-		return "", err
-	}
-	defer p.Close()
-	info, err := p.Info()
-	if err != nil {
-		return "", err
-	}
-	return info.Name, nil
-}
-
-// linkOf returns the ID of the bpf_link that attaches a program to a device, or 0 if there is none.
-func linkOf(program uint32, index int) (uint32, error) {
-	var all link.Iterator
-	defer all.Close()
-	for all.Next() {
-		info, err := all.Link.Info()
-		if err != nil {
-			return 0, fmt.Errorf("bpf link %d: %w", all.ID, err)
-		}
-		if x := info.XDP(); x != nil && x.Ifindex == uint32(index) && info.Program == ebpf.ProgramID(program) {
-			return uint32(all.ID), nil
+// portHolder describes the processes that have a UDP socket on a port, or returns "" if the port is free. It
+// reads the kernel's socket lists, because binding the port could keep a starting agent from using it.
+func portHolder(port uint16) string {
+	var sockets []string
+	for _, file := range []string{"udp", "udp6"} {
+		text, _ := os.ReadFile("/proc/thread-self/net/" + file) // a kernel without IPv6 has no file udp6
+		for line := range strings.Lines(string(text)) {
+			// Field 1 is the local address and port in hexadecimal, and field 9 is the socket's inode
+			// (udp4_format_sock in net/ipv4/udp.c).
+			if fields := strings.Fields(line); len(fields) > 9 && strings.HasSuffix(fields[1], fmt.Sprintf(":%04X", port)) {
+				sockets = append(sockets, "socket:["+fields[9]+"]")
+			}
 		}
 	}
-	return 0, all.Err()
-}
-
-// releaseTime is how long a busy kernel may take to free the queue of a closed socket. The kernel waits for
-// an RCU grace period (xsk_release in net/xdp/xsk.c) and sends no event afterwards.
-const releaseTime = 2 * time.Second
-
-// heldQueues returns the queues of a device that another AF_XDP socket is bound to. It finds them by binding
-// a socket to each queue, so call it only for devices that no agent uses.
-func heldQueues(index, queues int) (held []int, err error) {
-	deadline := time.Now().Add(releaseTime)
-	for q := range queues {
-		err := bindOnce(index, q)
-		for errors.Is(err, unix.EBUSY) && time.Now().Before(deadline) {
-			time.Sleep(5 * time.Millisecond)
-			err = bindOnce(index, q)
-		}
-		switch {
-		case err == nil:
-		case errors.Is(err, unix.EBUSY):
-			held = append(held, q)
-		case q > 0 && errors.Is(err, unix.EINVAL):
-			return held, nil // EINVAL from bind means that the device has no further active queues
-		default:
-			return held, err
-		}
+	if len(sockets) == 0 {
+		return ""
 	}
-	return held, nil
+	found := holders(func(fd, _ string) bool {
+		target, err := os.Readlink(fd)
+		return err == nil && slices.Contains(sockets, target)
+	})
+	return cmp.Or(strings.Join(found, ", "), "a tunnel of the kernel, or a process that is not visible from here")
 }

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/agent"
 	"picot.dev/picot/internal/lab/testnet"
 )
 

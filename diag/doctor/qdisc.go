@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/vishvananda/netlink"
+
+	"picot.dev/picot/internal/finding"
 )
 
 // readShaper returns the kind of a qdisc on the device that limits rates, or "" if there is none or the
@@ -20,13 +22,13 @@ func readShaper(l netlink.Link) string {
 	return ""
 }
 
-// shaperChecks warns of a qdisc that was meant to limit a workload's traffic, such as the one that the CNI
+// shaperChecks reports a qdisc that was meant to limit a workload's traffic, such as the one that the CNI
 // plugin "bandwidth" adds. picot takes the workload's frames before tc sees them, and AF_XDP sends past the
 // qdisc.
 func shaperChecks(a subject, d *Device) []Check {
 	if d.Shaper == "" {
 		return nil
 	}
-	return []Check{a.warn("rate limit", "set spec.bandwidth of the Network or the NetworkEndpoint, and run: tc qdisc del dev "+d.Name+" root",
+	return []Check{a.note(finding.QdiscBypassed, "set spec.bandwidth of the Network or the NetworkEndpoint, and run: tc qdisc del dev "+d.Name+" root",
 		"its qdisc %s does not limit what the workload sends, and limits what it receives only with the driver af_packet", d.Shaper)}
 }

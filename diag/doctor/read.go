@@ -18,54 +18,58 @@ import (
 	"picot.dev/picot/agent/cpus"
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/fastpath"
+	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/xsk"
 	"picot.dev/picot/xsk/xdp"
 )
 
-// Read collects the facts about this node. Errors are recorded in the result. Read replaces c.Uplinks
-// with the names of the uplink devices.
+// Read collects the facts about this node. Errors are recorded in the result.
 func Read(ctx context.Context, c *Config) *Facts { return read(ctx, c, tryKernel) }
 
 func read(ctx context.Context, c *Config, try func(routes.Owner) []Step) *Facts {
-	f := &Facts{Devices: map[string]Device{}}
-	f.Agent = readAgent(ctx, c)
+	f := &Facts{Agent: readAgent(ctx, c), Native: c.Transport == model.Native}
+	g := &f.Agent
+	f.Reported = g.Status.Findings
+	readLeftovers(c, g)
+	switch {
+	case g.Runs && g.Status.Node == c.Node:
+		f.useStatus(c)
+	case !g.Runs && !g.Denied && !g.elsewhere() && c.Silent == nil:
+		f.preview(ctx, c)
+	}
+	f.Routing = readRouting(c.Owner)
 	f.Steps = try(c.Owner)
-	f.Desired = readDesired(ctx, c, &f.Agent)
-	f.UDP = readUDP(c, f)
-	c.foundUplinks = len(c.Uplinks) == 0
-	c.Uplinks = findUplinks(c, f)
-	for _, name := range c.Uplinks {
-		f.Devices[name] = readDevice(c, f, name, true)
-	}
-	for _, name := range workloads(c, f) {
-		if slices.Contains(c.Uplinks, name) {
-			continue
-		}
-		f.Devices[name] = readDevice(c, f, name, false)
-	}
-	f.External = readExternal(c, f)
 	f.Host = readHost(c, f)
-	f.Routing = readRouting(ctx, c, f)
-	readLeftovers(c, &f.Agent)
+	f.Holders = readHolders(c, f)
 	return f
 }
 
-// workloads returns the names of the workload devices to check: those that the user named in c.Workloads, or
-// else the agent's ports and the devices of this node's endpoints.
-func workloads(c *Config, f *Facts) []string {
-	names := slices.Clone(c.Workloads)
-	if len(names) == 0 {
-		for _, p := range f.Agent.Status.Ports {
-			names = append(names, p.Device)
-		}
-		for _, e := range f.Desired.endpointsOn(c.Node) {
-			if e.Interface != "" {
-				names = append(names, e.Interface)
-			}
-		}
+// useStatus takes the transport, the devices and the paths' waypoints from the status of the running agent.
+func (f *Facts) useStatus(c *Config) {
+	s := &f.Agent.Status
+	f.Native = len(s.Findings.WithCode(finding.NativeTrustsLink)) > 0
+	for _, u := range s.Uplinks {
+		faulty := u.Error != "" || len(s.Findings.About(finding.Device(u.Device)).AtLeast(finding.Problem)) > 0
+		f.addDevice(c, Device{Name: u.Device, Uplink: true, ForNative: len(u.Sockets) > 0, Sockets: u.Sockets, Faulty: faulty})
 	}
-	slices.Sort(names)
-	return slices.Compact(names)
+	for _, p := range s.Ports {
+		if p.Mode == "" && p.Error == "" || len(c.Workloads) > 0 && !slices.Contains(c.Workloads, p.Device) {
+			continue // an external port has no mode, and is meant to be up
+		}
+		f.addDevice(c, Device{Name: p.Device, Packet: p.Driver == status.DriverPacket, Offloads: p.Offloads, Sockets: p.Sockets, Faulty: p.Error != ""})
+	}
+	for _, n := range s.Nodes {
+		f.Via = append(f.Via, n.Via...)
+	}
+}
+
+// addDevice completes d from the kernel and adds it. The result is valid until the next call.
+func (f *Facts) addDevice(c *Config, d Device) *Device {
+	d.read(c)
+	f.Devices = append(f.Devices, d)
+	return &f.Devices[len(f.Devices)-1]
 }
 
 // perPort is the number of file descriptors that the agent needs for one queue of a port: an AF_XDP socket, a
@@ -80,16 +84,14 @@ const otherFiles = 128
 const perChunk = 128
 
 func readHost(c *Config, f *Facts) Host {
-	h := Host{Release: release(), MaxMTU: fastpath.KernelMTU(), IPv6: noIPv6(), Capabilities: agent.CheckCapabilities()}
+	h := Host{Release: release(), MaxMTU: fastpath.KernelMTU(), Capabilities: agent.CheckCapabilities()}
 	h.Process = readProcess(f.Agent.PID)
-	var queues []int
 	total := 0
-	for _, u := range c.Uplinks {
-		queues = append(queues, max(1, f.Devices[u].RXQueues))
-		total += max(1, f.Devices[u].RXQueues)
+	for _, n := range c.uplinkQueues {
+		total += n
 	}
 	engine := fastpath.DefaultConfig()
-	engine.Workers, engine.CPUs, engine.MaxPorts, engine.UplinkQueues, engine.HugePages = c.Workers, c.CPUs, c.MaxPorts, queues, c.HugePages
+	engine.Workers, engine.CPUs, engine.MaxPorts, engine.UplinkQueues, engine.HugePages = c.Workers, c.CPUs, c.MaxPorts, c.uplinkQueues, c.HugePages
 	o, err := engine.MemoryOptions()
 	if err == nil {
 		shard := uint64(o.ChunksPerShard) * xsk.ChunkSize
@@ -139,16 +141,6 @@ func sysctl(path string) string {
 		return ""
 	}
 	return strings.TrimSpace(string(text))
-}
-
-func noIPv6() string {
-	switch sysctl("net/ipv6/conf/all/disable_ipv6") {
-	case "":
-		return "the kernel has no IPv6"
-	case "1":
-		return "net.ipv6.conf.all.disable_ipv6 is 1"
-	}
-	return ""
 }
 
 // tryRunDir checks that the agent can use the run directory, or can create it if it does not exist.

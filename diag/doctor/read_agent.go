@@ -5,6 +5,7 @@ package doctor
 import (
 	"context"
 	"debug/buildinfo"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -16,6 +17,7 @@ import (
 
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/xsk/xdp"
 )
 
@@ -38,14 +40,21 @@ func readAgent(ctx context.Context, c *Config) Agent {
 	if err != nil && ctx.Err() != nil {
 		a.Err = context.Cause(ctx)
 	}
+	if err != nil {
+		// The agent answers its liveness probe even while its event loop hangs. If this request fails too, the
+		// body is empty, and doctor reports the first error.
+		body, _ := control.Get(ctx, c.RunDir, "/healthz")
+		var health finding.Report
+		if json.Unmarshal(body, &health) == nil {
+			a.Status.Findings = health.Findings
+		}
+	}
 	a.PID = peer(control.Socket(c.RunDir))
 	a.Build, a.SameBuild = builds(a.PID)
 	return a
 }
 
 var errNoAnswer = fmt.Errorf("an agent is running, but does not answer within %v", agentTimeout)
-
-var errNoBuild = errors.New("its process or binary is not visible from here")
 
 // peer returns the ID of the process that listens on a Unix socket, or 0 if it is unknown.
 func peer(path string) int {
@@ -91,6 +100,9 @@ func readLeftovers(c *Config, a *Agent) {
 		if c.leftovers != nil {
 			a.LeftErr = c.leftovers(func(what string) { a.Leftovers = append(a.Leftovers, what) })
 		}
+		return
+	}
+	if len(a.Status.Findings.WithCode(finding.LeftoversNotRemoved, finding.PinDirectoryLost, finding.Starting)) > 0 {
 		return
 	}
 	pins, err := xdp.List(c.PinDir())

@@ -8,98 +8,101 @@ import (
 	"io/fs"
 
 	"github.com/cilium/ebpf"
+
+	"picot.dev/picot/agent"
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
 )
 
-// Outcome is the result of a check.
+// Outcome is the result of a check that has no finding.
 type Outcome string
 
-// These constants are the possible outcomes of a doctor check. A check that could not run has the outcome
-// Warn.
+// These constants are the possible outcomes.
 const (
 	OK            Outcome = "ok"
-	Warn          Outcome = "warn" // the agent can probably work, but the setup is not ideal
-	Fail          Outcome = "fail" // the agent, or a part of it, cannot work
 	NotApplicable Outcome = "n/a"
+	Info          Outcome = "info" // a detail for one of the findings, such as the process that has a port open
 )
 
 // Check is the result of one check.
 type Check struct {
-	Part    string  `json:"part"` // the check's section in the report: "kernel", "place", "device", "mtu", "locator", "transport" or "agent"
+	Part    string  `json:"part"` // the section of the report: "kernel", "place", "device", "routing" or "agent"
 	Check   string  `json:"check"`
-	Object  string  `json:"object,omitempty"` // the device, node or path that was checked
+	Object  string  `json:"object,omitempty"` // the device or directory that was checked
 	Outcome Outcome `json:"outcome"`
 	Found   string  `json:"found"`
-	Remedy  string  `json:"remedy,omitempty"` // a command or setting that fixes a warning or failure
+
+	fault  finding.Finding // has a code if the check found a fault; the report then lists only this finding
+	denied bool            // true if the check could not run for lack of a permission
 }
 
 // Report holds the results of all checks of a node.
 type Report struct {
-	Node   string  `json:"node"`
-	Failed int     `json:"failed"`
-	Warned int     `json:"warned"`
-	Checks []Check `json:"checks"`
+	Node string `json:"node"`
+	// Findings holds the findings of the agent and those about its host, the most severe first.
+	Findings finding.List `json:"findings,omitempty"`
+	// Checks lists the checks that have no finding.
+	Checks []Check `json:"checks,omitempty"`
 }
 
-// newReport returns a report of the checks, with the numbers of failures and warnings.
-func newReport(node string, checks []Check) Report {
-	r := Report{Node: node, Checks: checks}
-	for _, c := range checks {
-		switch c.Outcome {
-		case Fail:
-			r.Failed++
-		case Warn:
-			r.Warned++
-		}
-	}
-	return r
-}
+// Problems returns the number of findings that are more severe than a note.
+func (r Report) Problems() int { return len(r.Findings.AtLeast(finding.Problem)) }
 
 // subject names the topic of a check: part is the section of the report, and object is the thing
 // that is checked, such as a device. Its methods return a Check for that section and object.
-type subject struct{ part, object string }
+type subject struct {
+	part   string
+	object model.Ref
+}
+
+func (a subject) row(outcome Outcome, check, found string) Check {
+	c := Check{Part: a.part, Check: check, Outcome: outcome, Found: found}
+	if a.object != finding.Node(a.object.Name) { // the whole report is about the node
+		c.Object = a.object.Name
+	}
+	return c
+}
 
 func (a subject) ok(check, format string, args ...any) Check {
-	return Check{a.part, check, a.object, OK, fmt.Sprintf(format, args...), ""}
+	return a.row(OK, check, fmt.Sprintf(format, args...))
 }
 
 func (a subject) none(check, format string, args ...any) Check {
-	return Check{a.part, check, a.object, NotApplicable, fmt.Sprintf(format, args...), ""}
+	return a.row(NotApplicable, check, fmt.Sprintf(format, args...))
 }
 
-func (a subject) warn(check, remedy, format string, args ...any) Check {
-	return Check{a.part, check, a.object, Warn, fmt.Sprintf(format, args...), remedy}
+func (a subject) note(code finding.Code, remedy, format string, args ...any) Check {
+	return Check{fault: finding.Finding{Code: code, Object: a.object, Severity: finding.Note, Cause: fmt.Sprintf(format, args...), Remedy: remedy}}
 }
 
-func (a subject) fail(check, remedy, format string, args ...any) Check {
-	return Check{a.part, check, a.object, Fail, fmt.Sprintf(format, args...), remedy}
+func (a subject) problem(code finding.Code, remedy, format string, args ...any) Check {
+	c := a.note(code, remedy, format, args...)
+	c.fault.Severity = finding.Problem
+	return c
 }
 
 // These are the remedies that "picot doctor" prints for a check that could not run. remedyForbidden is for an
 // operation that the kernel denied although the process has the needed capabilities.
 const (
-	remedyRights    = "run picot doctor as root, with all capabilities, in the network namespace of the agent; if it already was, " + remedyForbidden
+	remedyRights    = "run picot doctor as root on the node itself, outside any container; if it already ran there, " + remedyForbidden
 	remedyForbidden = "check what else denies it: lockdown (/sys/kernel/security/lockdown), a seccomp or LSM profile, a user namespace"
 	remedyRetry     = "fix the reported error and run picot doctor again"
 )
 
-// skipped returns the warning for a check that could not run because of err.
+// skipped returns the note for a check that could not run because of err.
 func (a subject) skipped(check string, err error) Check {
+	remedy := remedyRetry
 	if isPermission(err) {
-		return a.withoutRights(check, err)
+		remedy = remedyRights
 	}
-	return a.warn(check, remedyRetry, skippedFormat, err)
-}
-
-const skippedFormat = "could not be checked: %v"
-
-// withoutRights returns the warning for a check that could not run for lack of privileges.
-func (a subject) withoutRights(check string, err error) Check {
-	return a.warn(check, remedyRights, skippedFormat, err)
+	c := a.note(finding.NotChecked, remedy, "%s: not checked: %v", check, err)
+	c.Check, c.denied = check, isPermission(err)
+	return c
 }
 
 // isPermission reports whether err means that the process lacks a permission. It excludes errors of the BPF
 // verifier, which also returns EACCES for a program that it rejects.
 func isPermission(err error) bool {
 	var refused *ebpf.VerifierError
-	return errors.Is(err, fs.ErrPermission) && !errors.As(err, &refused)
+	return errors.Is(err, agent.ErrPrivilege) || errors.Is(err, fs.ErrPermission) && !errors.As(err, &refused)
 }

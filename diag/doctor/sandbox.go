@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -72,13 +73,11 @@ func inSandbox(owner routes.Owner) (steps []Step) {
 		defer os.Remove(dir)
 		err = leaveNamespaces()
 	}
-	s := &sandbox{dir: dir, owner: owner}
 	if err != nil {
-		for _, name := range allSteps {
-			s.steps = append(s.steps, Step{Name: name, Err: err, Skipped: true})
-		}
-		return s.steps
+		// This is the result in the agent's pod under AppArmor, which denies mount(2).
+		return []Step{{Name: "kernel features", Err: err, Skipped: true}}
 	}
+	s := &sandbox{dir: dir, owner: owner}
 	defer s.close()
 	s.run()
 	return s.steps
@@ -128,23 +127,29 @@ func (s *sandbox) close() {
 
 // run runs the kernel tests in order, and skips each test that depends on a failed one.
 func (s *sandbox) run() {
-	needs := map[string]string{
-		stepSocket: stepVeth, stepWorkload: stepVeth, stepUplink: stepVeth, stepSlot: stepWorkload, stepFrame: stepSlot, stepManaged: stepVeth,
+	needs := map[string][]string{
+		stepSocket:   {stepVeth},
+		stepWorkload: {stepVeth, stepBPFFS},
+		stepUplink:   {stepVeth, stepBPFFS},
+		stepSlot:     {stepWorkload, stepSocket},
+		stepFrame:    {stepSlot},
+		stepManaged:  {stepVeth},
 	}
 	try := map[string]func() (string, error){
 		stepBPFFS: s.mount, stepVeth: s.veth, stepSocket: s.open, stepWorkload: s.attachWorkload, stepUplink: s.attachUplink,
 		stepSlot: s.slot, stepFrame: s.frame, stepRules: s.rules, stepManaged: s.managed,
 	}
-	failed := map[string]error{}
+	passed := map[string]bool{}
 	for _, name := range allSteps {
-		if err := failed[needs[name]]; err != nil {
-			failed[name] = err
-			s.steps = append(s.steps, Step{Name: name, Err: fmt.Errorf("%s: %w", needs[name], err), Skipped: true, Needs: needs[name]})
+		if i := slices.IndexFunc(needs[name], func(first string) bool { return !passed[first] }); i >= 0 {
+			s.steps = append(s.steps, Step{Name: name, Needs: needs[name][i]})
 			continue
 		}
 		note, err := try[name]()
-		failed[name] = err
-		s.steps = append(s.steps, Step{Name: name, Err: err, Note: note})
+		passed[name] = err == nil
+		// An agent needs no right to mount if the node has a bpffs already.
+		skipped := name == stepBPFFS && isPermission(err)
+		s.steps = append(s.steps, Step{Name: name, Err: err, Skipped: skipped, Note: note})
 	}
 }
 
@@ -232,9 +237,6 @@ func (s *sandbox) attachUplink() (note string, err error) {
 }
 
 func (s *sandbox) slot() (string, error) {
-	if s.socket == nil {
-		return "", errors.New("no AF_XDP socket to fill a slot with")
-	}
 	return "accepts a socket", s.workload.SetSocket(0, s.socket.FD())
 }
 

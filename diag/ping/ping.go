@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package ping sends ICMP echo requests and counts the replies, for picot doctor, the connectivity
-// test and the demo. Any goroutine may call Run. Run opens its socket on the calling goroutine, so
-// it works inside another network namespace too.
+// Package ping sends ICMP echo requests and counts the replies, for the connectivity test and the demo. It uses an
+// ICMP datagram socket, which needs only the sysctl net.ipv4.ping_group_range.
+//
+// Any goroutine may call Run. Run opens its socket on the calling goroutine, so it works inside another network
+// namespace too.
 package ping
 
 import (
@@ -10,7 +12,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"net/netip"
 	"os"
@@ -34,15 +35,10 @@ type Target struct {
 
 // Options apply to all targets of one call of Run.
 type Options struct {
-	Count    int           // the maximum number of echo requests to each target; must not exceed 65536
-	Enough   int           // Run stops pinging a target after this many replies; 0 means the value of Count
+	Count    int           // the number of echo requests to each target; must not exceed 65536
 	Interval time.Duration // the time between two echo requests to the same target
 	Wait     time.Duration // the extra time, in addition to Interval, that Run waits for replies after the last request
 	Pattern  []byte        // the bytes that are repeated to fill the data of each echo request
-	// Raw selects a raw socket, which needs CAP_NET_RAW and works only for IPv6. The default is an
-	// ICMP datagram socket, which needs only the sysctl net.ipv4.ping_group_range.
-	Raw  bool
-	Mark uint32 // the firewall mark (SO_MARK) of the echo requests; 0 means no mark
 }
 
 // Result is the outcome for one target.
@@ -57,12 +53,9 @@ type Result struct {
 // have the same address family. Run returns as soon as all targets are done. The error is that of
 // the socket or of ctx; lost requests are not an error.
 func Run(ctx context.Context, o Options, targets ...Target) ([]Result, error) {
-	if o.Enough == 0 {
-		o.Enough = o.Count
-	}
 	s := &session{
 		Options: o, targets: targets, results: make([]Result, len(targets)), pending: len(targets),
-		id: uint16(rand.Uint32()), sent: map[request]time.Time{}, buffer: make([]byte, 1<<16),
+		sent: map[request]time.Time{}, buffer: make([]byte, 1<<16),
 	}
 	if len(targets) == 0 {
 		return nil, nil
@@ -91,12 +84,11 @@ type session struct {
 	Options
 	targets []Target
 	results []Result
-	pending int // the number of ping targets that have not yet sent enough replies
+	pending int // the number of ping targets that have not yet answered all requests
 
 	conn                   net.PacketConn
 	ipHeaderLen            int
 	requestType, replyType byte
-	id                     uint16                // the ICMP identifier of the echo requests; used only with a raw socket
 	sent                   map[request]time.Time // the time at which each echo request was sent; reset to zero when its reply arrives
 	buffer                 []byte
 }
@@ -117,14 +109,7 @@ func (s *session) open() error {
 		options = [][3]int{{unix.IPPROTO_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_PROBE}}
 		s.ipHeaderLen, s.requestType, s.replyType = packet.IPv4MinLen, packet.ICMPv4Echo, packet.ICMPv4EchoReply
 	}
-	if s.Mark != 0 {
-		options = append(options, [3]int{unix.SOL_SOCKET, unix.SO_MARK, int(s.Mark)})
-	}
-	kind := unix.SOCK_DGRAM
-	if s.Raw {
-		kind = unix.SOCK_RAW
-	}
-	fd, err := unix.Socket(family, kind|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, protocol)
+	fd, err := unix.Socket(family, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, protocol)
 	if err != nil {
 		return err
 	}
@@ -144,32 +129,23 @@ func (s *session) messageLen(t Target) int {
 	return max(t.Size-s.ipHeaderLen, echoHeaderLen+len(s.Pattern))
 }
 
-// send sends one echo request to each target that still has too few replies. The kernel computes the
-// checksums.
+// send sends one echo request to each target. The kernel computes the checksums.
 func (s *session) send(sequence uint16) {
 	for i, t := range s.targets {
-		if s.results[i].Answered >= s.Enough {
-			continue
-		}
 		message := make([]byte, s.messageLen(t))
 		message[0] = s.requestType
-		binary.BigEndian.PutUint16(message[4:], s.id)
 		binary.BigEndian.PutUint16(message[6:], sequence)
 		for data := message[echoHeaderLen:]; len(data) > 0 && len(s.Pattern) > 0; {
 			data = data[copy(data, s.Pattern):]
 		}
-		var to net.Addr = &net.UDPAddr{IP: t.Addr.AsSlice()}
-		if s.Raw {
-			to = &net.IPAddr{IP: t.Addr.AsSlice()}
-		}
 		s.sent[request{i, sequence}] = time.Now()
-		if _, err := s.conn.WriteTo(message, to); err != nil {
+		if _, err := s.conn.WriteTo(message, &net.UDPAddr{IP: t.Addr.AsSlice()}); err != nil {
 			s.results[i].SendErr = err
 		}
 	}
 }
 
-// receive counts echo replies for the given time, or until all targets have sent enough replies.
+// receive counts echo replies for the given time, or until all targets have answered all requests.
 func (s *session) receive(limit time.Duration) error {
 	// Setting the deadline fails only on a closed socket. Ignore that error, because ReadFrom reports it too.
 	_ = s.conn.SetReadDeadline(time.Now().Add(limit))
@@ -181,16 +157,17 @@ func (s *session) receive(limit time.Duration) error {
 		if err != nil {
 			return err
 		}
-		s.count(s.buffer[:n], source(from))
+		if sender, ok := from.(*net.UDPAddr); ok {
+			s.count(s.buffer[:n], sender.AddrPort().Addr().Unmap().WithZone(""))
+		}
 	}
 	return nil
 }
 
 // count records a message if it is the reply to one of the session's requests.
 func (s *session) count(message []byte, from netip.Addr) {
-	// Only a raw socket needs the check of the ICMP identifier. On a datagram socket the kernel sets the
-	// identifier itself, and delivers only the replies that carry it.
-	if len(message) < echoHeaderLen || message[0] != s.replyType || s.Raw && binary.BigEndian.Uint16(message[4:]) != s.id {
+	// The kernel sets the ICMP identifier, and delivers only the replies that carry it.
+	if len(message) < echoHeaderLen || message[0] != s.replyType {
 		return
 	}
 	for i, t := range s.targets {
@@ -207,19 +184,9 @@ func (s *session) count(message []byte, from netip.Addr) {
 			if took := time.Since(sent); r.Answered == 0 || took < r.RTT {
 				r.RTT = took
 			}
-			if r.Answered++; r.Answered == s.Enough {
+			if r.Answered++; r.Answered == s.Count {
 				s.pending--
 			}
 		}
 	}
-}
-
-func source(from net.Addr) (addr netip.Addr) {
-	switch a := from.(type) {
-	case *net.UDPAddr:
-		addr, _ = netip.AddrFromSlice(a.IP)
-	case *net.IPAddr:
-		addr, _ = netip.AddrFromSlice(a.IP)
-	}
-	return addr.Unmap()
 }

@@ -28,22 +28,19 @@ func loopback(t *testing.T) *testnet.NS {
 func TestRunCountsRepliesAndSendErrors(t *testing.T) {
 	ns := loopback(t)
 	for _, c := range []struct {
-		name, to     string
-		size, enough int
-		raw          bool
-		answered     int
-		sendErr      error
+		name, to string
+		size     int
+		answered int
+		sendErr  error
 	}{
 		{name: "IPv4", to: "127.0.0.1", size: 1500, answered: 3},
 		{name: "IPv6", to: "::1", size: 1500, answered: 3},
-		{name: "raw socket", to: "::1", raw: true, answered: 3},
-		{name: "one reply is enough", to: "::1", enough: 1, answered: 1},
 		{name: "IPv4 is not fragmented", to: "127.0.0.1", size: 1501, sendErr: unix.EMSGSIZE},
-		{name: "IPv6 is not fragmented", to: "::1", size: 1501, raw: true, sendErr: unix.EMSGSIZE},
+		{name: "IPv6 is not fragmented", to: "::1", size: 1501, sendErr: unix.EMSGSIZE},
 		{name: "no route", to: "192.0.2.1", sendErr: unix.ENETUNREACH},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			o := Options{Count: 3, Enough: c.enough, Interval: time.Millisecond, Raw: c.raw, Pattern: []byte("picot")}
+			o := Options{Count: 3, Interval: time.Millisecond, Pattern: []byte("picot")}
 			if c.answered > 0 {
 				o.Wait = testnet.Patience
 			}

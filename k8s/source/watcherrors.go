@@ -59,8 +59,7 @@ func (s *Source) WatchFindings(listed bool) (all finding.List) {
 	}
 	for code, names := range resources {
 		slices.Sort(names)
-		f := watchFinding(oldest[code].err)
-		f.Object, f.Severity = model.Ref{Kind: "APIServer", Name: s.opts.Client.Server()}, finding.Problem
+		f := ReadFailed(s.opts.Client, oldest[code].err)
 		f.Cause = strings.Join(slices.Compact(names), ", ") + ": " + f.Cause
 		if !listed || time.Since(oldest[code].since) >= WatchFailureTimeout {
 			f.Severity = finding.Unready
@@ -68,6 +67,13 @@ func (s *Source) WatchFindings(listed bool) (all finding.List) {
 		all = append(all, f)
 	}
 	return all.Sorted()
+}
+
+// ReadFailed returns the finding for a failed attempt to read objects from an API server. Any goroutine may call it.
+func ReadFailed(api *client.Client, err error) finding.Finding {
+	f := watchFinding(err)
+	f.Object, f.Severity = model.Ref{Kind: "APIServer", Name: api.Server()}, finding.Problem
+	return f
 }
 
 // watchFinding returns the code, cause and remedy for the error of a list or watch request.

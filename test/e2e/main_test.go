@@ -60,7 +60,7 @@ func newLab(t *testing.T, underlay lab.Underlay) *lab.Lab {
 // nativeOnly matches the tests that examine native packets, the routes to the locators, or the XDP program
 // and the sockets of an uplink.
 var nativeOnly = regexp.MustCompile("^Test(" + strings.Join([]string{
-	"AgentComesUpOverLeftovers", "CleanupRemovesOurs", "DoctorBesideAnAgent", "EmptiedSlot", "FlowEntropy", "GuardKeeps",
+	"AgentComesUpOverLeftovers", "CleanupRemovesOurs", "DoctorBesideAnAgent", "EachFaultGives", "EmptiedSlot", "FlowEntropy", "GuardKeeps",
 	"IsolationOnTheReceivingSide", "Kernel", "Locator", "MTUChangeUnderTraffic", "NoReorder", "ProbesName", "TooNarrow",
 	"TraceComesTrue", "TraceNames", "TroubleshootingPage", "TsharkReads", "UnderlayLowers", "UpgradeRepairs",
 	"UpgradeToWrongSettings", "Uplink", "ViaKernelEnd",
@@ -74,7 +74,7 @@ func overUDP(t *testing.T) bool {
 
 // afXDPOnly matches the tests that examine the XDP program of a pod's port.
 var afXDPOnly = regexp.MustCompile("^Test(" + strings.Join([]string{
-	"ControlUnpinned", "ControlVLAN", "DeadAgentIsClosed", "RedirectedPackets",
+	"ControlUnpinned", "ControlVLAN", "DeadAgentIsClosed", "EachFaultGives", "RedirectedPackets",
 }, "|") + ")")
 
 // withAFPacket reports whether a test's Networks have spec.offloads, so that its pods use the port driver

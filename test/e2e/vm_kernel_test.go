@@ -18,7 +18,6 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/diag/doctor"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab"
@@ -48,14 +47,14 @@ func TestKernelLongestPackets(t *testing.T) {
 	}
 	var warnings []string
 	for _, check := range c.examine(node) {
-		if check.Outcome == doctor.Fail && !limited {
+		if check.Severity != finding.Note && !limited {
 			t.Errorf("doctor: %+v", check)
 		}
-		if check.Part == "kernel" {
-			warnings = append(warnings, check.Check)
+		if check.Object == finding.Node(node.Name) {
+			warnings = append(warnings, string(check.Code))
 		}
 	}
-	if slices.Sort(warnings); slices.Contains(warnings, "long frames") != limited {
+	if slices.Sort(warnings); slices.Contains(warnings, string(finding.KernelLimitsMTU)) != limited {
 		t.Errorf("maximum MTU %d, doctor warns of %q", most, warnings)
 	}
 	fact(t, "maximum MTU", most)
@@ -66,7 +65,7 @@ func TestKernelLongestPackets(t *testing.T) {
 func TestKernelVLANDevices(t *testing.T) {
 	c := fourPods(t)
 	needed, remedy := "work", ""
-	if _, warns := c.examine(c.Nodes()[0])["device v-pod1/vlan tags"]; warns {
+	if len(c.examine(c.Nodes()[0]).About(finding.Device("v-pod1")).WithCode(finding.VLANTagsStripped)) > 0 {
 		needed, remedy = "need VLAN offload off", "ethtool -K eth0 tx-vlan-offload off; "
 	}
 	for i, p := range c.Pods() {

@@ -95,7 +95,7 @@ func TestPluginCommands(t *testing.T) {
 	commands := []struct{ args, good, nodeDown string }{
 		{"status", `node2 +true`, `node1 +\w+.*node2 +unknown`},
 		{"show ports", on["node1"] + ".*" + on["node2"], on["node1"] + ".*node2"},
-		{"doctor", `node1.* 0 fail.*node2.* 0 fail`, `node1.*kernel.*node2`},
+		{"doctor", `node1: 0 (problems|fail).*node2: 0 problems`, `node1.*kernel.*node2`},
 		{"ipam check", `\b0 fail`, `\b0 fail`},
 		{"trace -n peers --network west " + on["node1"] + " " + on["node2"], `VERDICT +remote.*VERDICT +local`, `at node node2.*VERDICT`},
 		{"pcap -n peers --network west " + on["node1"] + " -- --duration 1s", `frames received by node node1`, `frames received by node node1`},

@@ -12,13 +12,13 @@ import (
 	"time"
 
 	"picot.dev/picot/diag/doctor"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 )
 
-// failures runs picot doctor with the node's agent's flags and returns what fails,
-// by part object/check.
-func (c *cluster) failures(n *lab.Node) map[string]doctor.Check {
+// failures runs picot doctor with the node's agent's flags and returns its findings, without the notes.
+func (c *cluster) failures(n *lab.Node) finding.List {
 	c.t.Helper()
 	args := append([]string{"doctor", "-o", "json"}, n.Args()[1:]...)
 	out, err := n.Command(testnet.Within(c.t, time.Minute), picot, args...).Output()
@@ -28,12 +28,7 @@ func (c *cluster) failures(n *lab.Node) map[string]doctor.Check {
 	}
 	var r doctor.Report
 	testnet.Must(c.t, json.Unmarshal(out, &r))
-	failed := map[string]doctor.Check{}
-	for _, x := range r.Checks {
-		if x.Outcome == doctor.Fail {
-			failed[x.Part+" "+x.Object+"/"+x.Check] = x
-		}
-	}
+	failed := r.Findings.AtLeast(finding.Problem)
 	if (err != nil) != (len(failed) > 0) {
 		c.t.Errorf("%d fail, and it ended with %v", len(failed), err)
 	}
@@ -58,14 +53,18 @@ func TestDoctorAsksTheServer(t *testing.T) {
 	}
 	well()
 	testnet.Must(t, c.WriteManifest("node-third", fmt.Sprintf("apiVersion: picot.dev/v1alpha1\nkind: SRv6Node\nmetadata: {name: third}\nspec: {locator: %q}\n", c.n1.Locator)))
-	if x := c.failures(c.n1)["locator node1/own"]; !strings.Contains(x.Found, "third") || !strings.Contains(x.Remedy, "its own locator") {
+	if x := c.failures(c.n1); len(x) != 1 || x[0].Code != finding.ObjectConflict || x[0].Object.Name != "third" || !strings.Contains(x[0].Remedy, "its own locator") {
 		t.Errorf("two nodes of one locator: %+v", x)
 	}
 	testnet.Must(t, c.RemoveManifest("node-third"))
 	well()
+	testnet.Must(t, c.AddNetwork("blue", 101, []string{"10.1.0.0/24"}, "external: {device: eth9}"))
+	if x := c.failures(c.n1); len(x) != 1 || x[0].Code != finding.ExternalPortUnusable || !strings.Contains(x[0].Remedy, "correct spec.external.device") {
+		t.Errorf("a missing external device: %+v", x)
+	}
 	c.way.Cut()
 	defer c.way.Restore()
-	if x := c.failures(c.n1)["locator node1/own"]; !strings.Contains(x.Remedy, "--kubeconfig") {
+	if x := c.failures(c.n1); len(x) != 1 || x[0].Code != finding.APIUnreachable {
 		t.Errorf("a server that is away: %+v", x)
 	}
 }

@@ -94,7 +94,7 @@ func TestSpareDeviceRemainsTheNodes(t *testing.T) {
 	c.waitOutput(outside.Host, "ping -c1 -W1 192.0.2.1", true, "1 received")
 	testnet.Until(t, "the other node takes the port", func() bool { now, _ := c.activeAndStandby(); return now == standby })
 	c.reaches(a, outside)
-	if x := c.failures(active)["device ext0/external"]; !strings.Contains(x.Found, "192.0.2.1/24") || !strings.Contains(x.Remedy, "spec.external.vlan") {
+	if x := c.failures(active); len(x) != 1 || !strings.Contains(x[0].Cause, "192.0.2.1/24") || !strings.Contains(x[0].Remedy, "spec.external.vlan") {
 		t.Errorf("doctor reports %+v", x)
 	}
 

@@ -1,0 +1,216 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"picot.dev/picot/agent/device"
+	"picot.dev/picot/agent/external"
+	"picot.dev/picot/agent/linkmon"
+	"picot.dev/picot/agent/ports"
+	"picot.dev/picot/agent/routes"
+	"picot.dev/picot/agent/underlay"
+	"picot.dev/picot/fastpath/udp"
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/xsk/xdp"
+)
+
+// This file applies the agent's own rules while no agent runs. It only gathers their inputs: the packages of the
+// agent decide, and make the findings.
+
+// previewer holds the inputs that several rules need.
+type previewer struct {
+	*Facts
+	config  *Config
+	objects desired
+	links   map[string]linkmon.Link
+}
+
+// preview sets f.Reported to the findings that an agent would report when it starts, and adds the devices that the
+// settings and the objects name.
+func (f *Facts) preview(ctx context.Context, c *Config) {
+	p := previewer{Facts: f, config: c, objects: readDesired(ctx, c), links: map[string]linkmon.Link{}}
+	f.Reported = slices.Concat(p.objects.findings, c.Throttled)
+	f.Native = cmp.Or(p.objects.Nodes[c.Node].Transport, c.Transport) == model.Native
+	all, err := netlink.LinkList()
+	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
+		f.PreviewErr = fmt.Errorf("list the node's devices: %w", err)
+		return
+	}
+	for _, l := range all {
+		link := linkmon.FromNetlink(l)
+		link.Up = link.Admin && link.Carrier
+		p.links[link.Name] = link
+	}
+	if portHolder(c.UDPPort) != "" {
+		p.report(underlay.PortUnavailable(c.Node, c.UDPPort, fmt.Errorf("UDP port %d: %w", c.UDPPort, udp.ErrPortInUse)))
+	}
+	f.PreviewErr = p.checkNodes()
+	p.checkUplinks()
+	p.checkPorts()
+	p.checkExternalPorts()
+}
+
+func (p *previewer) report(f finding.Finding) { p.Reported = append(p.Reported, f) }
+
+// checkNodes checks that this node has an SRv6Node if it needs one, and that no locator covers an address in use.
+func (p *previewer) checkNodes() error {
+	c, nodes := p.config, p.objects.Nodes
+	_, exists := nodes[c.Node]
+	missing := underlay.OwnNodeMissing(c.Node, c.api != nil)
+	needed := len(c.Uplinks) > 0 || len(nodes) > 0 || p.Native || c.api != nil
+	if p.objects.known && !exists && needed && len(p.Reported.About(missing.Object)) == 0 {
+		p.report(missing)
+	}
+	k, err := routes.Open(nil)
+	if err != nil {
+		return err
+	}
+	defer k.Close()
+	inUse, err := k.Addresses(c.Owner.Protocol)
+	for _, n := range nodes {
+		if covered := routes.Covered(inUse, n.Locator); covered != "" {
+			p.report(underlay.LocatorCovers(&n, c.Node, covered))
+		}
+		if n.Name != c.Node {
+			p.Via = append(p.Via, n.Via...)
+		}
+	}
+	return err
+}
+
+// checkUplinks checks each entry of --uplink that leaves the agent no choice between devices.
+func (p *previewer) checkUplinks() {
+	c := p.config
+	if p.objects.Nodes[c.Node].Uplink != "" {
+		return // spec.uplink replaces --uplink if the agent accepts it
+	}
+	selectors, _ := device.ParseSelectors(c.Uplinks) // NewConfig has validated them
+	for _, s := range selectors {
+		matches, err := device.Matching(s)
+		if err != nil {
+			p.report(underlay.AttachFailed(s.String(), "--uplink", 0, err))
+		}
+		if len(matches) != 1 {
+			continue
+		}
+		d := p.addDevice(c, Device{Name: matches[0].Attrs().Name, Uplink: true, ForNative: p.Native})
+		if f, found := p.uplinkFault(d); found {
+			d.Faulty = true
+			p.report(f)
+		}
+	}
+}
+
+func (p *previewer) uplinkFault(d *Device) (_ finding.Finding, found bool) {
+	if l := p.links[d.Name]; !l.Up {
+		return underlay.Down(l), true
+	}
+	if !d.ForNative {
+		return finding.Finding{}, false
+	}
+	var k device.Netlink
+	err := cmp.Or(k.CheckUplink(d.Index), k.CheckQueues(d.Index, device.MaxUplinkQueues))
+	if err == nil && d.XDPKnown && !d.Native && !p.config.AllowGeneric {
+		err = xdp.ErrNotNative
+	}
+	if err == nil {
+		err = p.occupied(d)
+	}
+	if err != nil {
+		return underlay.AttachFailed(d.Name, "--uplink", device.MaxUplinkQueues, err), true
+	}
+	return underlay.WithoutIPv6(d.Name), len(d.Addresses) == 0
+}
+
+// occupied returns an error if other software has an XDP program or an AF_XDP socket on a device. If doctor cannot
+// tell, it sets d.Err.
+func (p *previewer) occupied(d *Device) error {
+	err := xdp.CheckForeign(d.Index, p.config.PinDir())
+	if err == nil && !d.Packet {
+		err = tryQueues(d.Index, d.Queues)
+	}
+	if errors.Is(err, xdp.ErrForeignProgram) || errors.Is(err, unix.EBUSY) {
+		return err
+	}
+	d.Err = errors.Join(d.Err, err)
+	return nil
+}
+
+// checkPorts checks the devices in --workload, or else those of this node's endpoints.
+func (p *previewer) checkPorts() {
+	endpoints := map[string]model.Endpoint{}
+	for _, e := range p.objects.Endpoints {
+		if e.Node == p.config.Node && e.Interface != "" {
+			endpoints[e.Interface] = e
+		}
+	}
+	names := p.config.Workloads
+	if len(names) == 0 {
+		names = slices.Sorted(maps.Keys(endpoints))
+	}
+	for _, name := range names {
+		e, named := endpoints[name]
+		if f, found := p.portFault(name, e); found {
+			if !named {
+				f.Object = finding.Device(name)
+			}
+			p.report(f)
+		}
+	}
+}
+
+// portFault adds a workload's device unless the agent would refuse it, and returns the device's finding.
+func (p *previewer) portFault(name string, e model.Endpoint) (_ finding.Finding, found bool) {
+	l, exists := p.links[name]
+	if !exists {
+		return ports.Missing(e.EndpointKey, name), true
+	}
+	if err := ports.CheckDevice(device.Netlink{}, l, maps.Values(p.links), p.isUplink(name)); err != nil {
+		return ports.Failed(e.EndpointKey, name, err), true
+	}
+	d := p.addDevice(p.config, Device{Name: name, Offloads: p.objects.Networks[e.Network].Offloads})
+	d.Packet = ports.NeedsPacket(l, d.Offloads) || d.XDPKnown && !d.Native
+	if err := p.occupied(d); err != nil {
+		d.Faulty = true
+		return ports.Failed(e.EndpointKey, name, err), true
+	}
+	return finding.Finding{}, false
+}
+
+func (p *previewer) isUplink(name string) bool {
+	return slices.ContainsFunc(p.Devices, func(d Device) bool { return d.Name == name && d.Uplink })
+}
+
+func (p *previewer) isPort(name string) bool {
+	return slices.ContainsFunc(p.Devices, func(d Device) bool { return d.Name == name && !d.Uplink })
+}
+
+// checkExternalPorts checks the devices of the external ports that select this node.
+func (p *previewer) checkExternalPorts() {
+	var k device.Netlink
+	node := device.Node{Links: p.links, Addresses: p.objects.Nodes[p.config.Node].Addresses, IsUplink: p.isUplink, IsPort: p.isPort}
+	for name, n := range p.objects.Networks {
+		selector, err := labels.Parse(n.External.NodeSelector)
+		if !n.External.Enabled() || err != nil || !selector.Matches(labels.Set(p.objects.nodeLabels)) {
+			continue
+		}
+		x := device.External{Device: n.External.Device, VLAN: int(n.External.VLAN)}
+		if err := x.Check(k, node); err != nil {
+			p.report(external.Unusable(name, p.config.Node, err))
+		} else if use, err := k.NodeUse(p.links[x.Device].Index, nil); err == nil && x.VLAN == 0 && use.SLAAC.IsValid() {
+			p.report(external.Autoconfigured(name, x.Device, use.SLAAC))
+		}
+	}
+}
