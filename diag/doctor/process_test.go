@@ -11,7 +11,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/agent"
 	"picot.dev/picot/internal/lab/testnet"
 )
 
