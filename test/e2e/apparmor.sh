@@ -9,16 +9,21 @@ set -euo pipefail
 [ "$(hostname)" = picot-vm ] || { echo "apparmor.sh: run it by test/lab/vm/run" >&2 && exit 2; }
 trap '[ $? = 0 ] || tail -n 20 /tmp/*.log' EXIT
 
-await() { timeout 120 bash -c "until $1; do sleep 1; done" >/tmp/await.log 2>&1; }
+await() { timeout 45 bash -c "until $1; do sleep 3; done" >/tmp/await.log 2>&1; }
 
 mount -t securityfs security /sys/kernel/security
 mount -t bpf bpf /sys/fs/bpf
 modprobe -a veth nf_tables
 ip link add pod type veth peer name inside
+ip link add uplink up type veth peer name switch
 ip link set inside up
+ip link set switch up
 mkdir -p /image/manifests /run/picot /var/lib/picot /etc/apparmor.d
+install -D /dev/null /etc/apparmor/parser.conf # without it the parser prints a warning that containerd cannot parse
 scripts/add-program "$1" /image
 cat >/image/manifests/all.yaml <<YAML
+---
+{apiVersion: picot.dev/v1alpha1, kind: SRv6Node, metadata: {name: node1}, spec: {locator: "fd70:6963:6f74:1::/64"}}
 ---
 {apiVersion: picot.dev/v1alpha1, kind: Network, metadata: {name: red}, spec: {id: 1, prefixes: [10.0.0.0/24]}}
 ---
@@ -41,7 +46,8 @@ confined() {
 }
 
 for name in old new; do
-	confined $name deploy/base/daemonset.yaml agent --node-name=node1 --manifests=/manifests --max-ports=4 --takeover=always &
+	confined $name deploy/base/daemonset.yaml agent --node-name=node1 --manifests=/manifests --max-ports=4 \
+		--transport=native --uplink=uplink --takeover=always &
 	await "ctr task exec --exec-id ready $name /picot probe ready"
 	grep -F '(enforce)' "/proc/$(ctr task ls | awk -v name=$name '$1 == name { print $2 }')/attr/current"
 	ls /sys/fs/bpf/picot/node1/pod
