@@ -63,7 +63,6 @@ func (a *Agent) hold(now time.Time, u *update) model.Delta {
 	if a.node.State().Loss(h.delta).Any() || h.file && h.delta.Len() > 0 {
 		return model.Delta{}
 	}
-	a.log.Info("delayed deletions cancelled: the objects are back", "deleted", h.lost.String())
 	return a.endHold()
 }
 

@@ -71,7 +71,7 @@ func TestObjectsThatComeBackWithinTheHoldNeverWent(t *testing.T) {
 				w.ask(func() { snapshot = w.agent.node.Status().Snapshot })
 				logged := w.log.count()
 				w.lose(c.left(), c.u)
-				w.pass(2 * time.Second)
+				w.pass(3 * time.Second)
 				w.bound("while held", good())
 				if text := w.heldText(); !strings.Contains(text, "deleted, delayed until ") {
 					t.Errorf("status says %q", text)

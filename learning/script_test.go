@@ -255,6 +255,8 @@ func (r *script) check(w []string) {
 		if got != w[2] {
 			r.fatalf("%s %s is %s, want %s", w[0], w[1], got, w[2])
 		}
+	case "findings":
+		s.wantFindings(s.node(w[1]), w[2:]...)
 	case "event":
 		kind := strings.Join(w[1:len(w)-1], " ")
 		got := 0

@@ -4,7 +4,6 @@ package checkpoint
 
 import (
 	"errors"
-	"log/slog"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -199,17 +198,16 @@ func BenchmarkCheckpointOneChange(b *testing.B) {
 	}
 }
 
-// A run directory that takes no checkpoint is said once, not at every try; what a
+// A run directory that takes no checkpoint is one finding until it is repaired; what a
 // process left that died while it wrote is removed by the next one that writes.
 func TestCheckpointThatCannotBeWritten(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "run")
-	log := &strings.Builder{}
-	c, s := New(dir, "node1", slog.New(slog.NewTextHandler(log, nil))), someState()
+	c, s := New(dir, "node1"), someState()
 	for i := range 5 {
 		c.change(t, &s, manyEntries(i, i+1))
 	}
-	if n := strings.Count(log.String(), "\n"); n != 1 {
-		t.Errorf("said %d times: %q", n, log)
+	if n := len(c.Findings()); n != 1 {
+		t.Errorf("%d findings: %q", n, c.Findings())
 	}
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
@@ -220,8 +218,8 @@ func TestCheckpointThatCannotBeWritten(t *testing.T) {
 	}
 	c.change(t, &s, manyEntries(5, 6))
 	c.close()
-	if n := strings.Count(log.String(), "\n"); n != 2 {
-		t.Errorf("said %d times: %q", n, log)
+	if n := len(c.Findings()); n != 0 {
+		t.Errorf("%d findings: %q", n, c.Findings())
 	}
 	if _, err := os.Stat(half); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("half a checkpoint: %v", err)

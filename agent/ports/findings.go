@@ -171,6 +171,9 @@ func (m *Manager) outage(name string, a *port) (f finding.Finding, ok bool) {
 	case limit == fastpath.ChunkMTU && a.mtu > limit:
 		f.Code, f.Remedy = finding.PortMTUUnsupported, "lower the MTU at both ends, or boot Linux 6.6 or later"
 		f.Cause = fmt.Sprintf("port %s has the MTU %d, and this kernel drops packets of more than %d bytes", name, a.mtu, limit)
+	case !a.needsUp && l.Index == a.link.Index && l.Admin && !l.Up:
+		f.Code, f.Severity = finding.PortNoCarrier, finding.Note
+		f.Cause, f.Remedy = "port "+name+" has no carrier", "check that the pod or VM runs, and that its interface is up"
 	}
 	return f, f.Code != ""
 }

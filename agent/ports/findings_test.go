@@ -35,7 +35,7 @@ func newTestNode(t *testing.T) *testNode {
 		key := model.EndpointKey{Namespace: "a", Name: name}
 		d.Endpoints[key] = &model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: key}, Network: "red", Node: "n1", Interface: name}
 		n.fake.AddDevice(i+1, name, 1)
-		n.list[name] = linkmon.Link{Name: name, Index: i + 1, MTU: 1500, Admin: true}
+		n.list[name] = linkmon.Link{Name: name, Index: i + 1, MTU: 1500, Admin: true, Up: true}
 	}
 	n.tables.Apply(d)
 	n.OnUpdate(&manager.Update{Desired: d, DataPath: &manager.DataPath{Sockets: n.fake}})
@@ -44,7 +44,7 @@ func newTestNode(t *testing.T) *testNode {
 
 // setV1 sends an event about the device v1.
 func (n *testNode) setV1(kind linkmon.Kind, mtu int, admin bool) {
-	events := []linkmon.Event{{Kind: kind, Link: linkmon.Link{Name: "v1", Index: 1, MTU: mtu, Admin: admin}}}
+	events := []linkmon.Event{{Kind: kind, Link: linkmon.Link{Name: "v1", Index: 1, MTU: mtu, Admin: admin, Up: admin}}}
 	n.list.Apply(events)
 	n.OnUpdate(&manager.Update{Links: events})
 }
@@ -69,6 +69,9 @@ func TestEachFaultOfAPortIsOneFindingUntilItIsFixed(t *testing.T) {
 		"large MTU":        {func(n *testNode) { n.setV1(linkmon.MTUChanged, 9000, true) }, finding.PortMTUUnsupported, true},
 		"no spare port":    {func(n *testNode) { n.config.MaxPorts = 2 }, finding.NodeFull, true},
 		"too many ports":   {func(n *testNode) { n.config.MaxPorts = 1 }, finding.NodeFull, false},
+		"no carrier": {func(n *testNode) {
+			n.list["v1"] = linkmon.Link{Name: "v1", Index: 1, MTU: 1500, Admin: true}
+		}, finding.PortNoCarrier, true},
 		"set down": {func(n *testNode) {
 			n.settle()
 			n.setV1(linkmon.Down, 1500, false)

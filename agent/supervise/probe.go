@@ -4,10 +4,13 @@ package supervise
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 
 	"picot.dev/picot/internal/control"
+	"picot.dev/picot/internal/finding"
 )
 
 // Probe returns nil if the agent of this container passes the kubelet's probe of that kind: "live" or "ready".
@@ -24,6 +27,11 @@ func Probe(ctx context.Context, runDir, kind string) error {
 	case !ours:
 		return errors.New("the agent of another pod has this node")
 	}
-	_, err = control.Get(ctx, runDir, "/"+kind+"z")
+	body, err := control.Get(ctx, runDir, "/"+kind+"z")
+	var report finding.Report
+	if json.Unmarshal(body, &report) == nil && !report.Findings.Ready() {
+		// The kubelet puts this text into the pod's Event.
+		return errors.New(strings.Join(report.Findings.Only(finding.Unready).Strings(), "; "))
+	}
 	return err
 }

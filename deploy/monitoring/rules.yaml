@@ -5,23 +5,29 @@ spec:
   groups:
   - name: picot
     rules:
+    # These three alerts only filter findings (docs/findings.md). The others watch rates and trends.
     - alert: PicotNotReady
-      expr: picot_ready == 0
+      expr: sum by (instance) (picot_findings{severity="unready"}) > 0
       for: 5m
       labels: {severity: critical}
       annotations:
-        summary: The picot agent on {{ $labels.instance }} is not ready.
-        description: New pods on the node get no interface in picot's networks. "kubectl picot status" has the reason and the remedy.
+        summary: picot on {{ $labels.instance }} is not ready.
+        description: '"kubectl picot status" has the cause and the remedy.'
     - alert: PicotNodeUnreachable
-      # No next hop, or probes of which none is answered.
-      expr: >-
-        picot_node_next_hops == 0 or sum without (result) (rate(picot_node_probes_total[5m])) > 0
-        unless sum without (result) (rate(picot_node_probes_total{result="answered"}[5m])) > 0
+      expr: sum by (instance) (picot_findings{severity="problem", code=~"NodeSilent|PathOneWay|PathFiltered|PathUnrouted|PathLoops|NoRouteToNode|RouteAvoidsUplink|UnderlayNextHopSilent|NodeAddressUnusable|UDPSecretMissing"}) > 0
       for: 5m
       labels: {severity: critical}
       annotations:
-        summary: "{{ $labels.instance }} does not reach {{ $labels.node }}."
-        description: Frames to that node are lost. "kubectl picot show nodes" has the reason; docs/underlay.md describes the routes that picot needs.
+        summary: "{{ $labels.instance }} does not reach {{ $value }} other nodes."
+        description: Frames to those nodes are lost. "kubectl picot status" has the cause and the remedy.
+    - alert: PicotHasProblems
+      # Many nodes may report the same object, so the instance is left out.
+      expr: count by (code) (picot_findings{severity="problem", code!~"NodeSilent|PathOneWay|PathFiltered|PathUnrouted|PathLoops|NoRouteToNode|RouteAvoidsUplink|UnderlayNextHopSilent|NodeAddressUnusable|UDPSecretMissing"})
+      for: 5m
+      labels: {severity: warning}
+      annotations:
+        summary: "{{ $value }} instances of picot report {{ $labels.code }}."
+        description: '"kubectl picot status" has each object with the cause and the remedy.'
     - alert: PicotUnderlayLosesPackets
       expr: >-
         sum without (result) (rate(picot_node_probes_total{result="lost"}[30m]))
@@ -31,20 +37,6 @@ spec:
       annotations:
         summary: "{{ $value | humanizePercentage }} of the probes between {{ $labels.instance }} and {{ $labels.node }} are lost."
         description: Workloads lose as many packets. Check the links, switches and routers between the two nodes; one of several paths may be down.
-    - alert: PicotTransportFlaps
-      expr: changes(picot_node_udp[1h]) > 8
-      for: 5m
-      labels: {severity: warning}
-      annotations:
-        summary: "{{ $labels.instance }} keeps changing between native SRv6 and UDP for {{ $labels.node }}."
-        description: Each failure of native SRv6 loses packets for about three seconds. "kubectl picot show nodes" has the reason. Repair the underlay, or set --transport udp.
-    - alert: PicotAPIWatchFails
-      expr: picot_api_watch_failures > 0
-      for: 5m
-      labels: {severity: warning}
-      annotations:
-        summary: The picot agent on {{ $labels.instance }} gets no changes from the API server.
-        description: It keeps forwarding with what it knows. Check the API server, and the agent's rights in deploy/rbac.
     - alert: PicotDropsFrames
       # Broadcast and multicast that end at the port by design are not a fault, nor are answers to probes
       # and frames that exceed an endpoint's rate limit, or that an external port overhears.
@@ -85,34 +77,14 @@ spec:
       annotations:
         summary: "{{ $value }} writes of {{ $labels.instance }} wait for the write budget or the API server."
         description: Other nodes learn of new addresses late. Check the API server's load, and "kubectl picot show moves" for addresses that flap.
-    - alert: PicotPodsLackInterfaces
-      expr: picot_pods_missing_interfaces > 0
-      for: 2m
-      labels: {severity: warning}
-      annotations:
-        summary: "{{ $value }} pods on {{ $labels.instance }} run without an interface that they asked for."
-        description: '"kubectl picot status" and the Events of each Pod have the cause. Most such pods must be recreated.'
-    - alert: PicotNodeFull
-      expr: picot_ports_used >= picot_ports_max
-      for: 5m
-      labels: {severity: warning}
-      annotations:
-        summary: All ports of {{ $labels.instance }} are in use.
-        description: Further pods that ask for picot's networks do not start on the node. Raise --max-ports, or move pods to other nodes.
-    - alert: PicotHasProblems
-      expr: picot_problems > 0
-      for: 30m
-      labels: {severity: warning}
-      annotations:
-        summary: The picot agent on {{ $labels.instance }} reports {{ $value }} problems.
-        description: '"kubectl picot status" has each problem with its remedy.'
-    - alert: PicotGatewayNotReady
-      expr: picot_gateway_ready == 0 or up{container="gateway", job=~".*picot.*"} == 0
+    - alert: PicotGatewayDown
+      # An OVN gateway that has never started cannot report a finding.
+      expr: up{container="gateway", job=~".*picot.*"} == 0
       for: 10m
       labels: {severity: warning}
       annotations:
-        summary: picot's OVN gateway on {{ $labels.instance }} is not ready.
-        description: '"picot show gateway" on the node has the reason. Networks may lose new neighbours outside; the L2 networks are not affected.'
+        summary: picot's OVN gateway on {{ $labels.instance }} does not run.
+        description: Read the log of its container. Networks may lose new neighbours outside; the L2 networks are not affected.
     - alert: PicotVersionsDiffer
       expr: count(count by (version) (go_build_info{path="picot.dev/picot"})) > 1
       for: 2h

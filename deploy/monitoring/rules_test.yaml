@@ -4,17 +4,22 @@ evaluation_interval: 1m
 tests:
 - interval: 1m
   input_series:
-  - {series: 'picot_ready{instance="node1"}', values: 1x5 0x10 1x5}
-  - {series: 'picot_node_next_hops{node="node2", instance="node1"}', values: 2x5 0x10 1x5}
-  - {series: 'picot_api_watch_failures{instance="node1"}', values: 0x5 1x10 0x5}
+  - {series: 'picot_findings{instance="node1", code="UplinkDown", severity="unready"}', values: _x6 1x10 stale}
+  - {series: 'picot_findings{instance="node2", code="NodeSilent", severity="problem"}', values: _x6 1x10 stale}
+  - {series: 'picot_findings{instance="node1", code="ObjectInvalid", severity="problem"}', values: _x6 1x10 stale}
+  - {series: 'picot_findings{instance="node2", code="ObjectInvalid", severity="problem"}', values: _x6 1x10 stale}
+  - {series: 'picot_findings{instance="node1", code="NativeTrustsLink", severity="note"}', values: 1x20}
   alert_rule_test:
-  - {eval_time: 5m, alertname: PicotNotReady}
-  - {eval_time: 13m, alertname: PicotNotReady, exp_alerts: [{exp_labels: {severity: critical, instance: node1}, exp_annotations: {summary: The picot agent on node1 is not ready., description: 'New pods on the node get no interface in picot''s networks. "kubectl picot status" has the reason and the remedy.'}}]}
-  - {eval_time: 18m, alertname: PicotNotReady}
+  - {eval_time: 13m, alertname: PicotNotReady, exp_alerts: [{exp_labels: {severity: critical, instance: node1}, exp_annotations: {summary: picot on node1 is not ready., description: '"kubectl picot status" has the cause and the remedy.'}}]}
   promql_expr_test:
-  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 5m}
-  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 13m, exp_samples: [{labels: '{}', value: 3}]}
-  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 18m}
+  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 9m}
+  - expr: count by (alertname, code) (ALERTS{alertstate="firing"})
+    eval_time: 13m
+    exp_samples:
+    - {labels: '{alertname="PicotNotReady"}', value: 1}
+    - {labels: '{alertname="PicotNodeUnreachable"}', value: 1}
+    - {labels: '{alertname="PicotHasProblems", code="ObjectInvalid"}', value: 1}
+  - {expr: 'count(ALERTS)', eval_time: 18m}
 - interval: 1m
   input_series:
   - {series: 'picot_drops_total{instance="node1", network="red", device="v-a", reason="spoofed_ip"}', values: 0+12000x30 360000x30}
@@ -29,11 +34,10 @@ tests:
   - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 50m}
 - interval: 1m
   input_series:
-  - {series: 'picot_problems{instance="node1"}', values: 2x180 0x20}
   - {series: 'go_build_info{path="picot.dev/picot", version="v1", instance="node1"}', values: 1x200}
   - {series: 'go_build_info{path="picot.dev/picot", version="v2", instance="node2"}', values: 1x180}
   promql_expr_test:
-  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 170m, exp_samples: [{labels: '{}', value: 2}]}
+  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 170m, exp_samples: [{labels: '{}', value: 1}]}
   - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 200m}
 - interval: 1m
   input_series:
@@ -43,18 +47,8 @@ tests:
   - {series: 'picot_node_probes_total{node="node3", instance="node1", result="lost"}', values: 0+1x100 100x40}
   promql_expr_test:
   - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 14m}
-  - {expr: 'count by (node) (ALERTS{alertname="PicotNodeUnreachable", alertstate="firing"})', eval_time: 35m, exp_samples: [{labels: '{node="node2"}', value: 1}]}
-  - {expr: 'count(ALERTS{alertname="PicotNodeUnreachable", alertstate="firing"})', eval_time: 50m}
   - {expr: 'ALERTS{alertname="PicotUnderlayLosesPackets", alertstate="firing", node="node3"}', eval_time: 60m, exp_samples: [{labels: '{__name__="ALERTS", alertname="PicotUnderlayLosesPackets", alertstate="firing", severity="warning", node="node3", instance="node1"}', value: 1}]}
   - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 135m}
-# The transport to node2 changes every minute for a while. The transport to node3 changes once.
-- interval: 1m
-  input_series:
-  - {series: 'picot_node_udp{node="node2", instance="node1"}', values: 0 1 0 1 0 1 0 1 0 1 0x80}
-  - {series: 'picot_node_udp{node="node3", instance="node1"}', values: 0x5 1x85}
-  promql_expr_test:
-  - {expr: 'count by (node) (ALERTS{alertname="PicotTransportFlaps", alertstate="firing"})', eval_time: 20m, exp_samples: [{labels: '{node="node2"}', value: 1}]}
-  - {expr: 'count(ALERTS)', eval_time: 80m}
 # The pool is full from minute 10 to 24. At minute 13 another agent is elected.
 - interval: 1m
   input_series:
@@ -76,27 +70,7 @@ tests:
   - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 30m}
 - interval: 1m
   input_series:
-  - {series: 'picot_gateway_ready{instance="node1"}', values: 1x10 0x20 1x20}
-  promql_expr_test:
-  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 18m}
-  - {expr: 'count(ALERTS{alertname="PicotGatewayNotReady", alertstate="firing"})', eval_time: 25m, exp_samples: [{labels: '{}', value: 1}]}
-  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 40m}
-- interval: 1m
-  input_series:
   - {series: 'up{job="picot-system/picot-agent", container="gateway", instance="node1"}', values: 1x10 0x20 1x20}
   promql_expr_test:
-  - {expr: 'count(ALERTS{alertname="PicotGatewayNotReady", alertstate="firing"})', eval_time: 25m, exp_samples: [{labels: '{}', value: 1}]}
+  - {expr: 'count(ALERTS{alertname="PicotGatewayDown", alertstate="firing"})', eval_time: 25m, exp_samples: [{labels: '{}', value: 1}]}
   - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 40m}
-- interval: 1m
-  input_series:
-  - {series: 'picot_pods_missing_interfaces{instance="node1"}', values: 0x5 3x10 0x5}
-  - {series: 'picot_ports_used{instance="node1"}', values: 255x5 256x10 255x5}
-  - {series: 'picot_ports_max{instance="node1"}', values: 256x22}
-  promql_expr_test:
-  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 5m}
-  - expr: count by (alertname) (ALERTS{alertstate="firing"})
-    eval_time: 13m
-    exp_samples:
-    - {labels: '{alertname="PicotPodsLackInterfaces"}', value: 1}
-    - {labels: '{alertname="PicotNodeFull"}', value: 1}
-  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 18m}

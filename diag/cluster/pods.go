@@ -11,6 +11,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
@@ -24,22 +26,27 @@ func ownerOf(e *v1alpha1.NetworkEndpoint) string {
 	return fmt.Sprintf("NetworkEndpoint %s/%s", e.Namespace, e.Name)
 }
 
-// waitingPod explains why a pod that requests picot networks has no sandbox yet. It returns "" for all other
+// waitingPod explains why a pod that requests picot networks has no sandbox yet. It returns nil for all other
 // pods. failure is the container runtime's last error for the pod.
-func waitingPod(p *corev1.Pod, failure string) string {
+func waitingPod(p *corev1.Pod, failure string) finding.List {
 	if condition(p, corev1.PodReadyToStartContainers).Status != corev1.ConditionFalse {
-		return ""
+		return nil
 	}
 	networks := p.Annotations["picot.dev/networks"]
 	if networks == "" && strings.Contains(failure, `type="picot"`) {
 		networks = p.Annotations["k8s.v1.cni.cncf.io/networks"]
 	} else if networks == "" {
-		return ""
+		return nil
 	}
-	if failure == "" {
-		failure = fmt.Sprintf("see kubectl -n %s describe pod %s", p.Namespace, p.Name)
-	}
-	return fmt.Sprintf("Pod %s/%s is not attached to %q yet: %s", p.Namespace, p.Name, networks, failure)
+	return finding.List{{
+		Code: finding.PodNotAttached, Object: podRef(p), Severity: finding.Problem,
+		Cause:  strings.TrimSuffix(fmt.Sprintf("it is not attached to %q yet: %s", networks, failure), ": "),
+		Remedy: fmt.Sprintf("remove the cause that kubectl -n %s describe pod %s shows", p.Namespace, p.Name),
+	}}
+}
+
+func podRef(p *corev1.Pod) model.Ref {
+	return model.Ref{Kind: "Pod", Namespace: p.Namespace, Name: p.Name}
 }
 
 // sandboxFailures returns the last sandbox creation error of each pod, by pod UID. The errors only add detail

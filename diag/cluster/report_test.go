@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -15,6 +16,7 @@ import (
 
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
@@ -55,17 +57,25 @@ func TestStatusNamesTheCause(t *testing.T) {
 			f.endpoints = append(f.endpoints, v1alpha1.NetworkEndpoint{Spec: v1alpha1.NetworkEndpointSpec{ReservedFor: "VirtualMachine/db"}})
 		}, true, `NetworkEndpoints: 1, 1 ready\n$`},
 		{"agent not ready", func(_ *facts, s *status.Status) {
-			s.Ready, s.Findings = false, finding.List{{Severity: finding.Unready, Cause: "no uplink is up"}}
+			s.Ready, s.Findings = false, finding.List{{Object: finding.Node("node1"), Severity: finding.Unready, Cause: "no uplink is up"}}
 		}, false, "node1: no uplink is up"},
 		{"transports", func(_ *facts, s *status.Status) {
 			s.Nodes = []status.Node{{Node: "node2", Alive: true, Transport: "udp", TransportReason: "bond0 is a bond"}, {Node: "node3", Alive: true, Transport: "native"}}
-		}, true, `2/2 +0 +1 native, 1 udp\n.*node1: packets to node2 travel in UDP: bond0 is a bond`},
-		{"a node cannot carry a network's MTU", func(f *facts, _ *status.Status) {
-			f.networks = []v1alpha1.Network{{ObjectMeta: metav1.ObjectMeta{Name: "red"}, Status: v1alpha1.NetworkStatus{Conditions: []metav1.Condition{
-				{Type: v1alpha1.ConditionReady, Status: metav1.ConditionTrue}, {Type: v1alpha1.ConditionMTUTooLarge, Status: metav1.ConditionTrue, Message: "the MTU is 9000"}}}}}
-		}, true, "notes:\n  Network red: the MTU is 9000"},
+		}, true, `2/2 +0 +1 native, 1 udp\n.*1 ready\n$`},
+		{"the controller and an agent agree", func(f *facts, s *status.Status) {
+			s.Findings = finding.List{{Code: finding.MTUTooLarge, Object: model.Ref{Kind: "Network", Name: "red"}, Severity: finding.Problem, Cause: "the MTU is 9000"}}
+			f.controller = s.Findings
+		}, false, `problems:\n  node1, controller: Network red: the MTU is 9000 \[MTUTooLarge\]\n$`},
+		{"a finding explains a condition", func(f *facts, s *status.Status) {
+			f.endpoints[0].Status.Conditions[0].Status = metav1.ConditionFalse
+			s.Findings = finding.List{finding.Of(model.Problem{Object: model.Ref{Kind: "NetworkEndpoint", Namespace: "shop", Name: "web.net1"}})}
+		}, false, `0 ready\s+problems:\n[^\n]*\[ObjectInvalid\]\n$`},
+		{"a crash explains the silence", func(f *facts, s *status.Status) {
+			f.agentPods[1] = pod("b", "node2", corev1.PodRunning, "CrashLoopBackOff")
+			s.Findings = finding.List{{Code: finding.NodeSilent, Object: finding.Node("node2"), Severity: finding.Problem}}
+		}, false, `problems:\n[^\n]*\[AgentNotRunning\]\n$`},
 		{"any problem of an agent", func(_ *facts, s *status.Status) {
-			s.Findings = finding.List{{Severity: finding.Problem, Cause: "something new"}}
+			s.Findings = finding.List{{Object: finding.Node("node1"), Severity: finding.Problem, Cause: "something new"}}
 		}, false, "node1: something new"},
 		{"agent crashes", func(f *facts, _ *status.Status) {
 			f.agentPods[1], f.lastLog = pod("b", "node2", corev1.PodRunning, "CrashLoopBackOff"), map[string]string{"b": "picot: no device eht0"}
@@ -75,7 +85,7 @@ func TestStatusNamesTheCause(t *testing.T) {
 			f.nodes[1].Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionUnknown}}
 		}, false, "node2: the Node is not Ready"},
 		{"agent missing", func(f *facts, _ *status.Status) { f.agentPods, f.endpoints[0] = f.agentPods[:1], webEndpoint("node2") }, false, "node2: the node has no agent, and its pods need one"},
-		{"node that needs no agent", func(f *facts, _ *status.Status) { f.agentPods = f.agentPods[:1] }, true, "notes:\n  node2: the node has no agent"},
+		{"node that needs no agent", func(f *facts, _ *status.Status) { f.agentPods = f.agentPods[:1] }, true, "notes:\n  Node node2: the node has no agent"},
 		{"new agent does not get ready", func(f *facts, _ *status.Status) {
 			f.agentPods, f.lastLog = append([]corev1.Pod{pod("new", "node1", corev1.PodRunning, "")}, f.agentPods...), map[string]string{"new": "takeover delayed"}
 		}, false, "node1: the rollout waits for a new agent: pod new is not ready; its log ends with: takeover delayed.*rollout undo"},
@@ -83,13 +93,12 @@ func TestStatusNamesTheCause(t *testing.T) {
 			f.agentPods = append(f.agentPods, withCondition(pod("new", "", corev1.PodPending, ""),
 				corev1.PodCondition{Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Message: "Insufficient cpu"}))
 		}, false, "the rollout waits.*pod new cannot be scheduled: Insufficient cpu"},
-		{"version skew", func(f *facts, _ *status.Status) { f.agentPods[1].Spec.Containers[0].Image = "picot:v2" }, true, `versions differ \(picot:v1 on node1, picot:v2 on node2\)`},
-		{"pod without a sandbox", stuck("picot.dev/networks"), false, `Pod shop/db is not attached to .*wset.* yet: plugin type=.*no Network wset`},
-		{"the same with Multus", stuck("k8s.v1.cni.cncf.io/networks"), false, `Pod shop/db is not attached to .*no Network wset`},
+		{"version skew", func(f *facts, _ *status.Status) { f.agentPods[1].Spec.Containers[0].Image = "picot:v2" }, true, `versions differ \(picot:v1 on node1; picot:v2 on node2\)`},
+		{"pod without a sandbox", stuck("picot.dev/networks"), false, `Pod shop/db: it is not attached to .*wset.* yet: plugin type=.*no Network wset`},
+		{"the same with Multus", stuck("k8s.v1.cni.cncf.io/networks"), false, `Pod shop/db: it is not attached to .*no Network wset`},
 		{"object not ready", func(f *facts, _ *status.Status) {
 			f.endpoints[0].Status.Conditions[0] = metav1.Condition{Type: v1alpha1.ConditionReady, Status: metav1.ConditionFalse, Reason: "Conflict"}
 		}, false, "NetworkEndpoint shop/web.net1: Conflict"},
-		{"interface down in the pod", func(_ *facts, s *status.Status) { s.Ports = []status.Port{{Device: "v1", Endpoint: "shop/web.net1"}} }, true, "port v1 of pod shop/web in network red is down"},
 		{"port security and isolation", func(_ *facts, s *status.Status) {
 			s.LastMinute = []status.Recent{{Device: "v1", Endpoint: "shop/web.net1", Dropped: map[string]uint64{"segment_denied": 3, "spoofed_ip": 20}}}
 		}, true, "node1: from pod shop/web in network red: 20 dropped as spoofed_ip: port security.*3 dropped as segment_denied.*spec.isolation"},
@@ -125,9 +134,15 @@ func TestStatusNamesTheCause(t *testing.T) {
 	}
 }
 
-func TestProblemOfManyNodesIsPrintedOnce(t *testing.T) {
-	got := lines([]remark{{"a", "same"}, {"b", "same"}, {"b", "own"}, {"c", "same"}, {"d", "same"}, {"", "object"}})
-	if want := "a and 3 more nodes: same|b: own|object"; strings.Join(got, "|") != want {
+func TestFindingOfManyNodesIsPrintedOnce(t *testing.T) {
+	var all collected
+	for _, node := range []string{"a", "b", "c", "d"} {
+		all.add(node, finding.Finding{Code: "Silent", Object: finding.Node("z"), Cause: "seen from " + node, Remedy: "start it"},
+			finding.Finding{Code: "Own", Object: finding.Node(node), Cause: "same"})
+	}
+	all.add("e", finding.Finding{Code: "Silent", Object: finding.Node("z"), Cause: "seen from e", Remedy: "add a route"})
+	want := []string{"Node a and 3 more: same [Own]", "a and 3 more: Node z: seen from a: start it [Silent]", "e: Node z: seen from e: add a route [Silent]"}
+	if got := lines(all.sorted()); !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
 }

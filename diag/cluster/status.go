@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"picot.dev/picot/internal/finding"
 )
 
 // pollEvery is the interval at which --wait queries the cluster.
@@ -97,30 +99,16 @@ func (r *report) print(out io.Writer) error {
 			fmt.Fprintf(out, "\n%s:\n  %s\n", title, strings.Join(lines, "\n  "))
 		}
 	}
-	section("problems", lines(r.Problems))
-	section("notes", lines(r.Notes))
-	section("dropped in the last minute", drops)
-	return nil
-}
-
-// lines formats the problems or notes of a status report as text. A message that many nodes report becomes a
-// single line.
-func lines(findings []remark) (all []string) {
-	const many = 4
-	count := map[string]int{}
-	for _, f := range findings {
-		count[f.Message]++
-	}
-	for _, f := range findings {
-		switch n := count[f.Message]; {
-		case f.Node == "":
-			all = append(all, f.Message)
-		case n >= many:
-			all = append(all, fmt.Sprintf("%s and %d more nodes: %s", f.Node, n-1, f.Message))
-			count[f.Message] = 0
-		case n > 0:
-			all = append(all, f.Node+": "+f.Message)
+	var problems, notes []reported
+	for _, x := range r.Findings {
+		if x.Severity == finding.Note {
+			notes = append(notes, x)
+		} else {
+			problems = append(problems, x)
 		}
 	}
-	return all
+	section("problems", lines(problems))
+	section("notes", lines(notes))
+	section("dropped in the last minute", drops)
+	return nil
 }

@@ -110,8 +110,8 @@ func (c *cluster) endpointsOf(ctx context.Context, pod string) ([]v1alpha1.Netwo
 		if apierrors.IsNotFound(err) {
 			return nil, fmt.Errorf("pod %s/%s does not exist: check its name and --namespace", namespace, name)
 		}
-		if text := waitingPod(p, c.sandboxFailures(ctx, namespace)[string(p.UID)]); text != "" {
-			return nil, errors.New(text)
+		if found := waitingPod(p, c.sandboxFailures(ctx, namespace)[string(p.UID)]); len(found) > 0 {
+			return nil, found[0]
 		}
 		return nil, fmt.Errorf("pod %s/%s has no NetworkEndpoint: check its annotations, and kubectl describe pod", namespace, name)
 	}

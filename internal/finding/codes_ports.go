@@ -26,6 +26,8 @@ const (
 	PortNotClosed Code = "PortNotClosed"
 	// PortDown means that another program has set a port's device down.
 	PortDown Code = "PortDown"
+	// PortNoCarrier means that the workload's end of a port is down, or that no process has its tap open.
+	PortNoCarrier Code = "PortNoCarrier"
 	// PortMTUUnsupported means that a port's MTU is larger than the running kernel supports with AF_XDP.
 	PortMTUUnsupported Code = "PortMTUUnsupported"
 	// NodeFull means that a node has as many ports as --max-ports allows. The agent is unready if an endpoint got

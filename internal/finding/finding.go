@@ -16,6 +16,8 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
+//go:generate go test -run TestFindingsDocument -update
+
 // Code names the rule that a finding is about, such as "UplinkDown". It is also the reason of the finding's
 // Event and the label of its metric, so scripts may rely on it.
 type Code string
@@ -123,15 +125,20 @@ func (l List) Ready() bool { return len(l.AtLeast(Unready)) == 0 }
 // Sorted returns the findings in the order in which to print them: the most severe first, then by object.
 // Equal findings appear once.
 func (l List) Sorted() List {
-	return slices.Compact(slices.SortedFunc(slices.Values(l), func(a, b Finding) int {
-		return cmp.Or(
-			cmp.Compare(b.Severity.rank(), a.Severity.rank()),
-			cmp.Compare(a.Object.String(), b.Object.String()),
-			cmp.Compare(a.Code, b.Code),
-			cmp.Compare(a.Cause, b.Cause),
-			cmp.Compare(a.Remedy, b.Remedy),
-		)
-	}))
+	return slices.Compact(slices.SortedFunc(slices.Values(l), Compare))
+}
+
+// Compare orders two findings as [List.Sorted] does.
+func Compare(a, b Finding) int {
+	return cmp.Or(
+		cmp.Compare(b.Severity.rank(), a.Severity.rank()),
+		cmp.Compare(a.Object.Kind, b.Object.Kind),
+		cmp.Compare(a.Object.Namespace, b.Object.Namespace),
+		cmp.Compare(a.Object.Name, b.Object.Name),
+		cmp.Compare(a.Code, b.Code),
+		cmp.Compare(a.Cause, b.Cause),
+		cmp.Compare(a.Remedy, b.Remedy),
+	)
 }
 
 // Strings returns one line for each finding.

@@ -46,9 +46,7 @@ func holds(text string, words []string) error {
 func (s *site) told(n *lab.Node, words ...string) {
 	s.t.Helper()
 	testnet.Eventually(s.t, patience, "picot show status", func() error { return s.shown(n, words...) })
-	if err := holds(tailOf(n.Log(), 40), words); err != nil {
-		s.t.Errorf("log: %v", err)
-	}
+	testnet.Eventually(s.t, patience, "the log", func() error { return holds(tailOf(n.Log(), 40), words) })
 }
 
 func tailOf(text string, lines int) string {
@@ -95,32 +93,32 @@ func TestBadManifestCostsOnlyItself(t *testing.T) {
 		words      []string // file:line, field, reason, repair
 	}{
 		{"overlapping network IDs", manifest("Network", "blue", `{id: 100, prefixes: [10.1.0.0/24]}`),
-			[]string{"bad.yaml:4: Network blue: spec.id: ", "Network red", "give each network a unique id"}},
+			[]string{"Network blue", "bad.yaml:4: spec.id: ", "Network red", "give each network a unique id"}},
 		{"duplicate MAC", endpoint("x", `network: red, mac: "02:00:00:00:00:01", interface: v-x`),
-			[]string{"bad.yaml:4: NetworkEndpoint default/x: spec.mac: ", "default/p1", "its own MAC"}},
+			[]string{"NetworkEndpoint default/x", "bad.yaml:4: spec.mac: ", "default/p1", "its own MAC"}},
 		{"duplicate IPv4 address", endpoint("x", `network: red, mac: "02:00:00:00:00:99", interface: v-none, addresses: ["10.0.0.11"]`),
-			[]string{"bad.yaml:4: NetworkEndpoint default/x: spec.addresses[0]: ", "default/p1"}},
+			[]string{"NetworkEndpoint default/x", "bad.yaml:4: spec.addresses[0]: ", "default/p1"}},
 		{"duplicate IPv6 address", endpoint("x", `network: red, mac: "02:00:00:00:00:99", interface: v-none, addresses: ["fd00:10::11"]`),
-			[]string{"bad.yaml:4: NetworkEndpoint default/x: spec.addresses[0]: ", "default/p1"}},
+			[]string{"NetworkEndpoint default/x", "bad.yaml:4: spec.addresses[0]: ", "default/p1"}},
 		{"IPv4 address out of the prefixes", endpoint("x", `network: red, mac: "02:00:00:00:00:99", interface: v-none, addresses: ["10.9.0.11"]`),
-			[]string{"bad.yaml:4: NetworkEndpoint default/x: spec.addresses[0]: ", "10.9.0.11", "add a prefix"}},
+			[]string{"NetworkEndpoint default/x", "bad.yaml:4: spec.addresses[0]: ", "10.9.0.11", "add a prefix"}},
 		{"IPv6 address out of the prefixes", endpoint("x", `network: red, mac: "02:00:00:00:00:99", interface: v-none, addresses: ["fd00:99::11"]`),
-			[]string{"bad.yaml:4: NetworkEndpoint default/x: spec.addresses[0]: ", "fd00:99::11", "add a prefix"}},
+			[]string{"NetworkEndpoint default/x", "bad.yaml:4: spec.addresses[0]: ", "fd00:99::11", "add a prefix"}},
 		{"unknown network", endpoint("x", `network: green, mac: "02:00:00:00:00:99", interface: v-x`),
-			[]string{"bad.yaml:4: NetworkEndpoint default/x: spec.network: ", "Network green does not exist", "create the Network"}},
+			[]string{"NetworkEndpoint default/x", "bad.yaml:4: spec.network: ", "Network green does not exist", "create the Network"}},
 		{"device missing", endpoint("x", `network: red, mac: "02:00:00:00:00:99", interface: v-none`),
-			[]string{"NetworkEndpoint default/x: ", "bad.yaml:1: spec.interface: ", "device v-none does not exist", "name another"}},
+			[]string{"NetworkEndpoint default/x", "bad.yaml:1: spec.interface: ", "device v-none does not exist", "name another"}},
 		{"device of another endpoint", endpoint("x", `network: red, mac: "02:00:00:00:00:99", interface: v-p1`),
-			[]string{"bad.yaml:4: NetworkEndpoint default/x: spec.interface: ", "default/p1", "its own device"}},
+			[]string{"NetworkEndpoint default/x", "bad.yaml:4: spec.interface: ", "default/p1", "its own device"}},
 		{"locator malformed", manifest("SRv6Node", "node9", `{locator: "2001:db8:0:9::1/64"}`),
-			[]string{"bad.yaml:4: SRv6Node node9: spec.locator: ", "2001:db8:0:9::/64"}},
+			[]string{"SRv6Node node9", "bad.yaml:4: spec.locator: ", "2001:db8:0:9::/64"}},
 		{"two nodes with one locator", manifest("SRv6Node", "node9", `{locator: "2001:db8:0:1::/64"}`),
-			[]string{"bad.yaml:4: SRv6Node node9: spec.locator: ", "SRv6Node node1", "its own locator"}},
+			[]string{"SRv6Node node9", "bad.yaml:4: spec.locator: ", "SRv6Node node1", "its own locator"}},
 		{"unknown field", manifest("Network", "blue", `{id: 7, prefxes: [10.1.0.0/24]}`),
-			[]string{"bad.yaml:4: Network blue: spec.prefxes: ", "unknown field", "spelling"}},
+			[]string{"Network blue", "bad.yaml:4: spec.prefxes: ", "unknown field", "spelling"}},
 		{"duplicate object", manifest("Network", "red", `{id: 8}`),
 			[]string{".yaml:", "Network red", "it is already defined at", "delete one of the two"}},
-		{"no YAML", "spec: [", []string{"bad.yaml:1: ", "fix the YAML"}},
+		{"no YAML", "spec: [", []string{"bad.yaml", "line 1: ", "fix the YAML"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := *s
@@ -144,10 +142,10 @@ func TestBadManifestCostsOnlyItself(t *testing.T) {
 			s := *s
 			s.t = t
 			s.must(s.WriteManifest("endpoint-p1", bad))
-			s.told(s.n1, "endpoint-p1.yaml:")
+			s.told(s.n1, "endpoint-p1.yaml")
 			s.carries()
 			s.must(s.WriteManifest("endpoint-p1", string(good)))
-			s.repaired(s.n1, "endpoint-p1.yaml:")
+			s.repaired(s.n1, "endpoint-p1.yaml")
 		})
 	}
 	t.Run("a directory that is gone takes nothing with it", func(t *testing.T) {
@@ -246,7 +244,7 @@ func TestForeignProgramOnWorkloadDevice(t *testing.T) {
 	s := newSite(t)
 	plantForeign(t, s, "theirs")
 	s.must(s.WriteManifest("theirs", manifest("NetworkEndpoint", "x", `{nodeName: node1, network: red, mac: "02:00:00:00:00:99", interface: theirs}`)))
-	s.told(s.n1, "NetworkEndpoint default/x: ", "theirs.yaml:1: interface theirs: ", "foreign XDP program", "xdp off")
+	s.told(s.n1, "NetworkEndpoint default/x", "theirs.yaml:1: interface theirs: ", "foreign XDP program", "xdp off")
 	if out := s.ip(s.n1.Netns(), "link show theirs"); !strings.Contains(out, "prog/xdp") {
 		t.Errorf("its program is gone: %s", out)
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/control"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 )
@@ -93,18 +94,18 @@ func TestConfigurationIsReloaded(t *testing.T) {
 	if limited() || strings.Contains(s.n1.Log(), `"INFO"`) {
 		t.Fatal("the settings of the start do not apply")
 	}
-	change("answer-rate: 1\nrefresh: 7s", "configuration reloaded")
+	change("answer-rate: 1\nrefresh: 7s", string(finding.RestartNeeded))
 	change("answer-rat: 1000", "did you mean answer-rate?")
 	if !limited() {
 		t.Error("the new limit does not apply")
 	}
 	var waiting []any
 	for _, line := range jsonLines(t, s.n1.Log()) {
-		if line["setting"] != nil {
-			waiting = append(waiting, line["setting"])
+		if line["code"] == string(finding.RestartNeeded) && line["cause"] != nil {
+			waiting = append(waiting, line["cause"])
 		}
 	}
-	if fmt.Sprint(waiting) != "[refresh]" {
+	if fmt.Sprint(waiting) != "[the change of refresh is not in effect]" {
 		t.Errorf("settings that wait for a restart: %v, want refresh", waiting)
 	}
 }

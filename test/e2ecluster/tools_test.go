@@ -79,8 +79,8 @@ func TestToolsNameTheCause(t *testing.T) {
 			`kubectl delete --now pod/typo; kubectl -n picot-system rollout undo daemonset/picot-agent
 			kubectl -n picot-system rollout status daemonset/picot-agent --timeout=2m`,
 			[][2]string{
-				{"status", `the rollout waits for a new agent.*unknown flag: --no-such-flag.*Pod default/typo is not attached to "wset" yet: plugin type="picot"`},
-				{"trace typo 10.102.0.1", `Pod default/typo is not attached to "wset" yet: plugin type="picot"`},
+				{"status", `the rollout waits for a new agent.*unknown flag: --no-such-flag.*Pod default/typo: it is not attached to "wset" yet: plugin type="picot"`},
+				{"trace typo 10.102.0.1", `Pod default/typo: it is not attached to "wset" yet: plugin type="picot"`},
 			}},
 		{"network of one namespace", `kubectl apply -f - <<<'{"apiVersion": "picot.dev/v1alpha1", "kind": "Network", "metadata": {"name": "own", "annotations": {"picot.dev/allow-disruption": "true"}},
 			"spec": {"prefixes": ["10.7.0.0/24"], "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "peers"}}}}'`, "kubectl delete network own",

@@ -85,12 +85,14 @@ func TestDashboardAndAlerts(t *testing.T) {
 
 	await := func(expr string) { c.eventually(3*time.Minute, expr, func() error { return hasData(expr) }) }
 	for _, selector := range regexp.MustCompile(`\b(picot|go)_\w+(\{.*?\})?`).FindAllString(rules, -1) {
-		if !strings.HasPrefix(selector, "picot_gateway_") { // this agent has none
+		// Only the findings of this incident have a time series. archtest checks the codes in the selectors.
+		if !strings.HasPrefix(selector, "picot_findings{") {
 			await(ever(strings.Replace(selector, "!~", "=~", 1))) // the drops here are those that raise no alert
 		}
 	}
 	const incident = `ALERTS{alertstate="firing", alertname=~"PicotNodeUnreachable|PicotHasProblems"}`
-	await("count(" + ever(incident) + ") == 2")
+	await("count(" + ever(incident) + ") == 1") // one fault raises one alert
+	await(ever(`ALERTS{alertstate="firing", alertname="PicotNodeUnreachable"}`))
 	testnet.Must(t, c.n2.Start(t.Context()))
 	await("picot_ready == 1 unless on () " + incident)
 }

@@ -117,7 +117,7 @@ func (c *cluster) wantProblemsOf(n *lab.Node, prefix string, patterns ...string)
 func (c *cluster) wantGauge(n *lab.Node, name string, want float64) {
 	c.t.Helper()
 	all, err := c.metrics(n)
-	if got, ok := all[name]; err != nil || !ok || got != want {
+	if got, ok := all[name]; err != nil || len(all) == 0 || got != want {
 		c.t.Errorf("%s is %v (%t, %v), want %v", name, got, ok, err, want)
 	}
 }
@@ -202,8 +202,9 @@ func TestPodsWithoutTheirInterfacesAreReported(t *testing.T) {
 	}
 	c.wantProblemsOf(c.n1, "Pod ", patterns...)
 	t.Logf("all reported after %v", time.Since(began))
-	c.wantGauge(c.n1, "picot_pods_missing_interfaces", float64(len(faults)))
-	c.wantGauge(c.n2, "picot_pods_missing_interfaces", 0)
+	const missing = `picot_findings{code="NetworkInterfaceMissing",severity="problem"}`
+	c.wantGauge(c.n1, missing, float64(len(faults)))
+	c.wantGauge(c.n2, missing, 0)
 
 	e, err := c.endpoint("good.net1")
 	testnet.Must(t, err)
@@ -227,7 +228,7 @@ func TestPodsWithoutTheirInterfacesAreReported(t *testing.T) {
 		}
 	}
 	c.wantProblemsOf(c.n1, "Pod ")
-	c.wantGauge(c.n1, "picot_pods_missing_interfaces", 0)
+	c.wantGauge(c.n1, missing, 0)
 }
 
 func (c *cluster) applyOption(file string) {

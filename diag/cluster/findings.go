@@ -1,0 +1,157 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+)
+
+// This file has the rules that neither an agent nor the controller can check.
+
+// silentAgent returns the finding about an agent that did not return its status.
+func (f *facts) silentAgent(a agent, err error) finding.Finding {
+	x := finding.Finding{Object: finding.Node(a.node), Severity: finding.Problem, Cause: f.withLog(err.Error(), a.pod)}
+	switch {
+	case slices.ContainsFunc(f.nodes, func(n corev1.Node) bool { return n.Name == a.node && notReady(&n) }):
+		x.Code, x.Cause, x.Remedy = finding.NodeNotReady, "the Node is not Ready: "+x.Cause, "start the node and its kubelet, or delete the Node"
+	case a.problem != "":
+		x.Code, x.Remedy = finding.AgentNotRunning, fmt.Sprintf("remove this cause; kubectl -n %s describe pod %s has details", a.namespace, a.pod)
+	default:
+		x.Code, x.Remedy = finding.AgentNotAnswering, fmt.Sprintf("check that you may exec in pod %s/%s, and read its log", a.namespace, a.pod)
+	}
+	return x
+}
+
+func notReady(n *corev1.Node) bool {
+	return slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
+		return c.Type == corev1.NodeReady && c.Status != corev1.ConditionTrue
+	})
+}
+
+// withLog appends a pod's last log line, if known, to the cause of a finding.
+func (f *facts) withLog(cause, pod string) string {
+	if line := f.lastLog[pod]; line != "" {
+		return cause + "; its log ends with: " + line
+	}
+	return cause
+}
+
+// nodesWithoutAgent reports nodes that have no agent: as a problem if their pods use picot, and otherwise as a
+// note.
+func (f *facts) nodesWithoutAgent() (all finding.List) {
+	served, needed := map[string]bool{}, map[string]bool{}
+	for _, a := range f.answers {
+		served[a.node] = true
+	}
+	for _, e := range f.endpoints {
+		needed[e.Spec.NodeName] = true
+	}
+	for _, p := range f.pending {
+		needed[p.Spec.NodeName] = needed[p.Spec.NodeName] || len(waitingPod(&p, f.failures[string(p.UID)])) > 0
+	}
+	for _, n := range f.nodes {
+		if served[n.Name] {
+			continue
+		}
+		x := finding.Finding{
+			Code: finding.NoAgent, Object: finding.Node(n.Name), Severity: finding.Note,
+			Cause: "the node has no agent", Remedy: "to give it one, check the nodeSelector, affinity and events of the DaemonSet picot-agent",
+		}
+		if needed[n.Name] {
+			x.Severity, x.Cause = finding.Problem, x.Cause+", and its pods need one"
+		}
+		all = append(all, x)
+	}
+	return all
+}
+
+// rollout reports replacement agent pods that are not ready.
+func (f *facts) rollout() (all finding.List) {
+	serving := map[string]bool{}
+	for _, a := range f.answers {
+		serving[a.pod] = true
+	}
+	for _, p := range f.agentPods {
+		if serving[p.Name] || p.DeletionTimestamp != nil || condition(&p, corev1.PodReady).Status == corev1.ConditionTrue {
+			continue
+		}
+		object := finding.Node(p.Spec.NodeName)
+		if object.Name == "" {
+			object = podRef(&p)
+		}
+		all = append(all, finding.Finding{
+			Code: finding.RolloutWaits, Object: object, Severity: finding.Problem,
+			Cause:  "the rollout waits for a new agent: " + f.withLog(cmp.Or(notRunning(&p), "pod "+p.Name+" is not ready"), p.Name),
+			Remedy: fmt.Sprintf("if this lasts, correct it or run kubectl -n %s rollout undo daemonset/picot-agent", p.Namespace),
+		})
+	}
+	return all
+}
+
+// versions reports agents that run different images.
+func (f *facts) versions() finding.List {
+	images := map[string][]string{}
+	for _, a := range f.answers {
+		images[a.image] = append(images[a.image], a.node)
+	}
+	if len(images) < 2 {
+		return nil
+	}
+	var parts []string
+	for _, image := range slices.Sorted(maps.Keys(images)) {
+		parts = append(parts, image+" on "+someOf(images[image]))
+	}
+	return finding.List{{
+		Code: finding.VersionsDiffer, Object: model.Ref{Kind: "DaemonSet", Namespace: f.answers[0].namespace, Name: "picot-agent"}, Severity: finding.Note,
+		Cause: "the agents' versions differ (" + strings.Join(parts, "; ") + ")", Remedy: "finish the rollout",
+	}}
+}
+
+func (f *facts) waitingPods() (all finding.List) {
+	for _, p := range f.pending {
+		all = append(all, waitingPod(&p, f.failures[string(p.UID)])...)
+	}
+	return all
+}
+
+// countObjects counts the Networks and NetworkEndpoints. It reports one that is not ready only if no finding
+// explains that: neither one about the object, nor one about the program that writes its status.
+func (f *facts) countObjects(r *report, all *collected) {
+	check := func(n *count, object model.Ref, conditions []metav1.Condition, explained bool) {
+		n.All++
+		x := finding.Finding{Code: finding.ObjectNotReady, Object: object, Severity: finding.Problem}
+		switch c := meta.FindStatusCondition(conditions, v1alpha1.ConditionReady); {
+		case c == nil:
+			x.Cause, x.Remedy = "it has no status yet", "if this lasts, check that the controller runs, and the agent of an endpoint's spec.nodeName"
+		case c.Status != metav1.ConditionTrue:
+			x.Cause, x.Remedy = c.Reason+": "+c.Message, "remove this cause, or delete the object"
+		default:
+			n.Ready++
+			return
+		}
+		if !explained && len(all.about(object).AtLeast(finding.Problem)) == 0 {
+			all.add("", x)
+		}
+	}
+	for _, x := range f.networks {
+		check(&r.Networks, model.Ref{Kind: v1alpha1.KindNetwork, Name: x.Name}, x.Status.Conditions, len(x.Status.Conditions) == 0 && len(f.controller.AtLeast(finding.Problem)) > 0)
+	}
+	for _, x := range f.endpoints {
+		if x.Spec.ReservedFor == "" { // a reservation has no node that could make it ready
+			object := model.Ref{Kind: v1alpha1.KindNetworkEndpoint, Namespace: x.Namespace, Name: x.Name}
+			check(&r.Endpoints, object, x.Status.Conditions, all.lacksAgent(finding.Node(x.Spec.NodeName)))
+		}
+	}
+}

@@ -1,0 +1,96 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package archtest
+
+import (
+	"go/ast"
+	"go/token"
+	"go/types"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// declaredCodes returns the names of the constants in internal/finding/codes_*.go.
+func declaredCodes(files []file) (codes []string) {
+	for _, f := range files {
+		if strings.HasPrefix(f.path, "internal/finding/codes_") {
+			for _, m := range regexp.MustCompile(`(\w+) +Code = `).FindAllSubmatch(f.src, -1) {
+				codes = append(codes, string(m[1]))
+			}
+		}
+	}
+	return codes
+}
+
+// makes calls found for each name from package finding that the node uses for anything but filtering. Filters
+// are comparisons, cases, calls of WithCode and lists of codes. inside is true within package finding.
+func makes(node ast.Node, inside bool, found func(name string)) {
+	ast.Inspect(node, func(n ast.Node) bool {
+		switch n := n.(type) {
+		case *ast.BinaryExpr:
+			return n.Op != token.EQL && n.Op != token.NEQ
+		case *ast.CaseClause:
+			makes(&ast.BlockStmt{List: n.Body}, inside, found)
+			return false
+		case *ast.CallExpr:
+			return !strings.HasSuffix(types.ExprString(n.Fun), ".WithCode")
+		case *ast.CompositeLit:
+			return n.Type == nil || !slices.Contains([]string{"[]finding.Code", "[]Code"}, types.ExprString(n.Type))
+		case *ast.SelectorExpr:
+			if types.ExprString(n.X) == "finding" {
+				found(n.Sel.Name)
+			}
+		case *ast.Ident:
+			if inside {
+				found(n.Name)
+			}
+		}
+		return true
+	})
+}
+
+// A rule that two packages write would soon give two remedies.
+func TestEachCodeIsMadeInOnePackage(t *testing.T) {
+	files, makers := goFiles(t), map[string][]string{}
+	literal := regexp.MustCompile(`\bCode: +"|finding\.Code\(`)
+	for _, f := range files {
+		dir := filepath.Dir(f.path)
+		if f.test() || strings.HasPrefix(f.path, "internal/finding/codes_") {
+			continue
+		}
+		if f.imports("picot.dev/picot/internal/finding") && literal.Match(f.src) {
+			t.Errorf("%s makes a code from a string: declare it in internal/finding", f.path)
+		}
+		makes(f.ast, dir == "internal/finding", func(name string) {
+			if !slices.Contains(makers[name], dir) {
+				makers[name] = append(makers[name], dir)
+			}
+		})
+	}
+	for _, code := range declaredCodes(files) {
+		if len(makers[code]) != 1 {
+			t.Errorf("%s is made in %q, want exactly one package", code, makers[code])
+		}
+	}
+}
+
+// An alert about a code that was renamed would stay silent.
+func TestAlertsUseCodesThatExist(t *testing.T) {
+	rules, err := os.ReadFile(filepath.Join(root(), "deploy/monitoring/rules.yaml"))
+	selectors := regexp.MustCompile(`code[=!~]+"(.*?)"`).FindAllSubmatch(rules, -1)
+	if len(selectors) == 0 {
+		t.Fatalf("no alert selects a code (%v)", err)
+	}
+	codes := declaredCodes(goFiles(t))
+	for _, m := range selectors {
+		for code := range strings.SplitSeq(string(m[1]), "|") {
+			if !slices.Contains(codes, code) {
+				t.Errorf("an alert selects the unknown code %s", code)
+			}
+		}
+	}
+}

@@ -1,0 +1,25 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package finding
+
+// Only "kubectl picot status" reports these codes, because no single node knows their facts.
+const (
+	// NodeNotReady means that an agent does not answer, and that Kubernetes reports its Node as not ready.
+	NodeNotReady Code = "NodeNotReady"
+	// AgentNotRunning means that the agent's pod on a node cannot start, or has crashed.
+	AgentNotRunning Code = "AgentNotRunning"
+	// AgentNotAnswering means that an agent's pod runs, but does not return its status.
+	AgentNotAnswering Code = "AgentNotAnswering"
+	// NoAgent means that a node has no agent's pod. It is only a note unless pods of that node ask for picot's
+	// networks.
+	NoAgent Code = "NoAgent"
+	// RolloutWaits means that a new agent's pod is not ready to replace the old one.
+	RolloutWaits Code = "RolloutWaits"
+	// VersionsDiffer means that the nodes run different images of picot.
+	VersionsDiffer Code = "VersionsDiffer"
+	// PodNotAttached means that a pod that asks for picot's networks has no sandbox yet.
+	PodNotAttached Code = "PodNotAttached"
+	// ObjectNotReady means that a Network or NetworkEndpoint lacks the condition Ready, and that no other finding
+	// explains why.
+	ObjectNotReady Code = "ObjectNotReady"
+)

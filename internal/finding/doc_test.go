@@ -1,0 +1,66 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package finding
+
+import (
+	"flag"
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+var update = flag.Bool("update", false, "write docs/findings.md")
+
+const intro = `# Findings
+
+picot reports each fault as one *finding*: a code, an object, a cause and a remedy. It lasts as long
+as the fault. [operations.md](operations.md#findings) explains the severities, and where findings
+appear. This list is generated from the comments in internal/finding.
+`
+
+func TestFindingsDocument(t *testing.T) {
+	const path = "../../docs/findings.md"
+	want := intro
+	files, _ := filepath.Glob("codes_*.go") // the pattern is valid
+	for _, name := range files {
+		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ParseComments)
+		if err != nil {
+			t.Fatal(err)
+		}
+		want += "\n## " + strings.TrimSuffix(strings.TrimPrefix(name, "codes_"), ".go") + "\n"
+		for _, d := range file.Decls {
+			if group, ok := d.(*ast.GenDecl); ok && group.Tok == token.CONST {
+				want += table(t, group)
+			}
+		}
+	}
+	if *update {
+		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if page, err := os.ReadFile(path); string(page) != want {
+		t.Errorf("docs/findings.md is out of date (%v): run go generate ./internal/finding", err)
+	}
+}
+
+// table returns the documentation of one group of codes.
+func table(t *testing.T, group *ast.GenDecl) string {
+	text := "\n" + group.Doc.Text() + "\n| code | means that |\n| --- | --- |\n"
+	for _, spec := range group.Specs {
+		v := spec.(*ast.ValueSpec)
+		code := v.Names[0].Name
+		meaning, ok := strings.CutPrefix(strings.Join(strings.Fields(v.Doc.Text()), " "), code+" means that ")
+		if !ok || v.Values[0].(*ast.BasicLit).Value != strconv.Quote(code) {
+			t.Errorf("%s must have the value %q, and a comment that begins with %q", code, code, code+" means that")
+		}
+		text += fmt.Sprintf("| `%s` | %s |\n", code, meaning)
+	}
+	return text
+}

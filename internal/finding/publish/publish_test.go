@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package publish
+
+import (
+	"log/slog"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"picot.dev/picot/internal/finding"
+)
+
+// phase is a time during which a program has the same findings.
+type phase struct {
+	lasts time.Duration
+	list  finding.List
+}
+
+func TestFindingIsPublishedOnce(t *testing.T) {
+	one := func(code finding.Code, s finding.Severity, cause, remedy string) finding.List {
+		return finding.List{{Code: code, Object: finding.Node("n1"), Severity: s, Cause: cause, Remedy: remedy}}
+	}
+	problem, start := one(finding.NodeSilent, finding.Problem, "a", "b"), one(finding.Starting, finding.Unready, "a", "b")
+	var many finding.List
+	for i := range 200 {
+		many = append(many, finding.Finding{Object: finding.Node(strconv.Itoa(i)), Severity: finding.Problem})
+	}
+	const long = time.Minute
+	for name, c := range map[string]struct {
+		phases []phase
+		levels string // the first letter of each log line's level
+		events int
+	}{
+		"appears and clears": {[]phase{{long, problem}, {long, nil}}, "WI", 1},
+		"brief":              {[]phase{{time.Second, problem}, {long, nil}}, "", 0},
+		"brief gap":          {[]phase{{long, problem}, {time.Second, nil}, {long, problem}}, "W", 1},
+		"comes back":         {[]phase{{long, problem}, {long, nil}, {long, problem}}, "WIW", 2},
+		"another cause":      {[]phase{{long, problem}, {long, one(finding.NodeSilent, finding.Problem, "c", "b")}}, "W", 1},
+		"another remedy":     {[]phase{{long, problem}, {long, one(finding.NodeSilent, finding.Problem, "a", "c")}}, "WW", 2},
+		"gets worse":         {[]phase{{long, problem}, {long, one(finding.NodeSilent, finding.Unready, "a", "b")}}, "WE", 2},
+		"outlives its Event": {[]phase{{time.Hour, problem}}, "W", 3},
+		"note":               {[]phase{{long, one(finding.RestartNeeded, finding.Note, "a", "b")}}, "I", 0},
+		"without an Event":   {[]phase{{long, one(finding.APIUnreachable, finding.Problem, "a", "b")}}, "W", 0},
+		"ordinary start":     {[]phase{{20 * time.Second, start}, {long, nil}}, "", 0},
+		"start that hangs":   {[]phase{{long, start}}, "E", 1},
+		"Events are limited": {[]phase{{long, many}}, strings.Repeat("W", len(many)), 21},
+	} {
+		var log strings.Builder
+		events, levels, now := 0, "", time.Now()
+		p := New(Options{
+			Log: slog.New(slog.NewTextHandler(&log, nil)), Starting: []finding.Code{finding.Starting},
+			Event: func(finding.Finding) { events++ }, NoEvent: func(f finding.Finding) bool { return f.Code == finding.APIUnreachable },
+		})
+		for _, x := range c.phases {
+			for end := now.Add(x.lasts); now.Before(end); now = now.Add(pollEvery) {
+				p.update(t.Context(), now, x.list)
+			}
+		}
+		for _, rest := range strings.Split(log.String(), "level=")[1:] {
+			levels += rest[:1]
+		}
+		if levels != c.levels || events != c.events {
+			t.Errorf("%s: levels %q and %d Events, want %q and %d", name, levels, events, c.levels, c.events)
+		}
+	}
+}
