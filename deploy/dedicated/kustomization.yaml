@@ -1,5 +1,6 @@
 # Adds a second DaemonSet for the nodes that have the label picot.dev/dedicated-cores. Its agents have exclusive CPUs
 # and huge pages, and poll (docs/operations.md). It is a copy of the first, so list this component last in an overlay.
+# On a trusted fabric, also annotate these nodes with picot.dev/transport=native, so that they poll the card by AF_XDP.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components:
