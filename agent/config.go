@@ -27,7 +27,7 @@ type Config struct {
 	// Uplinks has one device name, name pattern or CIDR for each underlay device. If it is empty, the agent
 	// uses the device that leads to the other nodes.
 	Uplinks []string
-	// Transport selects how packets travel to other nodes.
+	// Transport selects how packets travel to other nodes, unless the node's SRv6Node overrides it.
 	Transport model.Transport
 	UDPPort   uint16 // the port at which this node receives the packets of the UDP transport
 
@@ -111,6 +111,7 @@ func (c *Config) locatorPool() string {
 }
 
 // UplinkQueues returns the number of queues for which the data path reserves frame memory, for each uplink.
+// It does not depend on the transport, which an annotation can change while the agent runs.
 // It reads the devices of the calling thread's network namespace. The settings must be valid.
 func (c *Config) UplinkQueues() []int {
 	selectors, _ := device.ParseSelectors(c.Uplinks)
@@ -119,10 +120,7 @@ func (c *Config) UplinkQueues() []int {
 	}
 	queues := make([]int, len(selectors))
 	for i, s := range selectors {
-		queues[i] = 1
-		if c.Transport != model.UDP {
-			queues[i] = device.QueuesToReserve(s)
-		}
+		queues[i] = device.QueuesToReserve(s)
 	}
 	return queues
 }
@@ -136,7 +134,7 @@ func DefaultConfig() Config {
 	return Config{
 		BPFFS: "/sys/fs/bpf/picot", RunDir: control.DefaultRunDir, StateDir: "/var/lib/picot",
 		Workers: cpus.Auto, MaxPorts: engine.MaxPorts, Limits: engine.Limits,
-		LocatorPool: defaultLocatorPool, Transport: model.Auto, UDPPort: model.DefaultUDPPort,
+		LocatorPool: defaultLocatorPool, Transport: model.UDP, UDPPort: model.DefaultUDPPort,
 		Function: srv6.DefaultFunction, Owner: routes.DefaultOwner(),
 		CNI: true, Takeover: upgrade.Auto, Learning: learner.DefaultConfig(), Leases: defaultLeases(),
 		Refresh: defaultRefresh, SweepGrace: time.Minute, DeletionHold: 5 * time.Second,

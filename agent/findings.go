@@ -49,10 +49,21 @@ func (a *Agent) loopFindings() finding.List {
 	if a.applies == 0 {
 		return all
 	}
-	if a.node.NeedsSecret() {
-		all = append(all, a.secretFindings...)
+	return slices.Concat(all, a.trial.findings(self), a.explainSecret(a.node.Findings().Sorted()))
+}
+
+// explainSecret adds the source's findings about the Secret to those of the managers, if the node needs it. They
+// replace UDPSecretMissing, whose cause they name, and take its severity.
+func (a *Agent) explainSecret(list finding.List) finding.List {
+	if len(a.secretFindings) == 0 || !a.node.NeedsSecret() {
+		return list
 	}
-	return slices.Concat(all, a.trial.findings(self), a.node.Findings())
+	causes := slices.Clone(a.secretFindings)
+	if i := slices.IndexFunc(list, func(f finding.Finding) bool { return f.Code == finding.UDPSecretMissing }); i >= 0 {
+		causes[0].Severity = list[i].Severity
+		list = slices.Delete(list, i, i+1)
+	}
+	return append(list, causes...)
 }
 
 // starting keeps the agent unready until it has listed and applied all devices and objects. It returns nothing

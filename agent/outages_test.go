@@ -100,22 +100,22 @@ func TestDeadTrafficIsNamedEverywhere(t *testing.T) {
 		broken    func(w *world)
 		repaired  func(w *world)
 	}{
-		{"uplink set down", "uplink up0 is set down: ip link set dev up0 up", false,
+		{"uplink set down", "Device up0: the uplink is set down: ip link set dev up0 up", false,
 			func(w *world) { w.link(uplinkName, func(l *linkmon.Link) { l.Admin = false }) },
 			func(w *world) { w.link(uplinkName, func(l *linkmon.Link) { l.Admin = true }) }},
-		{"uplink without a carrier", "uplink up0 has no carrier: check its cable", false,
+		{"uplink without a carrier", "Device up0: the uplink has no carrier: check its cable", false,
 			func(w *world) { w.link(uplinkName, func(l *linkmon.Link) { l.Carrier = false }) },
 			func(w *world) { w.link(uplinkName, func(l *linkmon.Link) { l.Carrier = true }) }},
-		{"no way to any node", "node node2 is unreachable: ", false,
+		{"no way to any node", "Node node2: it is unreachable: ", false,
 			func(w *world) { w.toNode2() }, func(w *world) { w.toNode2(gateway) }},
-		{"no way to one of two nodes", "node node3 is unreachable: ", true,
+		{"no way to one of two nodes", "Node node3: it is unreachable: ", true,
 			func(w *world) {
 				w.say(model.Diff(good(), changed(func(c *resolve.Candidates) { c.Nodes = append(c.Nodes, node3) })))
 			},
 			func(w *world) {
 				w.say(model.Diff(changed(func(c *resolve.Candidates) { c.Nodes = append(c.Nodes, node3) }), good()))
 			}},
-		{"the way leads over another device", "node node2: its route leads over no uplink", false,
+		{"the way leads over another device", "its route leads over eth7, which is no uplink", false,
 			func(w *world) {
 				other := routes.NeighborKey{Link: 77, IP: gateway.Gateway}
 				w.routes.SetLink(77, routes.Link{Name: "eth7", MAC: packet.MAC{2, 0, 0, 0, 7, 0}, MTU: 1600})
@@ -123,13 +123,13 @@ func TestDeadTrafficIsNamedEverywhere(t *testing.T) {
 				w.toNode2(routes.Hop{Link: 77, Gateway: gateway.Gateway, Weight: 1})
 			},
 			func(w *world) { w.toNode2(gateway) }},
-		{"peer without SRv6Node", "node node9 has no SRv6Node", true,
+		{"peer without SRv6Node", "SRv6Node node9: it does not exist", true,
 			func(w *world) { w.say(model.Diff(good(), hostAt("node9"))) },
 			func(w *world) { w.say(model.Diff(hostAt("node9"), good())) }},
 		{"port set down", "port v1 of NetworkEndpoint default/p1 is set down: ip link set dev v1 up", true,
 			func(w *world) { w.link("v1", func(l *linkmon.Link) { l.Admin = false }) },
 			func(w *world) { w.link("v1", func(l *linkmon.Link) { l.Admin = true }) }},
-		{"network larger than the uplink", "Network red: mtu 1500 and 54 bytes of outer headers are more than the MTU of uplink up0, 1500: ip link set dev up0 mtu 1554", true,
+		{"network larger than the uplink", "Network red: its MTU is 1600, but the path to node node2 carries packets of at most 1546 bytes", true,
 			func(w *world) { w.say(model.Diff(good(), wide())) }, func(w *world) { w.say(model.Diff(wide(), good())) }},
 		{"API server gone", "networks.picot.dev: connection refused: check that the API server runs", true,
 			func(w *world) {
@@ -179,9 +179,9 @@ func hostAt(node string) model.State {
 	})
 }
 
-// wide is good with an mtu that an uplink of 1500 bytes does not carry.
+// wide is good with an mtu that a next hop of 1600 bytes does not carry.
 func wide() model.State {
-	return changed(func(c *resolve.Candidates) { c.Networks[0].MTU = 1500 })
+	return changed(func(c *resolve.Candidates) { c.Networks[0].MTU = 1600 })
 }
 
 // An object's problem is logged once, though its line changes, and a new id of a

@@ -74,7 +74,7 @@ func (u *fakeUnderlay) answer(frame []byte) (a srv6.EchoAnswer, ok bool) {
 		return a, false
 	}
 	a, ok = srv6.ParseProbe(frame, &o)
-	a.Type = packet.ICMPv6EchoReply
+	a.Type, a.From = packet.ICMPv6EchoReply, packet.IP{Hi: node.Hi}
 	return a, ok
 }
 
@@ -109,13 +109,13 @@ func TestNodeThatPacketsDoNotReachIsNamed(t *testing.T) {
 		fault func([]byte) *srv6.EchoAnswer
 		say   string
 	}{
-		"silence": {always(srv6.EchoAnswer{}), "node node2 does not answer: check that its agent runs, that the underlay has routes to the locators 2001:db8:0:2::/64 and 2001:db8:0:1::/64"},
+		"silence": {always(srv6.EchoAnswer{}), "Node node2: it does not answer: check that its agent runs, that the underlay has routes to the locators 2001:db8:0:2::/64 and 2001:db8:0:1::/64"},
 		"only ICMPv6": {func(frame []byte) *srv6.EchoAnswer {
 			if packet.IPv6(frame[packet.EthernetLen:]).NextHeader() == packet.ProtoICMPv6 {
 				return nil
 			}
 			return &srv6.EchoAnswer{}
-		}, "node node2 answers ICMPv6, but not SRv6: a firewall between 2001:db8:0:1::/64 and 2001:db8:0:2::/64 drops the workloads' packets: allow IPv6 next header 143"},
+		}, "Node node2: it answers ICMPv6, but not SRv6: a firewall between 2001:db8:0:1::/64 and 2001:db8:0:2::/64 drops the workloads' packets: allow IPv6 next header 143"},
 		"error only about ICMPv6": {func(frame []byte) *srv6.EchoAnswer {
 			if packet.IPv6(frame[packet.EthernetLen:]).NextHeader() == packet.ProtoICMPv6 {
 				return &srv6.EchoAnswer{Type: 1, Code: 1, From: router}
@@ -126,8 +126,8 @@ func TestNodeThatPacketsDoNotReachIsNamed(t *testing.T) {
 		"filter":         {always(srv6.EchoAnswer{Type: 1, Code: 1, From: router}), "router 2001:db8:ff::1 filters the packets"},
 		"node is off":    {always(srv6.EchoAnswer{Type: 1, Code: 3, From: router}), "router 2001:db8:ff::1 gets no answer from the next hop"},
 		"loop":           {always(srv6.EchoAnswer{Type: 3, From: router}), "pass router 2001:db8:ff::1 in a loop"},
-		"small MTU":      {long(srv6.EchoAnswer{Type: 2, MTU: 1400, From: router}), "router 2001:db8:ff::1 passes packets of at most 1400 bytes: raise the MTU of its link to 1554"},
-		"small MTU, mum": {long(srv6.EchoAnswer{}), "node node2 gets short packets, but none of 1554 bytes: raise the MTU of the underlay"},
+		"small MTU":      {long(srv6.EchoAnswer{Type: 2, MTU: 1400, From: router}), "router 2001:db8:ff::1 passes packets of at most 1400 bytes: set mtu: 1346 in the Network and recreate its pods with that MTU, or raise the MTU of the underlay to 1554"},
+		"small MTU, mum": {long(srv6.EchoAnswer{}), "Node node2: it gets short packets, but none of 1554 bytes: raise the MTU of the underlay"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
@@ -146,7 +146,7 @@ func TestNodeThatPacketsDoNotReachIsNamed(t *testing.T) {
 				if waiting := w.waiting(); len(waiting) > 0 {
 					t.Errorf("not ready: %q", waiting)
 				}
-				if s := w.node2(); !strings.Contains(s.Error, x.say) || (s.Lost > 0) != (s.RecentLoss > 0) {
+				if s := w.node2(); s.Error == "" || !strings.Contains(w.told()["status"][0], s.Error) || (s.Lost > 0) != (s.RecentLoss > 0) {
 					t.Errorf("%+v", s)
 				}
 				w.fault(func([]byte) *srv6.EchoAnswer { return nil })
@@ -169,7 +169,7 @@ func TestBadPathAmongGoodOnesIsNamed(t *testing.T) {
 		lost func(frame []byte) bool
 		say  string
 	}{
-		"next hop":        {func(b []byte) bool { return packet.MAC(b[:6]) == mac }, "node node2 (by next hop 02:00:00:00:09:08) does not answer"},
+		"next hop":        {func(b []byte) bool { return packet.MAC(b[:6]) == mac }, "by next hop 02:00:00:00:09:08, it does not answer"},
 		"behind next hop": {func(b []byte) bool { return b[17]&1 != 0 }, "does not answer"}, // by flow label
 		"MTU":             {func(b []byte) bool { return len(b) > 1414 }, "gets short packets, but none of 1500 bytes"},
 	} {
@@ -239,11 +239,11 @@ func TestLossInOneDirectionIsNamed(t *testing.T) {
 			})
 			w.pass(10 * time.Second)
 		}
-		if s := w.node2(); !strings.Contains(s.Error, "its own packets arrive, so those to it are lost: check that 02:") {
+		if s := fmt.Sprint(w.told()); !strings.Contains(s, "its own packets arrive, so those to it are lost: check that 02:") {
 			t.Errorf("%+v", s)
 		}
 		w.pass(time.Minute)
-		if s := w.node2(); !strings.Contains(s.Error, "check that its agent runs") {
+		if s := fmt.Sprint(w.told()); !strings.Contains(s, "check that its agent runs") {
 			t.Errorf("after its probes have stopped: %+v", s)
 		}
 	})

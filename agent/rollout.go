@@ -35,9 +35,6 @@ const (
 	// is longer than the default --deletion-hold, during which the old agent may still keep deleted
 	// endpoints.
 	agreeWithin = 15 * time.Second
-	// trialNodes is the maximum number of other nodes that a new agent probes after a takeover, to prove that
-	// it can reach them before it becomes ready.
-	trialNodes = 20
 )
 
 // compareWithOld checks that this agent can replace the running agent without losing ports or connectivity.
@@ -88,15 +85,10 @@ func (a *Agent) admitTrial(old *status.Status) error {
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	a.trial = &trial{began: time.Now(), oldStandsBy: a.config.InCluster && old.Ready}
-	reached := slices.DeleteFunc(slices.Clone(old.Nodes), func(n status.Node) bool { return !n.Alive || n.Answered == 0 || n.Error != "" })
-	// If some nodes depend on the UDP transport, one of them must answer. An answer by native SRv6 from
-	// another node would hide a wrong --udp-port.
-	native := func(n status.Node) bool { return n.Transport != string(model.UDP) }
-	if onUDP := slices.DeleteFunc(slices.Clone(reached), native); len(onUDP) > 0 {
-		reached = onUDP
-	}
-	for _, n := range reached[:min(len(reached), trialNodes)] {
-		a.trial.nodes = append(a.trial.nodes, n.Node)
+	for _, n := range old.Nodes {
+		if n.Alive && n.Answered > 0 && n.Error == "" {
+			a.trial.nodes = append(a.trial.nodes, n.Node)
+		}
 	}
 	return nil
 }

@@ -5,7 +5,6 @@ package agent
 import (
 	"fmt"
 	"net/netip"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -53,13 +52,12 @@ func inSite(t *testing.T, test func(*site)) {
 		}
 		w.plug(tunnelIndex, tunnelName)
 		w.links[len(w.links)-1].Link.MTU = 1420
-		w.devices.Fail("native "+tunnelName, -1)
 		w.routes.SetLinkAddresses(uplinkIndex, parseAddrs("192.0.2.1 fd00::1 fe80::1")...)
 		w.routes.SetLinkAddresses(otherIndex, parseAddrs("198.51.100.1 198.51.100.77 fe80::11")...)
 		w.routes.SetLinkAddresses(tunnelIndex, parseAddrs("10.9.0.1")...)
 		s.state.Secrets.Current = 1
 		s.edit("node1", func(n *model.Node) { n.Addresses = parseAddrs("192.0.2.1") })
-		s.edit("node2", func(n *model.Node) { n.Addresses = parseAddrs("192.0.2.2") })
+		s.edit("node2", func(n *model.Node) { n.Addresses, n.NextHop = parseAddrs("192.0.2.2"), netip.Addr{} })
 		s.routeOver(uplinkIndex, "192.0.2.1")
 		test(s)
 	})
@@ -137,6 +135,7 @@ func TestAgentFindsItsUplinkAndAddress(t *testing.T) {
 		clear(s.state.FDB)
 		clear(s.state.Neighbors)
 	}
+	udp := func(s *site) { s.config.Transport = model.UDP }
 	tunnel := func(s *site) { s.routeOver(tunnelIndex, "10.9.0.1") }
 	for _, c := range []struct {
 		name                    string
@@ -157,27 +156,36 @@ func TestAgentFindsItsUplinkAndAddress(t *testing.T) {
 		{"a pattern prefers the route", []func(*site){flag("*")}, uplinkName, "", "1500 [192.0.2.1:4754] true fe80::1"},
 		{"a CIDR", []func(*site){flag("198.51.100.64/26")}, otherName, "", "1500 [198.51.100.77:4754] true fe80::11"},
 		{"spec.uplink overrides the flag", []func(*site){flag("eth0"), self("192.0.2.1", otherName)}, otherName, "", "1500 [198.51.100.1:4754] true fe80::11"},
-		{"alone", []func(*site){alone, self("198.51.100.1", "")}, otherName, "no other node", "1500 [198.51.100.1:4754] true fe80::11"},
+		{"alone", []func(*site){alone, self("198.51.100.1", "")}, otherName, "", "1500 [198.51.100.1:4754] true fe80::11"},
 		{"alone without an address", []func(*site){alone, self("", ""), func(s *site) {
 			s.routes.SetPath(netip.MustParseAddr("203.0.113.254"), routes.Path{Link: otherIndex})
-		}}, otherName, "no other node", "1500 [] true fe80::11"},
-		{"a tunnel", []func(*site){tunnel, self("10.9.0.1", "")}, tunnelName, "injected", "1420 [10.9.0.1:4754] false"},
+		}}, otherName, "", "1500 [] true fe80::11"},
+		{"a tunnel", []func(*site){udp, tunnel, self("10.9.0.1", "")}, tunnelName, "set to udp", "1420 [10.9.0.1:4754] false"},
 		{"the flag does not bypass a tunnel", []func(*site){tunnel, self("10.9.0.1", ""), flag(uplinkName)}, uplinkName, "", "1420 [10.9.0.1:4754] true fe80::1"},
-		{"IPv6 is off", []func(*site){func(s *site) { s.routes.SetLinkAddresses(uplinkIndex, parseAddrs("192.0.2.1")...) }},
-			uplinkName, "no IPv6 address", "1500 [192.0.2.1:4754] false"},
-		{"a foreign program", []func(*site){func(s *site) { s.devices.PlantForeign(uplinkIndex) }}, uplinkName, "another XDP program", "1500 [192.0.2.1:4754] false"},
+		{"IPv6 is off", []func(*site){udp, func(s *site) { s.routes.SetLinkAddresses(uplinkIndex, parseAddrs("192.0.2.1")...) }},
+			uplinkName, "set to udp", "1500 [192.0.2.1:4754] false"},
+		{"a foreign program", []func(*site){udp, func(s *site) { s.devices.PlantForeign(uplinkIndex) }}, uplinkName, "set to udp", "1500 [192.0.2.1:4754] false"},
 		{"the other node receives only UDP", []func(*site){func(s *site) {
 			s.edit("node2", func(n *model.Node) {
 				n.Receives = &model.Receives{UDP: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.2:4754")}}
 			})
-		}}, uplinkName, "could reach no other node", "1500 [192.0.2.1:4754] true fe80::1"},
-		{"transport udp", []func(*site){func(s *site) { s.config.Transport = model.UDP }}, uplinkName, "--transport udp", "1500 [192.0.2.1:4754] false"},
-		{"transport native", []func(*site){func(s *site) { s.config.Transport = model.Native }}, uplinkName, "", "1500 [] true fe80::1"},
+		}}, uplinkName, "", "1500 [192.0.2.1:4754] true fe80::1"},
+		{"transport udp", []func(*site){udp}, uplinkName, "set to udp", "1500 [192.0.2.1:4754] false"},
+		{"a stored auto", []func(*site){func(s *site) {
+			s.config.Transport = "auto"
+			if err := s.config.Validate(); err != nil || s.config.Transport != DefaultConfig().Transport {
+				s.t.Errorf("the transport is %s: %v", s.config.Transport, err)
+			}
+		}}, uplinkName, "set to udp", "1500 [192.0.2.1:4754] false"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inSite(t, func(s *site) {
 				for _, setup := range c.setup {
 					setup(s)
+				}
+				if c.device == otherName && len(s.state.Nodes) > 1 {
+					// The route to the locator of node2 does not lead over that device.
+					s.edit("node2", func(n *model.Node) { n.Transport = model.UDP })
 				}
 				s.boot()
 				s.wantUplink(c.device, c.idle)
@@ -193,37 +201,6 @@ func TestAgentFindsItsUplinkAndAddress(t *testing.T) {
 			})
 		})
 	}
-}
-
-// Each attempt to attach may reset the card, so the agent repeats it only when the device changes or when UDP
-// can no longer serve.
-func TestFailedAttachIsNoFaultWhileUDPServes(t *testing.T) {
-	inSite(t, func(s *site) {
-		const attach = "attach " + uplinkName
-		s.devices.Fail(attach, -1)
-		s.boot()
-		s.pass(10 * time.Minute)
-		s.wantUplink(uplinkName, "injected failure")
-		s.wantHealthy()
-		if n, got := s.devices.Tries(attach), s.published(); n != 1 || got != "1500 [192.0.2.1:4754] false" {
-			t.Errorf("the agent tried %d times and publishes %q, want one attempt and no native SRv6", n, got)
-		}
-		if why := s.node2().TransportReason; !strings.Contains(why, "injected failure") {
-			t.Errorf("the reason for the transport to node2 is %q", why)
-		}
-		s.link(uplinkName, func(l *linkmon.Link) { l.MTU = 1600 })
-		s.pass(time.Minute)
-		if n := s.devices.Tries(attach); n != 2 {
-			t.Errorf("the agent tried %d times after a change of the MTU, want 2", n)
-		}
-		s.edit("node2", func(n *model.Node) { n.Addresses = nil })
-		if waiting := s.waiting(); !slices.ContainsFunc(waiting, func(w string) bool { return strings.Contains(w, "uplink up0: ") }) {
-			t.Errorf("without UDP the agent waits for %q, want the uplink", waiting)
-		}
-		s.devices.Fail(attach, 0)
-		s.pass(2 * lastRetry)
-		s.wantUplink(uplinkName, "")
-	})
 }
 
 // A lack of file descriptors is temporary. It must neither leave the node on UDP nor detach a working uplink.
@@ -260,9 +237,9 @@ func TestUplinkFollowsOnlyALastingChangeOfTheRoute(t *testing.T) {
 			t.Errorf("the agent attached %d times, want 1", n)
 		}
 		s.edit("node2", func(n *model.Node) { n.Dead = false })
-		s.routeOver(tunnelIndex, "10.9.0.1")
+		s.routeOver(otherIndex, "198.51.100.1")
 		s.pass(moveAfter)
-		s.wantUplink(tunnelName, "injected")
+		s.wantUplink(otherName, "")
 		if ids, _ := s.devices.Attached(); ids[uplinkIndex] != 0 {
 			t.Error("the previous uplink still has the XDP program")
 		}
@@ -292,7 +269,6 @@ func TestRestartKeepsTheUplinkUnlessTheTransportIsUDP(t *testing.T) {
 
 func TestUplinkThatIsDownKeepsItsPublishedValues(t *testing.T) {
 	inSite(t, func(s *site) {
-		s.devices.Fail("attach "+uplinkName, -1)
 		s.edit("node1", func(n *model.Node) { n.Addresses = parseAddrs("fd00::1 192.0.2.1") })
 		s.edit("node2", func(n *model.Node) {
 			n.Receives = &model.Receives{UDP: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.2:4754")}}
@@ -308,8 +284,8 @@ func TestUplinkThatIsDownKeepsItsPublishedValues(t *testing.T) {
 		if got := s.published(); got != before {
 			t.Errorf("the agent publishes %q, want %q", got, before)
 		}
-		if waiting := s.waiting(); len(waiting) != 1 || !strings.Contains(waiting[0], "uplink up0 is set down") {
-			t.Errorf("the agent waits for %q, want the unattached uplink", waiting)
+		if waiting := s.waiting(); len(waiting) != 1 || !strings.Contains(waiting[0], "up0: the uplink is set down") {
+			t.Errorf("the agent waits for %q, want the uplink", waiting)
 		}
 	})
 }
@@ -319,7 +295,7 @@ func TestNodeWithoutAttachedUplinkReportsUnreachableNodes(t *testing.T) {
 		s.config.Transport = model.UDP
 		s.boot()
 		s.edit("node2", func(n *model.Node) { n.Addresses = parseAddrs("192.0.2.99") })
-		if waiting := s.waiting(); len(waiting) != 1 || !strings.Contains(waiting[0], "node node2 is unreachable") {
+		if waiting := s.waiting(); len(waiting) != 1 || !strings.Contains(waiting[0], "Node node2: it is unreachable") {
 			t.Errorf("the agent waits for %q, want node2", waiting)
 		}
 	})
@@ -357,7 +333,7 @@ func TestUplinkFlagThatMatchesNothingIsAFault(t *testing.T) {
 				s.config.Uplinks = []string{entry}
 				s.boot()
 				want := "--uplink " + entry + ": device does not exist"
-				if waiting := s.waiting(); len(waiting) != 1 || !strings.HasPrefix(waiting[0], want) {
+				if waiting := s.waiting(); len(waiting) != 1 || !strings.Contains(waiting[0], want) {
 					t.Errorf("the agent waits for %q, want %q", waiting, want)
 				}
 				s.ask(func() {
@@ -417,18 +393,6 @@ func TestUnderlayMTUIgnoresACachedPathMTU(t *testing.T) {
 			}
 		})
 	}
-}
-
-// A node whose UDP port is taken must not make all other nodes reset their cards in vain.
-func TestNodeWithoutUDPCausesNoAttachWithoutARoute(t *testing.T) {
-	inSite(t, func(s *site) {
-		s.edit("node2", func(n *model.Node) {
-			n.Receives = &model.Receives{UDP: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.2:4754")}}
-		})
-		s.state.Nodes["node3"] = model.Node{Name: "node3", Locator: netip.MustParsePrefix("fd70:0:0:3::/64"), Receives: &model.Receives{Native: true}}
-		s.boot()
-		s.wantUplink(uplinkName, "could reach no other node")
-	})
 }
 
 func TestMistypedAddressIsReported(t *testing.T) {

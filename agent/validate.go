@@ -117,8 +117,10 @@ func (c *Config) validateLocation(errs *configErrors) {
 }
 
 func (c *Config) validateDataPath(errs *configErrors) {
-	if !slices.Contains([]model.Transport{model.Auto, model.Native, model.UDP}, c.Transport) {
-		errs.add("--transport", "%q: use auto, native or udp", c.Transport)
+	if t, err := model.ParseTransport(string(c.Transport)); err != nil {
+		errs.add("--transport", "%v", err)
+	} else {
+		c.Transport = t // a stored "auto" becomes udp
 	}
 	if c.UDPPort == 0 {
 		errs.add("--udp-port", "0: use a port from 1 to 65535, such as %d", model.DefaultUDPPort)

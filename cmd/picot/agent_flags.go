@@ -65,7 +65,7 @@ func mainFlags(s *settings.Settings) []flagGroup {
 		newFlagGroup("Node and underlay", func(f *pflag.FlagSet) {
 			f.StringVar(&s.NodeName, "node-name", s.NodeName, "name of this node's SRv6Node (default: the host's name)")
 			f.StringSliceVar(&s.Uplinks, "uplink", s.Uplinks, "underlay devices toward the other nodes, `DEV[,DEV]`; each is a name, a pattern such as en*, or a CIDR with an address of the device (default: the device of the route to the other nodes)")
-			f.StringVar((*string)(&s.Transport), "transport", string(s.Transport), "how packets reach other nodes: native (SRv6), udp, or auto (native while it works, else udp)")
+			f.StringVar((*string)(&s.Transport), "transport", string(s.Transport), "how packets reach other nodes: udp, or native (SRv6 over AF_XDP, which trusts every host on the link)")
 			f.Uint16Var(&s.UDPPort, "udp-port", s.UDPPort, "`PORT` at which this node receives the UDP transport")
 			f.StringVar(&s.LocatorPool, "locator-pool", s.LocatorPool, "IPv6 `PREFIX` from which each Kubernetes Node gets an SRv6Node with a /64 locator; podCIDR for the last /64 of the Node's own; or none to write the SRv6Nodes by hand, as with --manifests; see docs/underlay.md")
 			f.Uint16Var(&s.Function, "sid-function", s.Function, "function part of all nodes' SIDs; must be the same on every node")

@@ -103,7 +103,7 @@ func TestTransportIsShownWithItsReason(t *testing.T) {
 	printStatus(&out, s)
 	for _, want := range []string{
 		"\tudp\tudp 192.0.2.2:4754\t1406\t-\t-\tnative SRv6 fails\n", "\tnative\t\t-\t-\t-\tnode n3 does not answer\n",
-		"transport\tudp to 1 of 2 nodes, such as n2: native SRv6 fails\n",
+		"transport\tnative to 1 of 2 nodes\n",
 	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("%q is missing in\n%s", want, &out)

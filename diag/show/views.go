@@ -217,8 +217,8 @@ func printNodes(w io.Writer, s status.Status) {
 func printStatus(w io.Writer, s status.Status) {
 	fmt.Fprintf(w, "node\t%s\nlocator\t%s\nready\t%t\nsnapshot\t%d\nfdb\t%d\nneighbors\t%d\n",
 		s.Node, s.Locator, s.Ready, s.Snapshot, s.FDBSize, s.Neighbors)
-	if udp := slices.DeleteFunc(slices.Clone(s.Nodes), func(n status.Node) bool { return n.Transport != "udp" }); len(udp) > 0 {
-		fmt.Fprintf(w, "transport\tudp to %d of %d nodes, such as %s: %s\n", len(udp), len(s.Nodes), udp[0].Node, udp[0].TransportReason)
+	if native := slices.DeleteFunc(slices.Clone(s.Nodes), func(n status.Node) bool { return n.Transport != "native" }); len(native) > 0 {
+		fmt.Fprintf(w, "transport\tnative to %d of %d nodes\n", len(native), len(s.Nodes))
 	}
 	if s.GatewayReady != nil {
 		fmt.Fprintf(w, "gateway ready\t%t\n", *s.GatewayReady)

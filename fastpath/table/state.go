@@ -4,7 +4,6 @@ package table
 
 import (
 	"net/netip"
-	"sync/atomic"
 
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/internal/model"
@@ -71,9 +70,6 @@ type Node struct {
 	// Unreachable is true if the node does not answer this node's probes. An external port then answers no ARP
 	// or ND request for the node's hosts.
 	Unreachable bool
-	// Used, if it is not nil, is set to true by each worker that forwards a frame to the node. The agent
-	// clears it, and so learns which nodes carry traffic and need frequent probes.
-	Used *atomic.Bool
 }
 
 // FDBEntry locates a MAC on a local Port or, if Port is 0, on a remote Node.

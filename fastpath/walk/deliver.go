@@ -82,10 +82,6 @@ func (w *Walk) deliver(s *table.Snapshot, p *table.Port, f *Frame, b []byte, in 
 		}
 		return
 	}
-	// Write the flag only if it is clear, so that the workers do not compete for its cache line.
-	if node.Used != nil && !node.Used.Load() {
-		node.Used.Store(true)
-	}
 	hash, tos, complete := packet.ReadFlow(&s.HashKey, b, l)
 	hop := &node.NextHops[0]
 	if n := len(node.NextHops); n > 1 {

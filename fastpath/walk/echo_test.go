@@ -4,7 +4,6 @@ package walk_test
 
 import (
 	"slices"
-	"sync/atomic"
 	"testing"
 
 	"picot.dev/picot/fastpath/srv6"
@@ -54,19 +53,6 @@ func TestProbesOfOtherNodesLeaveRoomForAnswers(t *testing.T) {
 	}
 	if n := len(x.w.Echoes.Take()); n != 250 {
 		t.Errorf("%d probes were reported at once, want 250", n)
-	}
-}
-
-// The agent learns from a node's flag Used that workloads send to the node.
-func TestFrameToANodeMarksItAsUsed(t *testing.T) {
-	x := newScene(t)
-	var used atomic.Bool
-	s := x.Snapshot()
-	node := s.Node(s.FDB(s.Ports[x.PortA.Index()].Net, MACD.Uint64())).Node
-	node.Used = &used
-	x.Must(x.SetNode(node))
-	if x.fromPort(UDPFrom(t, MACA, IPA, IPD)); !used.Load() {
-		t.Error("the flag is not set")
 	}
 }
 

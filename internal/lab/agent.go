@@ -59,6 +59,9 @@ func NewAgent(o AgentOptions) *Agent { return &Agent{options: o} }
 // Args returns a copy of the arguments with which picot is started.
 func (a *Agent) Args() []string { return slices.Clone(a.options.Args) }
 
+// AddArgs appends arguments for the processes that start from now on.
+func (a *Agent) AddArgs(args ...string) { a.options.Args = append(a.Args(), args...) }
+
 // RunDir returns the agent's --run-dir.
 func (a *Agent) RunDir() string { return a.options.RunDir }
 

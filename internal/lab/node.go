@@ -57,9 +57,10 @@ type Node struct {
 	RouterIf  string       // the name of the uplink's peer device in the underlay namespace
 
 	options     NodeOptions
-	attachments []attachment // one for each address family of the underlay
-	server      string       // the host and port of the API server; empty if the lab has none
-	relay       net.Listener // the listener in the node's namespace that relays the agent's connections to the API server
+	transport   model.Transport // spec.transport of the SRv6Node
+	attachments []attachment    // one for each address family of the underlay
+	server      string          // the host and port of the API server; empty if the lab has none
+	relay       net.Listener    // the listener in the node's namespace that relays the agent's connections to the API server
 }
 
 // AddNode creates a node, connects it to the underlay, and adds the routes and the SRv6Node that other nodes
@@ -152,10 +153,19 @@ func (n *Node) WriteSRv6Node() error {
 	if o.Transport != model.Native || o.Discover {
 		spec = append(spec, "addresses: "+flow(n.Addresses))
 	}
+	if n.transport != "" {
+		spec = append(spec, "transport: "+string(n.transport))
+	}
 	if !n.routed() && n.Address.IsValid() && !o.Discover {
 		spec = append(spec, fmt.Sprintf("nextHop: %q", n.Address))
 	}
 	return n.lab.WriteManifest("node-"+n.Name, object("SRv6Node", n.Name, "", append(spec, lines(n.options.Spec)...)))
+}
+
+// SetTransport writes the node's SRv6Node with the given spec.transport.
+func (n *Node) SetTransport(t model.Transport) error {
+	n.transport = t
+	return n.WriteSRv6Node()
 }
 
 // DelDevice deletes a device in the node's namespace.

@@ -24,7 +24,7 @@ func TestBondFailsOverDuringAStream(t *testing.T) {
 	testnet.RequireDeviceType(t, "bond")
 	for _, device := range []string{"bond0", "bond0.5"} {
 		t.Run(device, func(t *testing.T) {
-			p := newPair(t, lab.Options{Transport: model.Auto, Underlay: lab.Shared, Families: lab.IPv4, Discover: true})
+			p := newPair(t, lab.Options{Transport: model.UDP, Underlay: lab.Shared, Families: lab.IPv4, Discover: true})
 			for _, n := range p.Nodes() {
 				p.on(n, fmt.Sprintf("ip link add up1 type veth peer name backup-%s netns %s", n.RouterIf, netnsOf(p.UnderlayNetns())),
 					"ip link add bond0 up type bond mode active-backup miimon 100",
@@ -37,7 +37,7 @@ func TestBondFailsOverDuringAStream(t *testing.T) {
 				p.moveAddresses(n, lab.UplinkDevice, device)
 			}
 			p.start(1)
-			p.bothUse(model.UDP, device)
+			p.bothUse(model.UDP, "")
 			active := func(member string) {
 				testnet.Until(t, member+" is the bond's active link", func() bool {
 					out, _ := p.n1.Run(p.ctx, "ip", "-d", "link", "show", "bond0")
@@ -53,7 +53,7 @@ func TestBondFailsOverDuringAStream(t *testing.T) {
 			t.Logf("the stream paused for %v and lost %d requests", pause, lost)
 			s.stop() // the counters add up only on an idle node
 			p.carriesTCP()
-			p.bothUse(model.UDP, device)
+			p.bothUse(model.UDP, "")
 			p.account()
 		})
 	}
@@ -66,15 +66,15 @@ func TestWireGuardHidesEveryFrame(t *testing.T) {
 	testnet.RequireDeviceType(t, "wireguard")
 	testnet.RequireTool(t, "wg")
 	const visible, hidden = "before the mesh.", "within the mesh."
-	p := newPair(t, lab.Options{Transport: model.Auto, Underlay: lab.Shared})
+	p := newPair(t, lab.Options{Transport: model.UDP, Underlay: lab.Shared})
 	wire := watchNetns(t, "the underlay", p.UnderlayNetns(), visible)
 	ping := func(mark string) {
 		p.ping(p.a, 20, "-i", "0.01", "-p", hex.EncodeToString([]byte(mark)), p.b.IP4().String())
 	}
 	p.start(1)
-	p.bothUse(model.Native, "")
+	p.bothUse(model.UDP, "")
 	ping(visible)
-	testnet.Until(t, "the native packets are visible", func() bool { n, _ := wire.count(visible); return n > 0 })
+	testnet.Until(t, "the packets are visible", func() bool { n, _ := wire.count(visible); return n > 0 })
 
 	keys := t.TempDir()
 	for _, n := range p.Nodes() {
@@ -94,7 +94,13 @@ func TestWireGuardHidesEveryFrame(t *testing.T) {
 		p.on(pod, "ip link set eth0 mtu 1326")
 		p.on(pod.Node, "ip link set mtu 1326 dev "+pod.Device)
 	}
-	p.bothUse(model.UDP, "does not leave by an uplink")
+	for _, n := range p.Nodes() {
+		testnet.Until(t, n.Name+" sends into the mesh", func() bool {
+			s, err := n.Status(p.ctx)
+			return err == nil && strings.Contains(fmt.Sprint(s.Nodes), "udp 100.64.0.")
+		})
+	}
+	p.bothUse(model.UDP, "")
 	headers := string(macBytes(t, p.a.MAC)) + string(macBytes(t, p.b.MAC))
 	wire = watchNetns(t, "the underlay", p.UnderlayNetns(), hidden, headers)
 	ping(hidden)

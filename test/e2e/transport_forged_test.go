@@ -101,12 +101,12 @@ func (*pair) routerOf(n *lab.Node) netip.Addr {
 // the sender's UDP packets and does not answer them.
 func TestForgedPacketsReachNoNetwork(t *testing.T) {
 	t.Parallel()
-	for _, transport := range []model.Transport{model.UDP, model.Auto} {
+	for _, transport := range []model.Transport{model.UDP, model.Native} {
 		t.Run(string(transport), func(t *testing.T) {
 			t.Parallel()
-			p := newPair(t, lab.Options{Transport: transport, Families: lab.DualStack, Discover: true})
-			// node2 cannot use native SRv6 itself, but must still keep its pods from sending it to node1.
-			testnet.ForeignXDP(t, p.n2.Netns(), lab.UplinkDevice)
+			p := newPair(t, lab.Options{Transport: model.UDP, Families: lab.DualStack, Discover: true})
+			// node2 does not use native SRv6 itself, but must still keep its pods from sending it to node1.
+			p.must(p.n1.SetTransport(transport))
 			p.start(1)
 			p.bothUse(model.UDP, "")
 			victim := watchNetns(t, "pod a", p.a.Netns(), forgedMark, genuineMark)

@@ -143,63 +143,116 @@ func (s *stream) losses() (lost int, longest time.Duration) {
 	return highest - len(replies), longest.Round(time.Millisecond)
 }
 
-// When a firewall starts to drop next header 143, a stream continues by UDP, and the status explains why.
-// The stream returns to native SRv6 without loss when the firewall passes it again.
-//
-// The limit of 5 s is checked only with -short. make test-kernels passes that flag in a virtual machine,
-// whose clock does not depend on the load of the host.
-func TestBlockedNativeFallsBackToUDP(t *testing.T) {
-	t.Parallel()
-	p := newPair(t, lab.Options{Transport: model.Auto, Families: lab.DualStack})
-	p.start(1)
-	p.bothUse(model.Native, "")
-	s := p.startStream()
-
-	unblock := p.forwardRule("meta l4proto 143 drop")
-	p.bothUse(model.UDP, "143")
-	s.flows()
-	lost, pause := s.losses()
-	t.Logf("the stream paused for %v and lost %d requests", pause, lost)
-	if testing.Short() && pause > 5*time.Second {
-		t.Errorf("the stream paused for %v, want at most 5 s", pause)
-	}
-	p.carriesTCP()
-
-	unblock()
-	start := time.Now()
-	p.bothUse(model.Native, "")
-	t.Logf("both nodes returned to native SRv6 after %v", time.Since(start).Round(time.Second))
-	s.flows()
-	if now, _ := s.losses(); now > lost {
-		t.Errorf("the return to native SRv6 lost %d requests", now-lost)
-	}
-	// With UDP blocked, only native SRv6 can carry the stream.
-	p.forwardRule("meta l4proto udp drop")
-	s.flows()
+// setTransport sets spec.transport of both nodes.
+func (p *pair) setTransport(transport model.Transport) {
+	p.t.Helper()
+	p.must(p.n1.SetTransport(transport))
+	p.must(p.n2.SetTransport(transport))
 }
 
-// Agents without --uplink find their uplinks. They use native SRv6 if the uplinks allow it. Otherwise they use
-// UDP, report no problem, and leave the uplinks as they are.
-func TestAutoChoosesByTheUplink(t *testing.T) {
+// When a firewall drops next header 143, each node reports that once, and no frame travels by UDP until the operator
+// sets that transport.
+func TestBlockedNativeIsAFindingWithoutFallback(t *testing.T) {
+	t.Parallel()
+	p := newPair(t, lab.Options{Transport: model.UDP, Families: lab.DualStack})
+	p.setTransport(model.Native)
+	p.forwardRule("meta l4proto 143 drop")
+	p.start(1)
+	for _, n := range p.Nodes() {
+		_, err := n.WaitStatus(testnet.Within(t, patience), func(s status.Status) error {
+			if f := s.Findings.AtLeast(finding.Problem); len(f) != 1 || f[0].Code != finding.PathFiltered || s.Nodes[0].Transport != "native" {
+				return fmt.Errorf("findings %q, nodes %+v", f, s.Nodes)
+			}
+			return nil
+		})
+		p.must(err)
+	}
+	if out, err := p.a.Run(p.ctx, "ping", "-c1", "-W1", p.b.IP4().String()); err == nil {
+		t.Errorf("a ping passes:\n%s", out)
+	}
+	p.must(p.n1.SetTransport(model.UDP))
+	p.bothUse(model.UDP, "")
+	p.carriesTCP()
+}
+
+// A stream loses nothing while one node after the other changes to native SRv6 and back. With UDP, picot has neither
+// a program on the uplink nor a route.
+func TestChangeOfTheTransportLosesNoFrame(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*lab.Node, model.Transport) error{
+		"spec": (*lab.Node).SetTransport,
+		"rollout": func(n *lab.Node, to model.Transport) error {
+			n.AddArgs("--transport", string(to))
+			return n.TakeOver(t.Context())
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			queues := lab.NodeOptions{Queues: 2}
+			p := newPair(t, lab.Options{Transport: model.UDP, Underlay: lab.Shared, Families: lab.DualStack, Discover: true}, queues, queues)
+			kernel := func() string {
+				out, err := p.n1.Run(p.ctx, "sh", "-c", "ip link show up0 | grep xdp; ip -6 route show table all | grep 2001:db8:0:; ip -6 rule")
+				p.must(err)
+				return out
+			}
+			before := kernel()
+			p.start(1)
+			s := p.startStream()
+			if now := kernel(); now != before {
+				t.Errorf("with UDP the node has\n%s\nand had\n%s", now, before)
+			}
+			for _, step := range []struct {
+				node      *lab.Node
+				set, want model.Transport
+			}{{p.n1, model.Native, model.UDP}, {p.n2, model.Native, model.Native}, {p.n1, model.UDP, model.UDP}} {
+				p.must(change(step.node, step.set))
+				p.bothUse(step.want, "")
+				s.flows()
+			}
+			p.must(change(p.n2, model.UDP))
+			testnet.Until(t, "the uplink and the routes are as before", func() bool { return kernel() == before })
+			s.flows()
+			if lost, pause := s.losses(); lost > 0 {
+				t.Errorf("the stream lost %d requests, and paused for %v", lost, pause)
+			}
+		})
+	}
+}
+
+// An agent that has memory for only one queue of its uplink hands over to one that would reserve more.
+func TestUDPUpgradeKeepsTheQueuesOfTheOldAgent(t *testing.T) {
+	t.Parallel()
+	p := newPair(t, lab.Options{Transport: model.UDP, Discover: true})
+	p.start(1)
+	p.on(p.n1, "ip link add wide numrxqueues 4 type veth peer name other", "ip addr add 198.51.100.1/24 dev wide")
+	p.must(p.n1.TakeOver(p.ctx))
+	if log := p.n1.Log(); strings.Contains(log, "cold start") {
+		t.Errorf("the new agent did not take over:\n%s", log)
+	}
+	p.carriesTCP()
+}
+
+// Agents without --uplink find their uplinks. With UDP any device will do, and they leave it as it is.
+func TestAgentsFindTheirUplinks(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name    string
 		prepare func(*pair) // changes the uplink of node1
 		want    model.Transport
-		reason  string // a part of node1's reason
 	}{
-		{"different names", func(*pair) {}, model.Native, ""},
-		{"foreign XDP program", func(p *pair) { testnet.ForeignXDP(p.t, p.n1.Netns(), "eno1") }, model.UDP, "XDP"},
+		{"different names", func(*pair) {}, model.Native},
+		{"foreign XDP program", func(p *pair) { testnet.ForeignXDP(p.t, p.n1.Netns(), "eno1") }, model.UDP},
 		{"address on a bridge", func(p *pair) {
 			p.on(p.n1, "ip link add br-ex up type bridge", "ip link set eno1 master br-ex")
 			p.moveAddresses(p.n1, "eno1", "br-ex")
-		}, model.UDP, "bridge"},
+		}, model.UDP},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			p := newPair(t, lab.Options{Transport: model.Auto, Underlay: lab.Shared, Families: lab.DualStack, Discover: true},
+			p := newPair(t, lab.Options{Transport: model.UDP, Underlay: lab.Shared, Families: lab.DualStack, Discover: true},
 				lab.NodeOptions{Uplink: "eno1"}, lab.NodeOptions{Uplink: "enp3s0"})
 			c.prepare(p)
+			p.setTransport(c.want)
 			uplink := func() string {
 				out, err := p.n1.Run(p.ctx, "sh", "-c", "ip -d link show eno1 | grep -Eo 'prog/xdp id [0-9]+|promiscuity [0-9]+|master \\S+'")
 				p.must(err)
@@ -207,8 +260,7 @@ func TestAutoChoosesByTheUplink(t *testing.T) {
 			}
 			before := uplink()
 			p.start(1)
-			p.uses(p.n1, c.want, c.reason)
-			p.uses(p.n2, c.want, "")
+			p.bothUse(c.want, "")
 			p.carriesTCP()
 			if after := uplink(); (after == before) != (c.want == model.UDP) {
 				t.Errorf("the uplink has %q, and had %q", after, before)
@@ -227,29 +279,6 @@ func (p *pair) moveAddresses(n *lab.Node, from, to string) {
 			p.on(n, fmt.Sprintf("ip addr add %s/24 dev %s", a, to))
 		} else {
 			p.on(n, fmt.Sprintf("ip addr add %s/64 dev %s nodad", a, to))
-		}
-	}
-}
-
-// Native SRv6 bypasses the kernel, and so IPsec. An agent stops sending natively to a node when an xfrm policy
-// matches that node's address.
-func TestAutoDoesNotBypassAnIPsecPolicy(t *testing.T) {
-	t.Parallel()
-	p := newPair(t, lab.Options{Transport: model.Auto, Underlay: lab.Shared, Families: lab.DualStack})
-	p.start(1)
-	p.bothUse(model.Native, "")
-	// With "level use", the kernel sends packets unencrypted while it has no keys. So the test needs no ESP.
-	p.on(p.n1, fmt.Sprintf("ip xfrm policy add dst %s dir out tmpl proto esp mode transport level use", p.n2.Addresses[0]))
-	p.uses(p.n1, model.UDP, "IPsec")
-	wire := p.dump(p.Underlay(), p.n1.RouterIf, "-Q", "in", "udp or (ip6 proto 143 and "+noProbes+")")
-	p.ping(p.a, 5, "-i", "0.01", p.b.IP4().String())
-	requests := wire.tshark("icmp.type == 8", "frame.protocols")
-	if len(requests) < 5 {
-		t.Errorf("captured %d of 5 requests", len(requests))
-	}
-	for _, r := range requests {
-		if !strings.Contains(r[0], ":ip:udp:gre:") {
-			t.Errorf("a request left node1 as %s", r[0])
 		}
 	}
 }

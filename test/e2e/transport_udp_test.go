@@ -107,7 +107,7 @@ func (p *pair) checkUDPHeaders() {
 func (p *pair) checkTrace() {
 	out, err := p.n1.Run(p.ctx, picot, "trace", "--run-dir", p.n1.RunDir(), "--in", p.a.Device, "--dst", p.b.IP4().String())
 	to := netip.AddrPortFrom(p.n2.Addresses[0], model.DefaultUDPPort).String()
-	if err != nil || !strings.Contains(out, "--transport udp") || !strings.Contains(out, to) {
+	if err != nil || !strings.Contains(out, "set to udp") || !strings.Contains(out, to) {
 		p.t.Errorf("want a trace over UDP to %s: %v\n%s", to, err, out)
 	}
 }

@@ -151,7 +151,7 @@ func TestStartWithAWrongConfigurationFile(t *testing.T) {
 func TestUpgradeToNoUplinkSettingIsATakeover(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	cmd := s.agentWith("--transport", "auto")
+	cmd := s.agentWith()
 	i := slices.Index(cmd.Args, "--uplink")
 	cmd.Args = slices.Delete(cmd.Args, i, i+2)
 	log, err := os.Create(filepath.Join(t.TempDir(), "log"))

@@ -163,10 +163,11 @@ func (p peerCommand) read(t *testing.T, values ...any) {
 	}
 }
 
-// install installs picot as the guide does, unless it is installed.
+// install installs picot as the guide does, unless it is installed. The nodes use native SRv6.
 func (c *cluster) install(t *testing.T) {
 	t.Helper()
-	c.run(t, `kubectl apply -k deploy/overlays/plain
+	c.run(t, `kubectl annotate nodes --all --overwrite picot.dev/transport=native
+		kubectl apply -k deploy/overlays/plain
 		kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m
 		kubectl apply -f test/e2ecluster/testdata/peers.yaml`)
 }
@@ -180,13 +181,13 @@ func rollOut(settings string) string {
 // defaultSettings is the content of agent.yaml in deploy/base/config.yaml.
 const defaultSettings = "log-level: info"
 
-// forceTransport makes the agents use only one transport until the test ends. Tests that break one transport need it,
-// because the agents would change to the other one.
+// forceTransport sets the transport by a rollout, in place of the Nodes' annotations. When the test ends, another
+// rollout returns to the default.
 func (c *cluster) forceTransport(t *testing.T, transport model.Transport) {
 	t.Helper()
 	const wait = "\nkubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m; kubectl picot status --wait 2m"
 	t.Cleanup(func() { c.run(t, rollOut(defaultSettings)+wait) })
-	c.run(t, rollOut("transport: "+string(transport))+wait)
+	c.run(t, rollOut("transport: "+string(transport))+wait+"; kubectl annotate nodes --all picot.dev/transport-")
 }
 
 // scale ends all peers and starts new ones, which spread over the nodes.

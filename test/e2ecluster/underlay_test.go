@@ -15,7 +15,7 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// The unedited install file gives working networks on each underlay of test/lab/cluster, over the expected transport.
+// The unedited install file gives working networks on each underlay of test/lab/cluster, by UDP or, with an annotation, natively.
 // Each underlay gets a new cluster.
 func TestUnderlays(t *testing.T) {
 	for _, x := range []struct {
@@ -47,14 +47,16 @@ func TestUnderlays(t *testing.T) {
 
 			c.run(t, `kubectl apply -f deploy/install.yaml
 				kubectl -n picot-system wait --for=jsonpath='{.status.numberReady}'=2 daemonset/picot-agent --timeout=3m`)
-			testnet.Eventually(t, time.Minute, "the agents to choose the transport", func() error { return c.usesTransport(x.want) })
+			testnet.Eventually(t, time.Minute, "the default transport", func() error { return c.usesTransport(model.UDP) })
+			c.run(t, "kubectl annotate nodes --all picot.dev/transport="+string(x.want))
+			testnet.Eventually(t, time.Minute, "the annotated transport", func() error { return c.usesTransport(x.want) })
 			if out := c.run(t, "kubectl picot connectivity test"); !strings.Contains(out, "26 checks, 0 failed") {
 				t.Errorf("the connectivity test printed:\n%s", out)
 			}
 			t.Log(c.run(t, "kubectl picot status --wait 1m; kubectl picot show nodes"))
 			testnet.Must(t, c.usesTransport(x.want))
 
-			// An agent leaves its uplink alone where native SRv6 cannot work.
+			// An agent leaves its uplink alone with the UDP transport.
 			if after := c.uplinkPrograms(t); x.want == model.UDP && after != before {
 				t.Errorf("the XDP programs of the uplinks changed from %q to %q", before, after)
 			}

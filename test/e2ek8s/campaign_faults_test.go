@@ -69,11 +69,7 @@ func block(protocol string) string { return "nft add element ip6 faults blocked 
 
 // blocked is the fault of a router that drops the packets of one transport.
 func (c *campaign) blocked(protocol string) func() func() {
-	undo := unblockAll
-	if c.transport == model.UDP {
-		undo = "nft 'flush set ip6 faults blocked; add element ip6 faults blocked { 143 }'"
-	}
-	return c.shell(c.Underlay(), block(protocol), undo)
+	return c.shell(c.Underlay(), block(protocol), unblockAll)
 }
 
 // podGroup is a setting of the pods' devices that is not the default, and that picot changes and has to restore.

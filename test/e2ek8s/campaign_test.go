@@ -34,10 +34,11 @@ type campaign struct {
 	pods    []*witness
 	targets []*witness // the pods that get faults
 	ledger  ledger
-	// The state of each node's kernel before picot ran there, and before the first fault.
-	pristine, kernel map[*lab.Node][]string
-	count            map[string]int // of faults by name
-	lost             loss
+	// The state of each node's kernel before picot ran there, and with each transport before the first fault.
+	pristine map[*lab.Node][]string
+	kernel   map[model.Transport]map[*lab.Node][]string
+	count    map[string]int // of faults by name
+	lost     loss
 	// transport is the transport that the agents use when a schedule begins.
 	transport model.Transport
 
@@ -48,10 +49,10 @@ type campaign struct {
 
 // newCampaign has two networks with the same MACs and addresses, and two segments that may not reach each other.
 func newCampaign(t *testing.T) *campaign {
-	underlay := lab.Options{Transport: model.Auto, ExtraMTU: model.UDPOverhead6}
+	underlay := lab.Options{Transport: model.UDP, ExtraMTU: model.UDPOverhead6}
 	testnet.RequireTool(t, "nft", "ethtool")
 	args := []string{"--workers=2", "--max-ports=8", "--refresh=2s", "--sweep-grace=1s"}
-	c := &campaign{pristine: map[*lab.Node][]string{}, kernel: map[*lab.Node][]string{}, count: map[string]int{},
+	c := &campaign{pristine: map[*lab.Node][]string{}, kernel: map[model.Transport]map[*lab.Node][]string{}, count: map[string]int{},
 		cluster: newClusterOn(t, underlay, apitest.Options{}, args...)}
 	c.visitor = c.addNode(lab.NodeOptions{Args: args})
 	testnet.Must(t, c.RemoveManifest("node-"+c.visitor.Name))
@@ -68,19 +69,13 @@ func newCampaign(t *testing.T) *campaign {
 		c.pristine[n] = c.kernelOf(n)
 	}
 	testnet.Must(t, c.n1.Start(t.Context()), c.n2.Start(t.Context()))
-	c.useTransport(model.Native)
+	c.useTransport(model.UDP)
 	c.startTraffic()
 	c.wantObjects()
 	c.wantTraffic()
-	for _, n := range c.members() {
-		// Native SRv6 may work before the agent has the Secret, and with it the UDP transport's nftables table.
-		c.eventually(20*time.Second, "the UDP transport of "+n.Name, func() error {
-			if !strings.Contains(c.sh(n, "nft list tables"), "picot-udp") {
-				return errors.New("its nftables table is missing")
-			}
-			return nil
-		})
-		c.kernel[n] = c.kernelOf(n)
+	for _, transport := range []model.Transport{model.UDP, model.Native} {
+		c.useTransport(transport)
+		c.kernel[transport] = map[*lab.Node][]string{c.n1: c.kernelOf(c.n1), c.n2: c.kernelOf(c.n2)}
 	}
 	return c
 }
@@ -116,12 +111,10 @@ func (c *campaign) writeNetwork(network string, offloads bool) {
 			"isolation: {default: allow, rules: [{from: [7], to: [8]}, {from: [8], to: [7]}]}\noffloads: ", offloads)))
 }
 
-// useTransport waits until all agents use a transport. For UDP, the router blocks native SRv6 until the next
-// call.
+// useTransport sets the transport of all nodes, and waits until they use it.
 func (c *campaign) useTransport(transport model.Transport) {
-	c.sh(c.Underlay(), unblockAll)
-	if transport == model.UDP {
-		c.sh(c.Underlay(), block("143"))
+	for _, n := range c.members() {
+		testnet.Must(c.t, n.SetTransport(transport))
 	}
 	for _, n := range c.members() {
 		want := map[string]model.Transport{}
@@ -264,10 +257,13 @@ func TestCampaign(t *testing.T) {
 	c.quietPhase(allLengths)
 	for seed := *firstSeed; seed < *firstSeed+*schedules; seed++ {
 		// Runs of schedules alternate between the transports. The runs are long, because the agents wait
-		// before they return to native SRv6. The default seeds, 0 to 4, cover both transports.
+		// before they detach their uplinks. The default seeds, 0 to 4, cover both transports.
 		transport := []model.Transport{model.Native, model.UDP}[(seed+22)/25%2]
 		if transport != c.transport {
 			c.useTransport(transport)
+			for _, n := range []*lab.Node{c.n1, c.n2} {
+				c.eventually(time.Minute, "the kernel of "+n.Name+" to follow the transport", func() error { return c.checkKernel(n) })
+			}
 			c.wantTraffic()
 			c.quietPhase(allLengths)
 		}

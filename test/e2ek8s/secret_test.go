@@ -120,7 +120,7 @@ func TestSecretIsRotatedWithoutLoss(t *testing.T) {
 // The agents may read no other Secret. Without the permission for their own, native SRv6 still works.
 func TestForbiddenSecretBlocksNothing(t *testing.T) {
 	t.Parallel()
-	c := newClusterOn(t, lab.Options{Transport: model.Auto}, apitest.Options{})
+	c := newClusterOn(t, lab.Options{Transport: model.UDP}, apitest.Options{}, "--transport=native")
 	agent := c.server.AgentConfig(t, c.n1.Name)
 	for _, r := range [][2]string{{http.MethodGet, secretsPath}, {http.MethodPost, secretsPath}, {http.MethodPut, secretsPath + "/other"}} {
 		if code, text := c.request(agent, r[0], r[1], "{}"); code != http.StatusForbidden {
@@ -131,5 +131,6 @@ func TestForbiddenSecretBlocksNothing(t *testing.T) {
 		`[{"op":"test","path":"/rules/1/resources/0","value":"secrets"},{"op":"remove","path":"/rules/1"}]`)
 	pods := c.fourReadyPods()
 	c.reaches(pods[0], pods[2])
+	testnet.Must(t, c.n1.SetTransport(model.UDP))
 	c.wantProblemWith(c.n1, "Secret picot-system/picot-udp: the agent may not read it")
 }

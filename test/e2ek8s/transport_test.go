@@ -22,8 +22,7 @@ import (
 // uses waits until a node has no problem, and reaches exactly the given nodes by the given transports.
 func (c *cluster) uses(n *lab.Node, want map[string]model.Transport) {
 	c.t.Helper()
-	// After repeated failures, an agent waits more than five minutes before it returns to native SRv6.
-	_, err := n.WaitStatus(testnet.Within(c.t, 10*time.Minute), func(s status.Status) error {
+	_, err := n.WaitStatus(testnet.Within(c.t, 2*time.Minute), func(s status.Status) error {
 		got := map[string]model.Transport{}
 		for _, peer := range s.Nodes {
 			got[peer.Node] = model.Transport(peer.Transport)
@@ -43,12 +42,12 @@ func (c *cluster) register(n *lab.Node) {
 	c.server.Patch(c.t, "/api/v1/nodes/"+n.Name+"/status", fmt.Sprintf(`{"status":{"addresses":[{"type":"InternalIP","address":%q}]}}`, n.Addresses[0]))
 }
 
-// The agents of an IPv4 cluster need no settings. Two nodes on one link use
+// The agents of an IPv4 cluster need no settings. Two annotated nodes on one link change to
 // native SRv6 between their link-local addresses. A third node that joins behind a router is reached by UDP,
 // and changes neither the transport between the first two nor the network's MTU.
 func TestIPv4ClusterNeedsNoSettings(t *testing.T) {
 	t.Parallel()
-	c := newClusterOn(t, lab.Options{Transport: model.Auto, Underlay: lab.Shared, Families: lab.IPv4, Discover: true}, apitest.Options{})
+	c := newClusterOn(t, lab.Options{Transport: model.UDP, Underlay: lab.Shared, Families: lab.IPv4, Discover: true}, apitest.Options{})
 	const mtu = 1386
 	small := func(o *lab.PodOptions) { o.MTU = mtu }
 	wantMTU := func() {
@@ -67,6 +66,14 @@ func TestIPv4ClusterNeedsNoSettings(t *testing.T) {
 	c.addRed()
 	a, b := c.addPod(c.n1, "a", small), c.addPod(c.n2, "b", small)
 	c.start(1)
+	c.uses(c.n1, map[string]model.Transport{"node2": model.UDP})
+	c.reaches(a, b)
+	stream := c.flood(a, b.IP4().String())
+	annotate := func(n *lab.Node, value string) {
+		c.server.Patch(t, "/api/v1/nodes/"+n.Name, fmt.Sprintf(`{"metadata":{"annotations":{%q:%q}}}`, v1alpha1.TransportAnnotation, value))
+	}
+	annotate(c.n1, "native")
+	annotate(c.n2, "native")
 	c.uses(c.n1, map[string]model.Transport{"node2": model.Native})
 	c.uses(c.n2, map[string]model.Transport{"node1": model.Native})
 	c.reaches(a, b)
@@ -76,7 +83,6 @@ func TestIPv4ClusterNeedsNoSettings(t *testing.T) {
 		t.Errorf("node1 has no route through a link-local address: %v\n%s", err, routes)
 	}
 
-	stream := c.flood(a, b.IP4().String())
 	// The MTU of this node is just enough for the network over UDP and IPv4, and less than a new network needs.
 	n3 := c.addNode(lab.NodeOptions{BehindRouter: true, Uplink: "ens5", MTU: mtu + model.SRv6Overhead + model.UDPOverhead4})
 	c.register(n3)
@@ -88,9 +94,11 @@ func TestIPv4ClusterNeedsNoSettings(t *testing.T) {
 	c.reaches(a, far)
 	c.reaches(far, b)
 	testnet.Must(t, lab.Upload(a, far, far.IP4(), 1<<20), lab.Upload(far, b, b.IP6(), 1<<20))
+	annotate(c.n2, "auto")
+	c.uses(c.n1, map[string]model.Transport{"node2": model.UDP, "node3": model.UDP})
 	stream.end(t)
 	wantMTU()
 	if link, err := n3.Run(t.Context(), "ip", "link", "show", "ens5"); err != nil || strings.Contains(link, "xdp") {
-		t.Errorf("node3 cannot use native SRv6, but its uplink has an XDP program: %v\n%s", err, link)
+		t.Errorf("node3 is set to udp, but its uplink has an XDP program: %v\n%s", err, link)
 	}
 }

@@ -190,7 +190,8 @@ type Node struct {
 	Transport string `json:"transport"`
 	// TransportReason explains why that transport is used and not the other one.
 	TransportReason string `json:"transportReason,omitempty"`
-	// Standby is the other transport if it passes its probes, so that the agent could change to it.
+	// Standby is "udp" if a node that is reached natively also answers by UDP, so that the operator can change
+	// the transport.
 	Standby string `json:"standby,omitempty"`
 	// MTU is the length in bytes of the longest IP packet of a workload that the transport in use carries.
 	MTU int `json:"mtu,omitempty"`

@@ -1,0 +1,196 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package agent
+
+import (
+	"fmt"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"picot.dev/picot/agent/routes"
+	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/k8s/resolve"
+)
+
+// These functions select the probes that the underlay loses.
+func probeByUDP(frame []byte) bool  { return packet.MAC(frame[:6]) == srv6.UDPMAC }
+func nativeProbe(frame []byte) bool { return !probeByUDP(frame) }
+
+// bothTransports returns the good state with the given number of further nodes. Native SRv6 and UDP both have
+// a next hop to every node.
+func (w *world) bothTransports(further int, changes ...func(*resolve.Candidates)) model.State {
+	s := changed(func(c *resolve.Candidates) {
+		for i := range further {
+			c.Nodes = append(c.Nodes, model.Node{Name: fmt.Sprintf("rack%d", i), Locator: netip.MustParsePrefix(fmt.Sprintf("2001:db8:1:%x::/64", i))})
+		}
+		w.routes.SetLinkAddresses(uplinkIndex, parseAddrs("172.16.0.1 fd00::1 fe80::1")...)
+		for i := range c.Nodes {
+			n := &c.Nodes[i]
+			prefix := n.Locator.Addr().As16()
+			n.Addresses = []netip.Addr{netip.AddrFrom4([4]byte{172, 16 + prefix[5], prefix[6], prefix[7]})}
+			if w.config.Transport == model.Native {
+				n.Receives = &model.Receives{Native: true, UDP: n.UDPAddresses(model.DefaultUDPPort)}
+			}
+			w.routes.SetPath(n.Addresses[0], routes.Path{Link: uplinkIndex, Source: netip.MustParseAddr("172.16.0.1"), MTU: 1600})
+			l, err := srv6.LocatorFrom(n.Locator)
+			if err != nil {
+				w.t.Fatal(err)
+			}
+			w.routes.SetHops(srv6.NewSID(l, srv6.DefaultFunction, 0, 0).Addr(), routes.Hop{Link: uplinkIndex, Gateway: netip.MustParseAddr("fd00::fe"), Weight: 1})
+		}
+		for _, change := range changes {
+			change(c)
+		}
+	})
+	s.Secrets.Current = 1
+	return s
+}
+
+// startWithBoth starts an agent in an underlay that loses the given probes, and lets a tenth of a second pass.
+func (w *world) startWithBoth(lost func([]byte) bool) {
+	w.start()
+	w.loseProbes(lost)
+	w.listLinks()
+	w.say(all(w.bothTransports(0)))
+	w.pass(100 * time.Millisecond)
+}
+
+func TestUDPThatDoesNotPassIsAProblem(t *testing.T) {
+	for want, lost := range map[string]func([]byte) bool{
+		"security groups allow UDP to port 4754": everyProbe,
+		"gets short packets, but none of 1594":   func(b []byte) bool { return len(b) > 1400 },
+	} {
+		inWorld(t, func(w *world) {
+			w.config.Transport = model.UDP
+			w.startWithBoth(lost)
+			w.pass(20 * time.Second)
+			for where, texts := range w.told() {
+				if len(texts) != 1 || !strings.Contains(texts[0], want) {
+					t.Errorf("%s: %q, want %q", where, texts, want)
+				}
+			}
+		})
+	}
+}
+
+func TestNodeWithAStaleLeaseIsDownOnlyIfNoTransportAnswers(t *testing.T) {
+	for _, lost := range []func([]byte) bool{nativeProbe, probeByUDP} {
+		inWorld(t, func(w *world) {
+			w.startWithBoth(lost)
+			w.pass(3 * time.Second)
+			w.say(model.Diff(w.bothTransports(0), w.bothTransports(0, leaseIsStale)))
+			w.keepsAnswering(30 * time.Second)
+			w.loseProbes(everyProbe)
+			if w.pass(25 * time.Second); w.answersForNode2() {
+				t.Error("a node that is down is answered for")
+			}
+		})
+	}
+}
+
+func TestRolloutRefusesSettingsThatCutOffANode(t *testing.T) {
+	onUDP := status.Node{Node: "node2", Alive: true, Transport: "udp", NextHops: []string{"udp 172.16.0.2:4754"}}
+	native := status.Node{Node: "node2", Alive: true, Transport: "native"}
+	withStandby, broken := native, onUDP
+	withStandby.Standby, broken.Error = "udp", "node node2 does not answer"
+	for _, x := range []struct {
+		old       status.Node
+		transport model.Transport
+		port      uint16
+		refusal   string
+	}{
+		{onUDP, model.UDP, 4754, ""},
+		{onUDP, model.Native, 4754, ""},
+		{onUDP, model.UDP, 4574, "--udp-port 4574"},
+		{native, model.UDP, 4754, "transport udp"},
+		{withStandby, model.UDP, 4754, ""},
+		{broken, model.UDP, 4574, ""},
+	} {
+		inWorld(t, func(w *world) {
+			w.config.Transport, w.config.UDPPort = x.transport, x.port
+			w.startWithBoth(noProbe)
+			var err error
+			w.ask(func() {
+				err = w.agent.node.CanReplace(&status.Status{UDP: &status.Uplink{Up: true}, Nodes: []status.Node{x.old}}, 0)
+			})
+			if (err == nil) != (x.refusal == "") || err != nil && !strings.HasPrefix(err.Error(), x.refusal) {
+				t.Errorf("%+v: %v", x, err)
+			}
+		})
+	}
+}
+
+// After a change of --udp-port, the other nodes answer to the old port until they have read the new one. The
+// new agent must not be ready before answers reach the new port.
+func TestNewUDPPortMustPassTheTrial(t *testing.T) {
+	for _, blocked := range []bool{false, true} {
+		inWorld(t, func(w *world) {
+			w.config.Transport, w.config.UDPPort = model.UDP, 4574
+			w.start()
+			if err := w.devices.OpenUDP(model.DefaultUDPPort, 0); err != nil {
+				t.Fatal(err)
+			}
+			w.ask(func() { w.agent.trial = &trial{began: time.Now(), nodes: []string{"node2"}} })
+			w.listLinks()
+			w.say(all(w.bothTransports(0)))
+			w.pass(5 * time.Second)
+			w.loseProbes(func([]byte) bool { return blocked })
+			w.pass(10 * time.Second)
+			if waiting := w.waiting(); (len(waiting) > 0) != blocked {
+				t.Errorf("the new port is blocked: %t; the agent waits for %q", blocked, waiting)
+			}
+		})
+	}
+}
+
+// A rollout of the transport native must stop where that path is broken, although other nodes still answer by UDP.
+func TestEachTransportMustPassTheTrial(t *testing.T) {
+	for name, lost := range map[string]func([]byte) bool{"": noProbe, "native": nativeProbe, "udp": probeByUDP} {
+		inWorld(t, func(w *world) {
+			s := w.bothTransports(1)
+			s.Nodes["rack0"].Receives.Native = false
+			w.start()
+			w.loseProbes(lost)
+			w.ask(func() { w.agent.trial = &trial{began: time.Now(), nodes: []string{"node2", "rack0"}} })
+			w.listLinks()
+			w.say(all(s))
+			w.pass(5 * time.Second)
+			if waiting := w.waiting(); (len(waiting) > 0) != (name != "") {
+				t.Errorf("the blocked transport is %q, and the agent waits for %q", name, waiting)
+			}
+		})
+	}
+}
+
+// A fault of this node silences all other nodes, but gives only one finding.
+func TestFaultOfThisNodeHidesItsConsequences(t *testing.T) {
+	for code, plant := range map[finding.Code]func(*world, *model.State){
+		finding.AddressNotLocal:    func(w *world, _ *model.State) { w.routes.SetLinkAddresses(uplinkIndex, parseAddrs("172.16.0.99")...) },
+		finding.UplinkNoCarrier:    func(w *world, _ *model.State) { w.links[0].Link.Up = false },
+		finding.UDPPortUnavailable: func(w *world, _ *model.State) { w.devices.Fail("open udp 4754", -1) },
+		finding.UDPSecretMissing:   func(_ *world, s *model.State) { s.Secrets = model.Secrets{} },
+		finding.SRv6NodeMissing:    func(_ *world, s *model.State) { delete(s.Nodes, "node1") },
+	} {
+		inWorld(t, func(w *world) {
+			w.config.Transport = model.UDP
+			s := w.bothTransports(2)
+			plant(w, &s)
+			w.start()
+			w.loseProbes(everyProbe)
+			w.listLinks()
+			w.say(all(s))
+			w.pass(time.Minute)
+			w.ask(func() {
+				if got := w.agent.status().Findings; len(got) != 1 || got[0].Code != code {
+					t.Errorf("got %q, want only %s", got, code)
+				}
+			})
+		})
+	}
+}
