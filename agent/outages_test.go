@@ -126,7 +126,7 @@ func TestDeadTrafficIsNamedEverywhere(t *testing.T) {
 		{"peer without SRv6Node", "SRv6Node node9: it does not exist", true,
 			func(w *world) { w.say(model.Diff(good(), hostAt("node9"))) },
 			func(w *world) { w.say(model.Diff(hostAt("node9"), good())) }},
-		{"port set down", "port v1 of NetworkEndpoint default/p1 is set down: ip link set dev v1 up", true,
+		{"port set down", "NetworkEndpoint default/p1: port v1 is set down: ip link set dev v1 up", true,
 			func(w *world) { w.link("v1", func(l *linkmon.Link) { l.Admin = false }) },
 			func(w *world) { w.link("v1", func(l *linkmon.Link) { l.Admin = true }) }},
 		{"network larger than the uplink", "Network red: its MTU is 1600, but the path to node node2 carries packets of at most 1546 bytes", true,

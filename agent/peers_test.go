@@ -146,7 +146,7 @@ func TestNodeThatPacketsDoNotReachIsNamed(t *testing.T) {
 				if waiting := w.waiting(); len(waiting) > 0 {
 					t.Errorf("not ready: %q", waiting)
 				}
-				if s := w.node2(); s.Error == "" || !strings.Contains(w.told()["status"][0], s.Error) || (s.Lost > 0) != (s.RecentLoss > 0) {
+				if s := w.node2(); !strings.Contains(s.Error, x.say) || (s.Lost > 0) != (s.RecentLoss > 0) {
 					t.Errorf("%+v", s)
 				}
 				w.fault(func([]byte) *srv6.EchoAnswer { return nil })
@@ -239,11 +239,11 @@ func TestLossInOneDirectionIsNamed(t *testing.T) {
 			})
 			w.pass(10 * time.Second)
 		}
-		if s := fmt.Sprint(w.told()); !strings.Contains(s, "its own packets arrive, so those to it are lost: check that 02:") {
+		if s := w.node2(); !strings.Contains(s.Error, "its own packets arrive, so those to it are lost: check that 02:") {
 			t.Errorf("%+v", s)
 		}
 		w.pass(time.Minute)
-		if s := fmt.Sprint(w.told()); !strings.Contains(s, "check that its agent runs") {
+		if s := w.node2(); !strings.Contains(s.Error, "check that its agent runs") {
 			t.Errorf("after its probes have stopped: %+v", s)
 		}
 	})

@@ -14,7 +14,6 @@
 package peers
 
 import (
-	"cmp"
 	"math/rand/v2"
 	"sync/atomic"
 	"time"
@@ -226,7 +225,9 @@ func (m *Manager) Report(st *status.Status) {
 		}
 		row.RTT, row.RecentLoss = s.probes.rtt.Seconds(), s.probes.short.loss()
 		row.Answered, row.Lost = s.answered, s.lost
-		row.Error = cmp.Or(row.Error, s.fault.Cause)
+		if row.Error == "" && s.fault.Code != "" {
+			row.Error = s.fault.String()
+		}
 		if row.Transport == string(model.Native) && s.asked.liveness() == forwarding {
 			row.Standby = string(model.UDP)
 		}

@@ -80,7 +80,10 @@ func (m *Manager) nodeStatus(name string) status.Node {
 		NextHops: []string{}, PathMTU: path.PathMTU, Via: m.tables.State().Nodes[name].Via,
 	}
 	if len(path.NextHops) == 0 {
-		st.Error = cmp.Or(m.nodes.faults[name].Cause, "this node cannot send to it: see picot show status")
+		st.Error = "this node cannot send to it: see picot show status"
+		if f, found := m.nodes.faults[name]; found {
+			st.Error = f.String()
+		}
 		return st
 	}
 	limit := path.Limit()

@@ -16,8 +16,6 @@ const (
 	// UDP sends the SRv6 packet inside GRE in UDP (RFC 8086) to the other node's own address, through a
 	// socket of the kernel.
 	UDP Transport = "udp"
-	// Auto is the setting that lets the agent choose for each other node: Native while it works, else UDP.
-	Auto Transport = "auto"
 )
 
 // ParseTransport returns the transport that a setting names. Earlier versions had the setting "auto", which may

@@ -45,8 +45,8 @@ func TestProbesNameWhatIsBetweenTheNodes(t *testing.T) {
 	filter := "ip6tables -%s FORWARD -d " + d.n2.Locator.String() + " -j %s"
 	for _, x := range []struct{ name, broken, repaired, say string }{
 		{"route missing", "ip -6 route del " + d.n2.Locator.String(), fmt.Sprintf("ip -6 route add %s via %s", d.n2.Locator, d.n2.Address), "has no route to its locator: add one to " + d.n2.Locator.String()},
-		{"route back missing", "ip -6 route del " + d.n1.Locator.String(), fmt.Sprintf("ip -6 route add %s via %s", d.n1.Locator, d.n1.Address), "node node2 does not answer: check"},
-		{"dropped", fmt.Sprintf(filter, "A", "DROP"), fmt.Sprintf(filter, "D", "DROP"), "node node2 does not answer, but its own packets arrive"},
+		{"route back missing", "ip -6 route del " + d.n1.Locator.String(), fmt.Sprintf("ip -6 route add %s via %s", d.n1.Locator, d.n1.Address), "Node node2: it does not answer: check"},
+		{"dropped", fmt.Sprintf(filter, "A", "DROP"), fmt.Sprintf(filter, "D", "DROP"), "Node node2: it does not answer, but its own packets arrive"},
 		{"only ICMPv6 passes", "ip6tables -A FORWARD -p 143 -j DROP", "ip6tables -F FORWARD", "answers ICMPv6, but not SRv6"},
 		{"rejected", fmt.Sprintf(filter, "A", "REJECT --reject-with icmp6-adm-prohibited"), fmt.Sprintf(filter, "D", "REJECT --reject-with icmp6-adm-prohibited"), "filters the packets"},
 		{"MTU lowered", "ip link set " + d.n2.RouterIf + " mtu 1400", "ip link set " + d.n2.RouterIf + " mtu 1500", "passes packets of at most 1400 bytes"},
@@ -59,7 +59,7 @@ func TestProbesNameWhatIsBetweenTheNodes(t *testing.T) {
 		problem("")
 	}
 	testnet.Must(t, d.n2.Stop(testnet.Within(t, 20*time.Second)))
-	if n := problem("node node2 does not answer: check that its agent runs"); n.RecentLoss == 0 {
+	if n := problem("Node node2: it does not answer: check that its agent runs"); n.RecentLoss == 0 {
 		t.Errorf("no loss: %+v", n)
 	}
 	testnet.Must(t, d.n2.Start(testnet.Within(t, 20*time.Second)))

@@ -147,7 +147,7 @@ func TestTooNarrowForIPv6IsACondition(t *testing.T) {
 	}
 	_, err := d.n1.WaitStatus(testnet.Within(t, 40*time.Second), func(s status.Status) error {
 		for _, p := range s.Findings.Only(finding.Problem).Strings() {
-			if strings.Contains(p, "underlay MTU 1320") && strings.Contains(p, "1334") {
+			if strings.Contains(p, "MTU 1320") && strings.Contains(p, "): raise the MTU of the underlay to 1500") {
 				return nil
 			}
 		}

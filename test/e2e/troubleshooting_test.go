@@ -67,7 +67,7 @@ func TestTroubleshootingPage(t *testing.T) {
 		"A pod has no connection at all":         {"ip link set v-web down", "ip link set v-web up", "is set down"},
 		"Frames are dropped":                     {pod + "ip neigh replace 10.0.0.99 lladdr 02:00:00:00:00:99 dev eth0; " + pod + "ping -c 20 -i 0.01 -W 1 10.0.0.99 || true", "true", ""},
 		"The agent does not get ready": {router + "ip link set " + d.n1.RouterIf + " down",
-			router + fmt.Sprintf("sh -ec 'ip link set %[1]s up; ip addr replace %[2]s/64 dev %[1]s nodad; ip -6 route replace %[3]s via %[4]s'", d.n1.RouterIf, d.n1.Router, d.n1.Locator, d.n1.Address), "uplink up0 has no carrier"},
+			router + fmt.Sprintf("sh -ec 'ip link set %[1]s up; ip addr replace %[2]s/64 dev %[1]s nodad; ip -6 route replace %[3]s via %[4]s'", d.n1.RouterIf, d.n1.Router, d.n1.Locator, d.n1.Address), "up0: the uplink has no carrier"},
 	}
 	on := func(script string) {
 		t.Helper()

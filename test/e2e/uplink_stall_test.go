@@ -59,7 +59,7 @@ func TestUplinkThatStallsCostsOnlyFramesToOtherNodes(t *testing.T) {
 	s.arrive(s.b1, s.a1)
 	s.arrive(s.a1, s.a2)
 	s.arrive(a3, a4)
-	st := s.reports(s.n1, "uplink "+lab.UplinkDevice+" is stalled")
+	st := s.reports(s.n1, lab.UplinkDevice+": the uplink is stalled")
 	if !st.Ready {
 		t.Errorf("the agent is not ready: %q", st.Findings)
 	}

@@ -42,10 +42,10 @@ func TestConnectivityTestNamesTheCause(t *testing.T) {
 	restoreNode := editNode(`{"nextHop": null, "addresses": ["172.30.0.12", "fd00:30::12"]}`) + "; kubectl label srv6node node2 app.kubernetes.io/managed-by=picot"
 	c.forceTransport(t, model.Native)
 	for _, x := range []struct{ name, broken, args, repaired, say string }{
-		{"MTU lowered", control + "ip link set node2 mtu 1300", "", control + "ip link set node2 mtu 1500", "gets short packets, but none of 1500 bytes"},
+		{"MTU lowered", control + "ip link set node2 mtu 1300", "", control + "ip link set node2 mtu 1500", "gets short packets, but none of 1440 bytes"},
 		{"dropped by ip6tables", drop, "", control + "ip6tables -F FORWARD", "does not answer"},
 		{"5 % lost in the underlay", drop + " -m statistic --mode random --probability 0.05", "", control + "ip6tables -F FORWARD", "the underlay loses some"},
-		{"route missing", editNode(`{"nextHop": null, "addresses": null}`), "", restoreNode, "check the route to its locator"},
+		{"route missing", editNode(`{"nextHop": null, "addresses": null}`), "", restoreNode, "no route to its locator"},
 		{"pod's device down", node2 + `bash -c 'touch /run/down; timeout 300 bash -c "while [ -e /run/down ]; do
 			for pod in \$(pgrep -f ^/picot.reach); do nsenter -n -t \$pod ip link set net1 down; done; sleep 0.05; done" >/dev/null 2>&1 &'`, "", node2 + "rm /run/down", "port_down"},
 		{"duplicate address", `kubectl apply -f test/e2ecluster/testdata/duplicate.yaml

@@ -66,12 +66,12 @@ func TestToolsNameTheCause(t *testing.T) {
 		{"firewall passes only ICMPv6", exec + "control sysctl net.bridge.bridge-nf-call-ip6tables=1; " + exec + "control ip6tables -A FORWARD -p 143 -j DROP",
 			exec + "control ip6tables -F FORWARD",
 			[][2]string{
-				{"status", `node1: node node2 answers ICMPv6, but not SRv6.*allow IPv6 next header 143`},
-				{test, `^asking the agents ...\s+FAIL agent on node1.*cause: agent on node1: node node2 answers ICMPv6, but not SRv6.* failed\n$`},
+				{"status", `node1: Node node2: it answers ICMPv6, but not SRv6.*allow IPv6 next header 143`},
+				{test, `^asking the agents ...\s+FAIL agent on node1.*cause: agent on node1: Node node2: it answers ICMPv6, but not SRv6.* failed\n$`},
 			}},
 		{"stale neighbour", exec + "node1 ip -6 neigh replace " + nextHop + " lladdr 02:00:00:00:77:77 dev eth0", exec + "node1 ip -6 neigh del " + nextHop + " dev eth0",
 			[][2]string{
-				{"status", `node1: node node2 does not answer, but its own packets arrive.*02:00:00:00:77:77.*node2: from uplink eth0: \d+ dropped as outer_wrong_mac`},
+				{"status", `node1: Node node2: it does not answer, but its own packets arrive.*02:00:00:00:77:77.*node2: from uplink eth0: \d+ dropped as outer_wrong_mac`},
 				{trace, `result: node node1: the underlay has a problem.*node node2 counted .* outer_wrong_mac`},
 			}},
 		{"stuck rollout and a pod that does not start", `kubectl run typo --image=picot.dev/peer:test --annotations=picot.dev/networks=wset -- /peer serve
