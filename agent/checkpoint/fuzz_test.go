@@ -3,6 +3,7 @@
 package checkpoint
 
 import (
+	"log/slog"
 	"os"
 	"testing"
 
@@ -31,7 +32,7 @@ func FuzzCheckpoint(f *testing.F) {
 			t.Fatal(err)
 		}
 		if s, ok, _ := c.Load(); ok {
-			r := node.New(manager.Config{NodeName: "node1", Function: srv6.DefaultFunction, Log: c.log, Routes: routestest.New()}, nil)
+			r := node.New(manager.Config{NodeName: "node1", Function: srv6.DefaultFunction, Log: slog.New(slog.DiscardHandler), Routes: routestest.New()}, nil)
 			r.Restore(s)
 			r.Compile()
 		}

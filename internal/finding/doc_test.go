@@ -57,6 +57,9 @@ func table(t *testing.T, group *ast.GenDecl) string {
 		v := spec.(*ast.ValueSpec)
 		code := v.Names[0].Name
 		meaning, ok := strings.CutPrefix(strings.Join(strings.Fields(v.Doc.Text()), " "), code+" means that ")
+		if rest, note := strings.CutPrefix(meaning, code+" is a note: "); note {
+			meaning, ok = "(note) "+rest, true
+		}
 		if !ok || v.Values[0].(*ast.BasicLit).Value != strconv.Quote(code) {
 			t.Errorf("%s must have the value %q, and a comment that begins with %q", code, code, code+" means that")
 		}

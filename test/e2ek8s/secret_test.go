@@ -112,7 +112,7 @@ func TestSecretIsRotatedWithoutLoss(t *testing.T) {
 	c.way.Restore()
 
 	c.server.Delete(t, secretPath)
-	c.wantProblemWith(c.n2, "Secret picot-system/picot-udp does not exist")
+	c.wantProblemWith(c.n2, "Secret picot-system/picot-udp: it does not exist")
 	c.reaches(pods[0], pods[2])
 	c.wantHidden(old, current)
 }
