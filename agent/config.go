@@ -17,6 +17,7 @@ import (
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/controller"
 	"picot.dev/picot/learning/learner"
 )
 
@@ -72,7 +73,7 @@ type Config struct {
 	Takeover upgrade.Mode
 	Learning learner.Config
 	Leases   Leases
-	// LocatorPool is the IPv6 prefix, or "podCIDR", from which the elected agent allocates the locators of
+	// LocatorPool is the IPv6 prefix, or "podCIDR", from which the controller allocates the locators of
 	// new SRv6Nodes. If it is "none" or empty, only annotated Nodes get an SRv6Node.
 	LocatorPool string
 	// Refresh is the average interval at which the agent compares the kernel with the desired state.
@@ -98,13 +99,9 @@ type Config struct {
 	placement cpus.Placement // the result of PlaceWorkers, which Validate stores
 }
 
-// defaultLocatorPool is the default of [Config.LocatorPool]. It is a unique local prefix (RFC 4193) that
-// spells "picot" in ASCII.
-const defaultLocatorPool = "fd70:6963:6f74::/48"
-
-// locatorPool returns the pool from which the elected agent allocates locators, or "" if there is none.
+// locatorPool returns the pool from which the controller allocates locators, or "" if there is none.
 func (c *Config) locatorPool() string {
-	if c.LocatorPool == "none" || c.LocatorPool == defaultLocatorPool && c.fromManifests() {
+	if c.LocatorPool == "none" || c.LocatorPool == controller.DefaultLocatorPool && c.fromManifests() {
 		return ""
 	}
 	return c.LocatorPool
@@ -134,7 +131,7 @@ func DefaultConfig() Config {
 	return Config{
 		BPFFS: "/sys/fs/bpf/picot", RunDir: control.DefaultRunDir, StateDir: "/var/lib/picot",
 		Workers: cpus.Auto, MaxPorts: engine.MaxPorts, Limits: engine.Limits,
-		LocatorPool: defaultLocatorPool, Transport: model.UDP, UDPPort: model.DefaultUDPPort,
+		LocatorPool: controller.DefaultLocatorPool, Transport: model.UDP, UDPPort: model.DefaultUDPPort,
 		Function: srv6.DefaultFunction, Owner: routes.DefaultOwner(),
 		CNI: true, Takeover: upgrade.Auto, Learning: learner.DefaultConfig(), Leases: defaultLeases(),
 		Refresh: defaultRefresh, SweepGrace: time.Minute, DeletionHold: 5 * time.Second,

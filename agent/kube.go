@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"k8s.io/client-go/rest"
@@ -17,13 +16,12 @@ import (
 	"picot.dev/picot/agent/ports"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/bindings"
 	"picot.dev/picot/k8s/client"
 	cniserver "picot.dev/picot/k8s/cni/server"
-	"picot.dev/picot/k8s/controller"
 	"picot.dev/picot/k8s/events"
 	"picot.dev/picot/k8s/external"
-	"picot.dev/picot/k8s/ipam"
 	"picot.dev/picot/k8s/lease"
 	"picot.dev/picot/k8s/resolve"
 	"picot.dev/picot/k8s/source"
@@ -31,27 +29,11 @@ import (
 	"picot.dev/picot/learning/learner"
 )
 
-const (
-	// systemNamespace contains the Lease of the election and the Secret of the UDP transport. deploy/rbac
-	// grants access to both.
-	systemNamespace = "picot-system"
-	// electionLease is the Lease through which the agents elect their leader.
-	electionLease = "picot-reclaimer"
-)
-
-// NodesNamespace is the namespace that contains only the Leases of the nodes.
-const NodesNamespace = "picot-nodes"
-
-// kube is the agent's Kubernetes side. It reads the desired state from the API server, writes this node's
-// bindings, and takes part in the leader election.
+// kube is the agent's Kubernetes side. It reads the desired state from the API server and writes this
+// node's bindings.
 type kube struct {
-	api     *client.Client
-	elector *lease.Elector
-	node    *lease.Node
-	leading controller.NodeOptions
-	down    sync.Map // names of the nodes that neither renew their Lease nor answer probes
-	// usage holds how full each IP address pool is. It is set only while this agent is the elected one.
-	usage    atomic.Pointer[[]ipam.Usage]
+	api      *client.Client
+	node     *lease.Node
 	source   *source.Source
 	static   *bindings.Static
 	writer   *writer.Writer[source.Object]
@@ -87,26 +69,13 @@ func connect(config *rest.Config, c *Config, took metrics.Timings, wall func() t
 		return nil, fmt.Errorf("API server: %w", err)
 	}
 	k := &kube{api: api, portStates: newPortStates(), underlay: &nodeStatus{node: c.NodeName}, writes: newWrites(), log: c.Log, mayWrite: make(chan bool, 1)}
-	if k.elector, err = lease.New(lease.Options{
-		Config: config, Namespace: systemNamespace, Name: electionLease, Identity: c.NodeName, Times: c.Leases.election(),
-		Log: c.Log,
-	}); err != nil {
-		return nil, err
-	}
 	if k.node, err = lease.NewNode(lease.NodeOptions{
-		Config: config, Namespace: NodesNamespace, Node: c.NodeName, Instance: rand.Text(),
+		Config: config, Namespace: v1alpha1.NodesNamespace, Node: c.NodeName, Instance: rand.Text(),
 		Every: c.Leases.Interval, Duration: c.Leases.Stale, Log: c.Log,
 	}); err != nil {
 		return nil, err
 	}
-	locators, err := controller.ParseLocators(c.locatorPool())
-	if err != nil {
-		return nil, fmt.Errorf("--locator-pool: %w", err)
-	}
-	locators.Covers = (&ownAddresses{config: c}).covers
-	k.leading = controller.NodeOptions{Namespace: NodesNamespace, Self: c.NodeName, Times: c.Leases.times(), Locators: locators}
-	k.leading.MayForward = k.mayForward
-	k.events = events.New(api, c.NodeName, c.Log)
+	k.events = events.New(api, "picot-agent", c.NodeName, c.Log)
 	if err := k.connectBindings(c, took, wall); err != nil {
 		return nil, err
 	}
@@ -122,7 +91,7 @@ func connect(config *rest.Config, c *Config, took metrics.Timings, wall func() t
 func (k *kube) connectBindings(c *Config, took metrics.Timings, wall func() time.Time) (err error) {
 	feed := learner.NewFeed()
 	k.writer = writer.New[source.Object](writer.Options{API: k.api, Observe: k.writes.observe, Log: c.Log})
-	k.source = source.New(source.Options{Client: k.api, Node: c.NodeName, SecretNamespace: systemNamespace, Feedback: feed.Add, Log: c.Log})
+	k.source = source.New(source.Options{Client: k.api, Node: c.NodeName, SecretNamespace: v1alpha1.SystemNamespace, Feedback: feed.Add, Log: c.Log})
 	k.static = bindings.NewStatic(bindings.StaticOptions{
 		Source: k.source, Queue: k.writer, Node: c.NodeName, Port: k.portStates.port, Closed: k.portStates.closed,
 	})
@@ -134,11 +103,6 @@ func (k *kube) connectBindings(c *Config, took metrics.Timings, wall func() time
 		Event: k.recordMove, Wall: wall, Log: c.Log,
 	})
 	return err
-}
-
-// warn records a warning Event.
-func (k *kube) warn(object model.Ref, uid, reason, message string) {
-	k.events.Object(object, uid, true, reason, "%s", message)
 }
 
 // run watches the API server and passes each change to send, until ctx ends. It starts writing only after all
@@ -240,8 +204,8 @@ func (k *kube) write(ctx context.Context) {
 	}
 }
 
-// writeAll runs all components that write to the API server: the write queue for bindings and statuses, the
-// CNI server and, while this agent is elected, the cluster-wide controllers.
+// writeAll runs all components that write to the API server: the write queue for bindings and statuses, and
+// the CNI server.
 func (k *kube) writeAll(ctx context.Context) {
 	k.learner.MayWrite(true)
 	defer k.learner.MayWrite(false)
@@ -252,14 +216,6 @@ func (k *kube) writeAll(ctx context.Context) {
 		group.Go(func() { k.cni.Run(ctx) })
 	}
 	group.Go(func() { k.writer.Run(ctx, k.static, k.underlay, k.learned) })
-	group.Go(func() {
-		k.elector.Run(ctx, func(term context.Context) {
-			secret := &controller.SecretOptions{Source: k.source, MayForward: k.mayForward}
-			if err := controller.Run(term, controller.Options{Client: k.api, Nodes: &k.leading, Secret: secret, Usage: k.setUsage, Warn: k.warn, Log: k.log}); err != nil {
-				k.log.Error("elected as leader, but cannot act", "error", err)
-			}
-		})
-	})
 }
 
 // setPortStates records the state of the ports, and queues a status write for each endpoint whose port

@@ -9,7 +9,6 @@ import (
 
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
-	"picot.dev/picot/k8s/ipam"
 	"picot.dev/picot/k8s/writer"
 )
 
@@ -30,15 +29,11 @@ func (w *writes) observe(resource string, v writer.Verb, result string) {
 	w.counts[status.APIWrites{Resource: resource, Verb: v.String(), Result: result}]++
 }
 
-// status returns the counts of this node's API writes, the lengths of its write queues, and the usage of the
-// address pools.
+// status returns the counts of this node's API writes and the lengths of its write queues.
 func (k *kube) status() *status.API {
 	s := &status.API{FailingWatches: len(k.source.WatchFindings(true).Only(finding.Unready)), Queued: map[string]int{
 		"static": k.writer.Len(writer.Static), "learned": k.writer.Len(writer.Learned), "refresh": k.writer.Len(writer.Refresh),
 	}}
-	for _, u := range k.pools() {
-		s.Pools = append(s.Pools, status.Pool{Network: u.Network, Family: u.Family, Allocated: u.Taken, Free: u.Size - u.Taken})
-	}
 	k.writes.mu.Lock()
 	defer k.writes.mu.Unlock()
 	for key, n := range k.writes.counts {
@@ -49,15 +44,4 @@ func (k *kube) status() *status.API {
 		return cmp.Or(cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Verb, b.Verb), cmp.Compare(a.Result, b.Result))
 	})
 	return s
-}
-
-func (k *kube) setUsage(list []ipam.Usage) { k.usage.Store(&list) }
-
-// pools returns the usage of all IP address pools, or nil if this agent is not the elected one. The receiver
-// may be nil. Any goroutine may call it.
-func (k *kube) pools() []ipam.Usage {
-	if k == nil || k.usage.Load() == nil {
-		return nil
-	}
-	return *k.usage.Load()
 }

@@ -35,7 +35,7 @@ const (
 	realAgents      = 5
 )
 
-// costCluster has real agents on its first nodes. For the others the test writes what agents would.
+// costCluster has real agents on its first nodes. For the agents the test writes what agents would.
 type costCluster struct{ *simCluster }
 
 // pod returns an endpoint and, for a node without an agent, its bindings.
@@ -68,28 +68,23 @@ func (c costCluster) run(d time.Duration) {
 	for range d / (10 * time.Second) {
 		for node := realAgents; node < *costNodes; node++ {
 			name, now := fmt.Sprint("node", node), metav1.NowMicro()
-			c.server.Put(&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: NodesNamespace, Name: name},
+			c.server.Put(&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.NodesNamespace, Name: name},
 				Spec: coordinationv1.LeaseSpec{HolderIdentity: new(name + "/0123456789abcdef"), AcquireTime: &now, RenewTime: &now, LeaseDurationSeconds: new(int32(40))}})
 		}
 		c.pass(10 * time.Second)
 	}
 }
 
-// measure logs the costs since the last call, divided by per: of the leader, and the mean of the other
+// measure logs the costs since the last call, divided by per: of the controller, and the mean of the
 // agents. It returns that mean, without the Leases.
 func (c costCluster) measure(phase string, per float64) (requests, events float64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	var leader map[apisim.Cause]apisim.Cost
-	others := map[apisim.Cause]apisim.Cost{}
+	agents := map[apisim.Cause]apisim.Cost{}
 	for _, n := range c.nodes {
 		costs := n.link.TakeCosts()
-		if n == c.leaders[0] {
-			leader = costs
-			continue
-		}
 		for cause, cost := range costs {
-			others[cause] = others[cause].Plus(cost)
+			agents[cause] = agents[cause].Plus(cost)
 			if !strings.HasPrefix(cause.Resource, "leases") && cause.Verb != "watch" {
 				requests += float64(cost.Requests)
 			}
@@ -102,15 +97,15 @@ func (c costCluster) measure(phase string, per float64) (requests, events float6
 	var lines []string
 	report := func(who string, costs map[apisim.Cause]apisim.Cost, per float64) {
 		for cause, x := range costs {
-			lines = append(lines, fmt.Sprintf("%-7s %-20s %-7s %10.4f requests %12.2f events %12.0f bytes", who, cause.Resource, cause.Verb,
+			lines = append(lines, fmt.Sprintf("%-10s %-20s %-7s %10.4f requests %12.2f events %12.0f bytes", who, cause.Resource, cause.Verb,
 				float64(x.Requests)/per, float64(x.Events)/per, float64(x.Bytes)/per))
 		}
 	}
-	report("leader", leader, per)
-	per *= realAgents - 1
-	report("agent", others, per)
+	report("controller", c.leaders[0].link.TakeCosts(), per)
+	per *= realAgents
+	report("agent", agents, per)
 	slices.Sort(lines)
-	c.t.Logf("%s; the leader has %d watches:\n%s", phase, c.leaders[0].link.Watches(), strings.Join(lines, "\n"))
+	c.t.Logf("%s; the controller has %d watches:\n%s", phase, c.leaders[0].link.Watches(), strings.Join(lines, "\n"))
 	return requests / per, events / per
 }
 

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -28,21 +27,21 @@ import (
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apisim"
-	"picot.dev/picot/k8s/lease"
 	"picot.dev/picot/k8s/resolve"
 	"picot.dev/picot/learning"
 )
 
 // simCluster is the control planes of agents on a simulated API server, in a synctest bubble.
 type simCluster struct {
-	t      *testing.T
-	server *apisim.Server
-	nodes  []*simNode
-	began  time.Time
+	t        *testing.T
+	server   *apisim.Server
+	nodes    []*simNode
+	replicas []*simReplica
+	began    time.Time
 
 	mu       sync.Mutex // guards the rest, and what changes in nodes and hosts
 	hosts    []*simHost
-	leaders  []*simNode
+	leaders  []*simReplica
 	restored time.Time // when the database was last restored
 }
 
@@ -74,11 +73,13 @@ var hostPort = table.NewPortID(0, 1)
 
 func newSimCluster(t *testing.T, networks int) *simCluster {
 	c := &simCluster{t: t, server: apisim.New(), began: time.Now()}
-	c.server.Put(&corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: systemNamespace, Name: resolve.SecretName}})
+	c.server.Put(&corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: resolve.SecretName}})
 	for i := range networks {
 		c.server.Put(&v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: simNetwork(i)},
 			Spec: v1alpha1.NetworkSpec{NamespaceSelector: &v1alpha1.NamespaceSelector{}, ID: int32(1 + i), Prefixes: []v1alpha1.Prefix{"10.0.0.0/8", "fd00::/64"}}})
 	}
+	c.addReplica()
+	c.addReplica()
 	return c
 }
 
@@ -110,12 +111,15 @@ func (c *simCluster) close() {
 	for _, n := range c.nodes {
 		n.stop()
 	}
+	for _, r := range c.replicas {
+		r.stop()
+	}
 	time.Sleep(10 * time.Minute) // client-go's goroutines finish their retries
 }
 
 func (n *simNode) start() {
 	c := DefaultConfig()
-	c.NodeName, c.LocatorPool, c.CNI, c.Log = n.name, "2001:db8::/48", false, slog.New(slog.NewTextHandler(n, nil))
+	c.NodeName, c.CNI, c.Log = n.name, false, slog.New(slog.DiscardHandler)
 	k, err := connect(n.link.Config(), &c, metrics.NewTimings(), func() time.Time { return time.Now().Add(time.Duration(n.skew.Load())) })
 	testnet.Must(n.t, err)
 	k.mayWrite <- true
@@ -166,23 +170,6 @@ func (n *simNode) apply(k *kube, u update) {
 	}
 	k.learner.ObservePorts(n, observed, &n.state, true)
 	k.setPortStates(states)
-}
-
-// Write takes a line of the agent's log.
-func (n *simNode) Write(line []byte) (int, error) {
-	elected := bytes.Contains(line, []byte("msg=elected "))
-	if elected || bytes.Contains(line, []byte("no longer elected")) {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		// A restore can give the Lease back to an earlier holder.
-		if elected && len(n.leaders) > 0 && time.Since(n.restored) > lease.DefaultTimes().Duration {
-			n.t.Errorf("%v: %s is elected while %s leads", time.Since(n.began), n.name, n.leaders[0].name)
-		}
-		if n.leaders = slices.DeleteFunc(n.leaders, func(x *simNode) bool { return x == n }); elected {
-			n.leaders = append(n.leaders, n)
-		}
-	}
-	return len(line), nil
 }
 
 // speak has the host send an ARP frame. The caller holds the lock.

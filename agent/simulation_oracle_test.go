@@ -68,7 +68,7 @@ func (c *simCluster) check() error {
 		}
 	}
 	if len(c.leaders) != 1 {
-		return fmt.Errorf("%d agents lead", len(c.leaders))
+		return fmt.Errorf("%d replicas are active", len(c.leaders))
 	}
 	for _, n := range c.nodes {
 		if err := n.knows(owners, networks[n.name], ports[n.name]); err != nil {

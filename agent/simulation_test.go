@@ -208,12 +208,12 @@ func (s *simulation) weighted(all []simFault) simFault {
 }
 
 func (s *simulation) faults(n *simNode) []simFault {
-	var leader *simNode
-	s.locked(func() { leader = cmp.Or(cmp.Or(s.leaders...), n) })
-	link := func(n *simNode, f apisim.Faults) func() func() {
+	var leader *simReplica
+	s.locked(func() { leader = cmp.Or(cmp.Or(s.leaders...), s.replicas[0]) })
+	link := func(l *apisim.Link, f apisim.Faults) func() func() {
 		return func() func() {
-			n.link.Set(f)
-			return func() { n.link.Set(apisim.Faults{}) }
+			l.Set(f)
+			return func() { l.Set(apisim.Faults{}) }
 		}
 	}
 	share := s.random.Float64()
@@ -221,13 +221,16 @@ func (s *simulation) faults(n *simNode) []simFault {
 	return []simFault{
 		{20, "kill", n.name, func() func() { n.kill(); return n.start }},
 		{10, "stop", n.name, func() func() { n.stop(); return n.start }},
-		{20, "partition", n.name, link(n, apisim.Faults{Cut: true})},
-		{20, "loss", n.name, link(n, apisim.Faults{Loss: share})},
-		{20, "slow requests", n.name, link(n, apisim.Faults{Delay: lag / 4})},
-		{20, "lagging watches", n.name, link(n, apisim.Faults{WatchLag: lag})},
+		{20, "partition", n.name, link(n.link, apisim.Faults{Cut: true})},
+		{20, "loss", n.name, link(n.link, apisim.Faults{Loss: share})},
+		{20, "slow requests", n.name, link(n.link, apisim.Faults{Delay: lag / 4})},
+		{20, "lagging watches", n.name, link(n.link, apisim.Faults{WatchLag: lag})},
 		{10, "step", "clock of " + n.name, func() func() { n.skew.Store(step); return func() { n.skew.Store(0) } }},
 		{4, "kill of the leader", leader.name, func() func() { leader.kill(); return leader.start }},
-		{4, "partition of the leader", leader.name, link(leader, apisim.Faults{Cut: true})},
+		{4, "partition of the leader", leader.name, link(leader.link, apisim.Faults{Cut: true})},
+		{2, "loss at the leader", leader.name, link(leader.link, apisim.Faults{Loss: share})},
+		{2, "slow requests of the leader", leader.name, link(leader.link, apisim.Faults{Delay: lag / 4})},
+		{2, "lagging watches of the leader", leader.name, link(leader.link, apisim.Faults{WatchLag: lag})},
 		{1, "restart", "API server", s.server.Stop},
 		{1, "backup and restore", "API server", func() func() {
 			restore := s.server.Backup()
@@ -238,8 +241,12 @@ func (s *simulation) faults(n *simNode) []simFault {
 
 // takeWrites counts the writes of picot's kinds since the last call, with conflicts, without refreshes.
 func (s *simulation) takeWrites() (writes int) {
+	links := []*apisim.Link{s.replicas[0].link, s.replicas[1].link}
 	for _, n := range s.nodes {
-		for cause, cost := range n.link.TakeCosts() {
+		links = append(links, n.link)
+	}
+	for _, link := range links {
+		for cause, cost := range link.TakeCosts() {
 			if slices.Contains([]string{"create", "patch", "delete"}, cause.Verb) && cause.Resource != "events" {
 				writes += cost.Requests
 			}
@@ -303,7 +310,7 @@ func TestWriteUndoneUnseen(t *testing.T) {
 	})
 }
 
-// Found by seed 54: a leader's term, and with it a shutdown, ended up to 20 s late.
+// Found by seed 54: a shutdown ended up to 20 s late.
 func TestAgentStopsAtOnceWithoutTheServer(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		c := newSimCluster(t, 1)

@@ -7,45 +7,13 @@ import (
 	"encoding/json"
 	"net/netip"
 	"sync"
-	"time"
 
-	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/source"
 	"picot.dev/picot/k8s/writer"
 )
-
-// ownAddresses caches the addresses that the elected agent's node depends on, so that the agent allocates no
-// locator that covers one of them. The addresses are read from the kernel, because Node objects list neither
-// routers nor the API server.
-type ownAddresses struct {
-	config *Config
-	uses   []routes.InUse
-	read   time.Time
-}
-
-// covers checks whether a locator contains an address that this node depends on. It returns a description of
-// that address, or "" if there is none. It is not safe for concurrent use.
-func (o *ownAddresses) covers(locator netip.Prefix) string {
-	// Read the node's addresses at most every five seconds, because thousands of nodes may need a locator at
-	// once.
-	if time.Since(o.read) > 5*time.Second {
-		if kernel, err := routes.Open(nil); err == nil {
-			// Ignore errors from reading the node's addresses. They are reported elsewhere: each agent reads
-			// the addresses again when it checks the locators for its own node.
-			addresses, _ := kernel.Addresses(o.config.Owner.Protocol)
-			connections, _ := kernel.Connections()
-			kernel.Close()
-			o.uses, o.read = append(addresses, connections...), time.Now()
-		}
-	}
-	if what := routes.Covered(o.uses, locator); what != "" {
-		return what + " on node " + o.config.NodeName
-	}
-	return ""
-}
 
 // nodeStatus keeps status.underlayMTU and status.receives of this node's SRv6Node up to date. The event loop
 // supplies the values, and the goroutines of the API write queue patch the object.

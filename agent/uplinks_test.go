@@ -16,6 +16,7 @@ import (
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/controller"
 )
 
 const (
@@ -365,7 +366,7 @@ func TestStatusPatchRemovesWithdrawnFields(t *testing.T) {
 
 func TestLocatorPoolDefaultAppliesOnlyWithAnAPIServer(t *testing.T) {
 	for _, c := range []struct{ pool, manifests, want string }{
-		{defaultLocatorPool, "", defaultLocatorPool}, {"none", "", ""}, {defaultLocatorPool, "/etc/picot", ""}, {"none", "/etc/picot", ""},
+		{controller.DefaultLocatorPool, "", controller.DefaultLocatorPool}, {"none", "", ""}, {controller.DefaultLocatorPool, "/etc/picot", ""}, {"none", "/etc/picot", ""},
 	} {
 		config := DefaultConfig()
 		config.LocatorPool, config.Manifests = c.pool, c.manifests

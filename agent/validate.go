@@ -18,7 +18,6 @@ import (
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/model"
-	"picot.dev/picot/k8s/controller"
 )
 
 // ErrConfig is wrapped by every error about an invalid setting.
@@ -74,9 +73,8 @@ func (c *Config) ValidateValues() error {
 	if !slices.Contains([]upgrade.Mode{upgrade.Auto, upgrade.Always, upgrade.Never}, c.Takeover) {
 		errs.add("--takeover", "%q: give auto, always or never", c.Takeover)
 	}
-	if _, err := controller.ParseLocators(c.locatorPool()); err != nil {
-		errs.add("--locator-pool", "%v", err)
-	} else if c.locatorPool() != "" && c.fromManifests() {
+	c.ControllerSettings().Check(errs.add)
+	if c.locatorPool() != "" && c.fromManifests() {
 		errs.add("--locator-pool", "needs the API server: with --manifests write the SRv6Nodes into the directory")
 	}
 	return errors.Join(errs...)

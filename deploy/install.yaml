@@ -1818,7 +1818,7 @@ spec:
                 !isIP(a) || has(self.allocation) && has(self.allocation.ranges) &&
                 self.allocation.ranges.exists(r, !isCIDR(r) || cidr(r).containsIP(a)))'
           status:
-            description: status is the state of the network. The elected agent writes
+            description: status is the state of the network. The controller writes
               it.
             properties:
               conditions:
@@ -2170,7 +2170,7 @@ spec:
                 description: |-
                   conditions describe the node's state. Accepted is false if the spec or an annotation of
                   the Node is invalid, or if the locator overlaps addresses that are in use. Alive is
-                  false if the node's agent has stopped renewing its Lease. The elected agent writes them.
+                  false if the node's agent has stopped renewing its Lease. The controller writes them.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -2233,7 +2233,7 @@ spec:
               locator:
                 description: |-
                   locator is the locator in use: the last spec.locator that covered no address
-                  of a node, pod or Service. The elected agent writes it.
+                  of a node, pod or Service. The controller writes it.
                 maxLength: 43
                 type: string
               receives:
@@ -2292,6 +2292,12 @@ metadata:
   name: picot-agent
   namespace: picot-system
 ---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: picot-controller
+  namespace: picot-system
+---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -2347,6 +2353,30 @@ rules:
   verbs:
   - list
   - watch
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: picot-controller
+  namespace: picot-system
+rules:
+- apiGroups:
+  - coordination.k8s.io
+  resources:
+  - leases
+  verbs:
+  - list
+  - watch
+  - create
+- apiGroups:
+  - ""
+  resourceNames:
+  - picot-udp
+  resources:
+  - secrets
+  verbs:
+  - list
+  - watch
   - update
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -2382,6 +2412,7 @@ rules:
   - picot.dev
   resources:
   - networkendpoints/status
+  - srv6nodes/status
   verbs:
   - patch
 - apiGroups:
@@ -2507,6 +2538,13 @@ rules:
 - apiGroups:
   - picot.dev
   resources:
+  - networks
+  verbs:
+  - list
+  - watch
+- apiGroups:
+  - picot.dev
+  resources:
   - networks/status
   - srv6nodes/status
   verbs:
@@ -2515,16 +2553,66 @@ rules:
   - picot.dev
   resources:
   - srv6nodes
+  - neighbors
   verbs:
+  - list
+  - watch
   - create
   - patch
   - delete
+- apiGroups:
+  - picot.dev
+  resources:
+  - fdbentries
+  verbs:
+  - list
+  - create
+  - patch
+  - delete
+- apiGroups:
+  - picot.dev
+  resources:
+  - networkendpoints
+  verbs:
+  - get
+  - list
+  - watch
+  - patch
+- apiGroups:
+  - ""
+  resources:
+  - nodes
+  verbs:
+  - list
+  - watch
+- apiGroups:
+  - ""
+  resources:
+  - pods
+  verbs:
+  - get
+- apiGroups:
+  - ""
+  resources:
+  - events
+  verbs:
+  - create
+  - patch
 - apiGroups:
   - networking.k8s.io
   resources:
   - servicecidrs
   verbs:
   - list
+- apiGroups:
+  - coordination.k8s.io
+  resourceNames:
+  - picot-reclaimer
+  resources:
+  - leases
+  verbs:
+  - get
+  - update
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -2571,7 +2659,7 @@ roleRef:
   name: picot-reclaimer
 subjects:
 - kind: ServiceAccount
-  name: picot-agent
+  name: picot-controller
   namespace: picot-system
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -2589,6 +2677,20 @@ subjects:
   namespace: picot-system
 ---
 apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: picot-controller
+  namespace: picot-system
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: picot-controller
+subjects:
+- kind: ServiceAccount
+  name: picot-controller
+  namespace: picot-system
+---
+apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: picot-agent
@@ -2624,7 +2726,7 @@ roleRef:
   name: picot-reclaimer
 subjects:
 - kind: ServiceAccount
-  name: picot-agent
+  name: picot-controller
   namespace: picot-system
 ---
 apiVersion: v1
@@ -2641,6 +2743,110 @@ kind: Secret
 metadata:
   name: picot-udp
   namespace: picot-system
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: picot-controller
+  namespace: picot-system
+spec:
+  replicas: 2
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: picot-controller
+  strategy:
+    rollingUpdate:
+      maxSurge: 1
+      maxUnavailable: 0
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: picot-controller
+    spec:
+      affinity:
+        nodeAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - preference:
+              matchExpressions:
+              - key: node-role.kubernetes.io/control-plane
+                operator: Exists
+            weight: 100
+      containers:
+      - args:
+        - controller
+        - --run-dir=/dev/shm
+        - --node-name=$(NODE_NAME)
+        - --in-cluster
+        - --config=/etc/picot/agent.yaml
+        env:
+        - name: NODE_NAME
+          valueFrom:
+            fieldRef:
+              fieldPath: spec.nodeName
+        image: picot.dev/picot:dev
+        name: controller
+        readinessProbe:
+          exec:
+            command:
+            - /picot
+            - controller
+            - check
+            - --run-dir=/dev/shm
+          periodSeconds: 10
+          timeoutSeconds: 10
+        resources:
+          requests:
+            cpu: 20m
+            memory: 64Mi
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
+          runAsGroup: 65532
+          runAsNonRoot: true
+          runAsUser: 65532
+          seccompProfile:
+            type: RuntimeDefault
+        terminationMessagePolicy: FallbackToLogsOnError
+        volumeMounts:
+        - mountPath: /etc/picot
+          name: config
+          readOnly: true
+      hostNetwork: true
+      nodeSelector:
+        kubernetes.io/os: linux
+      priorityClassName: system-cluster-critical
+      serviceAccountName: picot-controller
+      tolerations:
+      - key: picot.dev/agent-not-ready
+        operator: Exists
+      - effect: NoSchedule
+        key: node.kubernetes.io/not-ready
+        operator: Exists
+      - key: node.kubernetes.io/network-unavailable
+        operator: Exists
+      - key: node-role.kubernetes.io/control-plane
+        operator: Exists
+      - key: node-role.kubernetes.io/master
+        operator: Exists
+      - key: CriticalAddonsOnly
+        operator: Exists
+      topologySpreadConstraints:
+      - labelSelector:
+          matchLabels:
+            app.kubernetes.io/name: picot-controller
+        matchLabelKeys:
+        - pod-template-hash
+        maxSkew: 1
+        nodeTaintsPolicy: Honor
+        topologyKey: kubernetes.io/hostname
+        whenUnsatisfiable: DoNotSchedule
+      volumes:
+      - configMap:
+          name: picot
+        name: config
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -2673,16 +2879,15 @@ spec:
   validations:
   - expression: variables.node != ''
     message: the token names no node
-  - expression: '!variables.binding || request.operation == ''DELETE'' || variables.returned
-      || (has(object.status) && has(object.status.managingNode) && object.status.managingNode
-      == variables.node)'
+  - expression: '!variables.binding || request.operation == ''DELETE'' || (has(object.status)
+      && has(object.status.managingNode) && object.status.managingNode == variables.node)'
     messageExpression: '''node '' + variables.node + '' writes only the bindings it
       manages or takes over'''
   - expression: '!variables.binding || request.operation != ''UPDATE'' || oldObject.spec.source
       != ''static'' || !has(oldObject.status) || !has(oldObject.status.managingNode)
-      || oldObject.status.managingNode == variables.node || variables.claimed || variables.returned
-      || variables.shared || (oldObject.status.?instanceID.orValue('''') != '''' &&
-      object.status.?instanceID == oldObject.status.?instanceID && object.status.?endpoint.?namespace.orValue('''')
+      || oldObject.status.managingNode == variables.node || variables.claimed || variables.shared
+      || (oldObject.status.?instanceID.orValue('''') != '''' && object.status.?instanceID
+      == oldObject.status.?instanceID && object.status.?endpoint.?namespace.orValue('''')
       == oldObject.status.?endpoint.?namespace.orValue(''-''))'
     messageExpression: '''node '' + variables.node + '' does not take over a static
       binding of another node'''
@@ -2694,10 +2899,8 @@ spec:
       f != ''picot.dev/bindings''))'
     message: an agent writes only the status and the finalizer picot.dev/bindings
       of an endpoint
-  - expression: '!variables.endpoint || (has(request.subResource) && request.subResource
-      == ''status'' ? oldObject.spec.?nodeName.orValue('''') == variables.node : request.operation
-      == ''UPDATE'' || (request.operation == ''CREATE'' ? object : oldObject).spec.?nodeName.orValue('''')
-      == variables.node)'
+  - expression: '!variables.endpoint || (request.operation == ''CREATE'' ? object
+      : oldObject).spec.?nodeName.orValue('''') == variables.node'
     messageExpression: '''node '' + variables.node + '' writes only its own endpoints'''
   - expression: '!variables.endpoint || request.operation == ''UPDATE'' || ''picot.dev/attachment''
       in (request.operation == ''CREATE'' ? object : oldObject).metadata.?labels.orValue({})
@@ -2705,14 +2908,23 @@ spec:
       o.kind == ''Pod''))'
     message: an agent creates and deletes only the endpoints of pods that its CNI
       plugin attaches
+  - expression: '!variables.binding || request.operation != ''DELETE'' || oldObject.?status.?managingNode.orValue('''')
+      == variables.node || oldObject.spec.source == ''learned'' && oldObject.?status.?endpoint.?namespace.orValue('''')
+      == ''picot.external'''
+    messageExpression: '''node '' + variables.node + '' deletes only the bindings
+      that it manages'''
+  - expression: '!variables.binding || request.operation == ''DELETE'' || (request.operation
+      == ''CREATE'' ? !has(object.metadata.finalizers) && object.metadata.?ownerReferences.orValue([]).all(o,
+      o.apiVersion.startsWith(''picot.dev/'') && o.kind == ''Network'' && o.name ==
+      object.spec.network) : object.metadata.?finalizers == oldObject.metadata.?finalizers
+      && object.metadata.?ownerReferences == oldObject.metadata.?ownerReferences)'
+    message: an agent gives a binding no finalizer, and no owner but its Network
   - expression: '!(request.resource.resource in [''networks'', ''srv6nodes'']) ||
-      (has(request.subResource) && request.subResource == ''status'') || variables.made'
-    message: an agent writes only the status of Networks and SRv6Nodes, except SRv6Nodes
-      with the label app.kubernetes.io/managed-by=picot
-  - expression: request.resource.resource != 'srv6nodes' || request.operation != 'UPDATE'
-      || object.metadata.name == variables.node || object.?status.?receives == oldObject.?status.?receives
-    messageExpression: '''node '' + variables.node + '' writes status.receives only
-      in its own SRv6Node'''
+      request.resource.resource == ''srv6nodes'' && request.?subResource.orValue('''')
+      == ''status'' && object.metadata.name == variables.node && object.?status.?conditions
+      == oldObject.?status.?conditions && object.?status.?locator == oldObject.?status.?locator'
+    messageExpression: '''node '' + variables.node + '' writes only status.underlayMTU
+      and status.receives of its own SRv6Node'''
   variables:
   - expression: '''authentication.kubernetes.io/node-name'' in request.userInfo.extra
       ? request.userInfo.extra[''authentication.kubernetes.io/node-name''][0] : '''''
@@ -2729,18 +2941,9 @@ spec:
       (request.resource.resource == ''neighbors'' ? !has(oldObject.status.mac) : has(oldObject.status.reservation))
       && oldObject.status.endpoint.name in [object.status.endpoint.name, object.status.?reservation.orValue('''')]'
     name: claimed
-  - expression: variables.sameNamespace && has(oldObject.status.reservation) && !has(object.status.endpoint.uid)
-      && object.status.?reservation == oldObject.status.?reservation && object.status.endpoint.name
-      == oldObject.status.reservation && object.status.?managingNode == oldObject.status.?managingNode
-    name: returned
   - expression: variables.sameNamespace && oldObject.status.?virtual.orValue(false)
       && object.status.?virtual.orValue(false)
     name: shared
-  - expression: request.resource.resource == 'srv6nodes' && (request.operation ==
-      'DELETE' || object.metadata.?labels[?'app.kubernetes.io/managed-by'].orValue('')
-      == 'picot') && (request.operation == 'CREATE' || oldObject.metadata.?labels[?'app.kubernetes.io/managed-by'].orValue('')
-      == 'picot')
-    name: made
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -2768,15 +2971,12 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
-  name: picot-elected
+  name: picot-controller
 spec:
   failurePolicy: Fail
   matchConditions:
-  - expression: request.userInfo.username == 'system:serviceaccount:picot-system:picot-agent'
-    name: agent
-  - expression: request.operation != 'UPDATE' || !(request.resource.resource in ['fdbentries',
-      'neighbors']) || object.?status.?reservation.hasValue() && !object.status.?endpoint.?uid.hasValue()
-    name: no-other-update
+  - expression: request.userInfo.username == 'system:serviceaccount:picot-system:picot-controller'
+    name: controller
   matchConstraints:
     resourceRules:
     - apiGroups:
@@ -2784,21 +2984,12 @@ spec:
       apiVersions:
       - '*'
       operations:
+      - CREATE
       - UPDATE
-      - DELETE
       resources:
       - fdbentries
       - neighbors
-    - apiGroups:
-      - picot.dev
-      apiVersions:
-      - '*'
-      operations:
-      - UPDATE
-      resources:
       - networkendpoints
-      - networks/status
-      - srv6nodes/status
     - apiGroups:
       - picot.dev
       apiVersions:
@@ -2809,42 +3000,26 @@ spec:
       - DELETE
       resources:
       - srv6nodes
-    - apiGroups:
-      - coordination.k8s.io
-      apiVersions:
-      - '*'
-      operations:
-      - DELETE
-      resources:
-      - leases
-  paramKind:
-    apiVersion: coordination.k8s.io/v1
-    kind: Lease
+      - srv6nodes/status
   validations:
-  - expression: variables.own || variables.elected || variables.expired
-    messageExpression: '''node '' + variables.node + '' is not elected: it writes
-      only its own'''
-  variables:
-  - expression: '''authentication.kubernetes.io/node-name'' in request.userInfo.extra
-      ? request.userInfo.extra[''authentication.kubernetes.io/node-name''][0] : '''''
-    name: node
-  - expression: 'request.resource.resource == ''networkendpoints'' ? oldObject.spec.?nodeName.orValue(variables.node)
-      == variables.node : request.resource.resource == ''srv6nodes'' ? has(request.subResource)
-      && request.subResource == ''status'' && object.metadata.name == variables.node
-      && object.?status.?conditions == oldObject.?status.?conditions && object.?status.?locator
-      == oldObject.?status.?locator : request.resource.resource in [''fdbentries'',
-      ''neighbors''] && has(oldObject.status) && (has(oldObject.status.managingNode)
-      && oldObject.status.managingNode == variables.node || oldObject.spec.source
-      == ''learned'' && oldObject.status.?endpoint.?namespace.orValue('''') == ''picot.external'')'
-    name: own
-  - expression: variables.node != '' && params != null && has(params.spec) && has(params.spec.holderIdentity)
-      && params.spec.holderIdentity == variables.node
-    name: elected
-  - expression: 'variables.node != '''' && params != null && has(params.spec) && has(params.spec.renewTime)
-      && timestamp((oldObject == null ? object : oldObject).metadata.creationTimestamp)
-      > timestamp(params.spec.renewTime) + duration(string(params.spec.?leaseDurationSeconds.orValue(15))
-      + ''s'')'
-    name: expired
+  - expression: '!(request.resource.resource in [''fdbentries'', ''neighbors'']) ||
+      object.?status.?reservation.hasValue() && !object.status.?endpoint.?uid.hasValue()'
+    message: the controller writes a binding only to reserve it
+  - expression: request.resource.resource != 'networkendpoints' || object.spec ==
+      oldObject.spec && object.metadata.?labels == oldObject.metadata.?labels && object.metadata.?annotations
+      == oldObject.metadata.?annotations && object.metadata.?ownerReferences == oldObject.metadata.?ownerReferences
+      && object.metadata.?finalizers.orValue([]) == oldObject.metadata.?finalizers.orValue([]).filter(f,
+      f != 'picot.dev/bindings')
+    message: the controller only removes the finalizer picot.dev/bindings of an endpoint
+  - expression: request.resource.resource != 'srv6nodes' || request.?subResource.orValue('')
+      == 'status' || (object == null || object.metadata.?labels[?'app.kubernetes.io/managed-by'].orValue('')
+      == 'picot') && (oldObject == null || oldObject.metadata.?labels[?'app.kubernetes.io/managed-by'].orValue('')
+      == 'picot')
+    message: the controller writes only the status of an SRv6Node without the label
+      app.kubernetes.io/managed-by=picot
+  - expression: request.resource.resource != 'srv6nodes' || request.operation != 'UPDATE'
+      || object.?status.?receives == oldObject.?status.?receives
+    message: only a node's own agent writes status.receives
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -3005,10 +3180,8 @@ spec:
       resources:
       - leases
   validations:
-  - expression: object.metadata.namespace != 'picot-system' || object.metadata.name
-      == 'picot-reclaimer' || variables.external
-    message: in picot-system an agent writes only the lease picot-reclaimer and those
-      of external ports
+  - expression: object.metadata.namespace != 'picot-system' || variables.external
+    message: in picot-system an agent writes only the leases of external ports
   - expression: '!variables.external || variables.holder != '''' || oldObject == null
       || oldObject.spec.?holderIdentity.orValue('''') in ['''', variables.node]'
     message: only its holder releases the lease of an external port
@@ -3211,49 +3384,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
-  name: picot-elected
+  name: picot-controller
 spec:
-  matchResources:
-    resourceRules:
-    - apiGroups:
-      - picot.dev
-      apiVersions:
-      - '*'
-      operations:
-      - '*'
-      resources:
-      - '*/*'
-  paramRef:
-    name: picot-reclaimer
-    namespace: picot-system
-    parameterNotFoundAction: Allow
-  policyName: picot-elected
-  validationActions:
-  - Deny
----
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: picot-elected-leases
-spec:
-  matchResources:
-    namespaceSelector:
-      matchLabels:
-        kubernetes.io/metadata.name: picot-nodes
-    resourceRules:
-    - apiGroups:
-      - coordination.k8s.io
-      apiVersions:
-      - '*'
-      operations:
-      - '*'
-      resources:
-      - leases
-  paramRef:
-    name: picot-reclaimer
-    namespace: picot-system
-    parameterNotFoundAction: Allow
-  policyName: picot-elected
+  policyName: picot-controller
   validationActions:
   - Deny
 ---
@@ -3549,6 +3682,61 @@ spec:
     - kind: ServiceAccount
       serviceAccount:
         name: picot-agent
+        namespace: picot-system
+---
+apiVersion: flowcontrol.apiserver.k8s.io/v1
+kind: FlowSchema
+metadata:
+  name: picot-controller
+spec:
+  distinguisherMethod:
+    type: ByUser
+  matchingPrecedence: 1000
+  priorityLevelConfiguration:
+    name: workload-high
+  rules:
+  - resourceRules:
+    - apiGroups:
+      - '*'
+      clusterScope: true
+      namespaces:
+      - '*'
+      resources:
+      - '*'
+      verbs:
+      - '*'
+    subjects:
+    - kind: ServiceAccount
+      serviceAccount:
+        name: picot-controller
+        namespace: picot-system
+---
+apiVersion: flowcontrol.apiserver.k8s.io/v1
+kind: FlowSchema
+metadata:
+  name: picot-controller-lease
+spec:
+  distinguisherMethod:
+    type: ByUser
+  matchingPrecedence: 900
+  priorityLevelConfiguration:
+    name: leader-election
+  rules:
+  - resourceRules:
+    - apiGroups:
+      - coordination.k8s.io
+      namespaces:
+      - picot-system
+      resources:
+      - leases
+      verbs:
+      - get
+      - create
+      - update
+    subjects:
+    - kind: ServiceAccount
+      serviceAccount:
+        name: picot-controller
         namespace: picot-system
 ---
 apiVersion: flowcontrol.apiserver.k8s.io/v1

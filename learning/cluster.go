@@ -209,7 +209,7 @@ func (c *Core) clearBinding(e *entry) {
 }
 
 // recreate records that the stored binding of e is gone, and restores it if it was a learned binding of this node.
-// For example, the elected agent deletes the bindings of a node that seems dead. The binding is restored only if
+// For example, the controller deletes the bindings of a node that seems dead. The binding is restored only if
 // its host was seen recently, and only if no other owner has taken the address in the meantime. An outside host is
 // not restored: the next request for it finds it again.
 func (c *Core) recreate(e *entry) {

@@ -10,7 +10,7 @@ import (
 
 // apiMetrics holds the descriptions of the metrics about the agent's requests to the API server.
 type apiMetrics struct {
-	writes, queued, watchFailures, pool *prometheus.Desc
+	writes, queued, watchFailures *prometheus.Desc
 }
 
 func newAPIMetrics(desc describe) apiMetrics {
@@ -18,7 +18,6 @@ func newAPIMetrics(desc describe) apiMetrics {
 		writes:        desc("api_writes_total", "Writes to the Kubernetes API by result: ok, conflict, transport or the API's reason.", "resource", "verb", "result"),
 		watchFailures: desc("api_watch_failures", "Failures to list or watch the Kubernetes API that have lasted for 2 minutes; the agent is not ready."),
 		queued:        desc("api_queued", "Objects that wait for a write, a retry, or its confirmation by the watch.", "class"),
-		pool:          desc("pool_addresses", "Addresses that a network allocates, by state: allocated or free. Learned ones count as free. Only the elected agent reports them.", "network", "family", "state"),
 	}
 }
 
@@ -30,10 +29,6 @@ func (m *apiMetrics) collect(s *status.API, counter func(*prometheus.Desc, uint6
 		counter(m.writes, w.Count, w.Resource, w.Verb, w.Result)
 	}
 	gauge(m.watchFailures, float64(s.FailingWatches))
-	for _, p := range s.Pools {
-		gauge(m.pool, float64(p.Allocated), p.Network, p.Family, "allocated")
-		gauge(m.pool, float64(p.Free), p.Network, p.Family, "free")
-	}
 	for class, n := range s.Queued {
 		gauge(m.queued, float64(n), class)
 	}

@@ -5,6 +5,7 @@ package routes
 import (
 	"fmt"
 	"net/netip"
+	"time"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -96,4 +97,36 @@ func (k *Netlink) Connections() (uses []InUse, err error) {
 		}
 	}
 	return uses, nil
+}
+
+// OwnAddresses caches the addresses that this node depends on, so that the controller allocates no locator that
+// covers one of them. They are read from the kernel, because Node objects list neither routers nor the API
+// server. That needs no capability.
+type OwnAddresses struct {
+	Node     string // the name of this node, for messages
+	Protocol uint8  // the protocol number of picot's routes
+
+	uses []InUse
+	read time.Time
+}
+
+// Covers checks whether a locator contains an address that this node depends on. It returns a description of
+// that address, or "" if there is none. It is not safe for concurrent use.
+func (o *OwnAddresses) Covers(locator netip.Prefix) string {
+	// Read the node's addresses at most every five seconds, because thousands of nodes may need a locator at
+	// once.
+	if time.Since(o.read) > 5*time.Second {
+		if kernel, err := Open(nil); err == nil {
+			// Ignore errors from reading the node's addresses. They are reported elsewhere: each agent reads
+			// the addresses again when it checks the locators for its own node.
+			addresses, _ := kernel.Addresses(o.Protocol)
+			connections, _ := kernel.Connections()
+			kernel.Close()
+			o.uses, o.read = append(addresses, connections...), time.Now()
+		}
+	}
+	if what := Covered(o.uses, locator); what != "" {
+		return what + " on node " + o.Node
+	}
+	return ""
 }

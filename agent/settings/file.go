@@ -24,6 +24,16 @@ var commandLineOnly = map[string]bool{"config": true, "keep-settings": true, "st
 
 // readFile sets the flags that a YAML file names, except for the flags given on the command line.
 func readFile(file string, f *pflag.FlagSet) error {
+	return readSelected(file, f, func(string) bool { return true })
+}
+
+// ReadShared is for a program that shares the agent's configuration file. It sets those of the named flags that
+// are in the file but not on the command line, and ignores all other settings.
+func ReadShared(file string, f *pflag.FlagSet, names ...string) error {
+	return readSelected(file, f, func(name string) bool { return slices.Contains(names, name) })
+}
+
+func readSelected(file string, f *pflag.FlagSet, selected func(name string) bool) error {
 	body, err := os.ReadFile(file)
 	if err != nil {
 		return fmt.Errorf("--config: %w", err)
@@ -37,6 +47,7 @@ func readFile(file string, f *pflag.FlagSet) error {
 	if err := d.Decode(&settings); err != nil {
 		return fmt.Errorf("--config %s: expected \"name: value\" in each line: %w", file, err)
 	}
+	maps.DeleteFunc(settings, func(name string, _ any) bool { return !selected(name) })
 	var errs []error
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		if err := setFlag(f, name, settings[name]); err != nil {

@@ -67,7 +67,7 @@ func mainFlags(s *settings.Settings) []flagGroup {
 			f.StringSliceVar(&s.Uplinks, "uplink", s.Uplinks, "underlay devices toward the other nodes, `DEV[,DEV]`; each is a name, a pattern such as en*, or a CIDR with an address of the device (default: the device of the route to the other nodes)")
 			f.StringVar((*string)(&s.Transport), "transport", string(s.Transport), "how packets reach other nodes: udp, or native (SRv6 over AF_XDP, which trusts every host on the link)")
 			f.Uint16Var(&s.UDPPort, "udp-port", s.UDPPort, "`PORT` at which this node receives the UDP transport")
-			f.StringVar(&s.LocatorPool, "locator-pool", s.LocatorPool, "IPv6 `PREFIX` from which each Kubernetes Node gets an SRv6Node with a /64 locator; podCIDR for the last /64 of the Node's own; or none to write the SRv6Nodes by hand, as with --manifests; see docs/underlay.md")
+			f.StringVar(&s.LocatorPool, "locator-pool", s.LocatorPool, "IPv6 `PREFIX` from which picot controller gives each Kubernetes Node an SRv6Node with a /64 locator; podCIDR for the last /64 of the Node's own; or none to write the SRv6Nodes by hand, as with --manifests; see docs/underlay.md")
 			f.Uint16Var(&s.Function, "sid-function", s.Function, "function part of all nodes' SIDs; must be the same on every node")
 			f.BoolVar(&s.FixedSource, "fixed-source", s.FixedSource, "send with one outer source address, for underlays that filter by source")
 		}),
@@ -128,8 +128,8 @@ func tuningFlags(s *settings.Settings) []flagGroup {
 		newFlagGroup("Leases", func(f *pflag.FlagSet) {
 			f.DurationVar(&s.Leases.Interval, "lease-interval", s.Leases.Interval, "interval between renewals of this node's Lease, which shows that its agent is alive")
 			f.DurationVar(&s.Leases.Stale, "lease-stale", s.Leases.Stale, "a node whose Lease is not renewed for this long, and that answers no probes, counts as down: ARP and ND requests for its hosts are not answered")
-			f.DurationVar(&s.Leases.Forget, "lease-forget", s.Leases.Forget, "the learned bindings of a node whose Lease is not renewed for this long are deleted")
-			f.DurationVar(&s.Leases.Election, "election-lease", s.Leases.Election, "duration of the leader election Lease, in whole seconds")
+			f.DurationVar(&s.Leases.Forget, "lease-forget", s.Leases.Forget, "picot controller deletes the learned bindings of a node whose Lease is not renewed for this long")
+			f.DurationVar(&s.Leases.Election, "election-lease", s.Leases.Election, "time after which a replica of picot controller replaces a silent active one, in whole seconds")
 		}),
 		newFlagGroup("Resync and deletion", func(f *pflag.FlagSet) {
 			f.DurationVar(&s.Refresh, "refresh", s.Refresh, "kernel resync interval: how often missing pins, sockets and routes are restored")

@@ -12,6 +12,7 @@ import (
 
 	"picot.dev/picot/agent"
 	"picot.dev/picot/agent/settings"
+	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/controller"
 )
@@ -74,7 +75,7 @@ func cleanCluster(cmd *cobra.Command, c *agent.Config, cluster, dryRun bool, rep
 		return err
 	}
 	stays := false
-	err = controller.Uninstall(cmd.Context(), config, agent.NodesNamespace, dryRun, report, func(what string) {
+	err = controller.Uninstall(cmd.Context(), config, v1alpha1.NodesNamespace, dryRun, report, func(what string) {
 		stays = true
 		fmt.Fprintln(cmd.OutOrStdout(), "left", what)
 	})

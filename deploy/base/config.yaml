@@ -1,5 +1,5 @@
-# The agents' settings, by the names of their flags (docs/cli.md). No setting is required: docs/install.md lists the
-# ones that override what the agents find by themselves.
+# The settings of the agents and the controller, by the names of their flags (docs/cli.md). No setting is required:
+# docs/install.md lists the ones that override what the agents find by themselves.
 apiVersion: v1
 kind: ConfigMap
 metadata:

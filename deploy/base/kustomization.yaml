@@ -6,5 +6,6 @@ resources:
 - ../rbac
 - users.yaml
 - config.yaml
+- controller.yaml
 - daemonset.yaml
 - uninstall-warning.yaml

@@ -15,6 +15,14 @@ tolerations:
 resources:
   requests: {cpu: 500m, memory: 450Mi}
 
+controller:
+  replicas: 2
+  # These two are added to the defaults. Root on a replica's node can read the controller's token (docs/security.md).
+  nodeSelector: {}
+  tolerations: []
+  resources:
+    requests: {cpu: 20m, memory: 64Mi}
+
 # A second DaemonSet for the nodes that have the label picot.dev/dedicated-cores. Its agents have exclusive CPUs and
 # huge pages, and poll (docs/operations.md).
 dedicated:
@@ -32,7 +40,7 @@ cni:
   multus: false
 
 metrics:
-  # The agents serve Prometheus metrics on port 9415 of each node.
+  # The agents serve Prometheus metrics on port 9415 of each node, and the controller on port 9417.
   enabled: false
   # These two add objects for the Prometheus Operator. The PodMonitor also enables the metrics.
   podMonitor: false
@@ -40,6 +48,6 @@ metrics:
   # The labels by which your Prometheus selects those objects, for example {release: prometheus}.
   labels: {}
 
-# The agents' settings, by the names of their flags (docs/cli.md). No setting is required.
+# The settings of the agents and the controller, by the names of their flags (docs/cli.md). No setting is required.
 settings:
   log-level: info

@@ -758,7 +758,7 @@ spec:
                 !isIP(a) || has(self.allocation) && has(self.allocation.ranges) &&
                 self.allocation.ranges.exists(r, !isCIDR(r) || cidr(r).containsIP(a)))'
           status:
-            description: status is the state of the network. The elected agent writes
+            description: status is the state of the network. The controller writes
               it.
             properties:
               conditions:

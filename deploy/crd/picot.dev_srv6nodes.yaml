@@ -165,7 +165,7 @@ spec:
                 description: |-
                   conditions describe the node's state. Accepted is false if the spec or an annotation of
                   the Node is invalid, or if the locator overlaps addresses that are in use. Alive is
-                  false if the node's agent has stopped renewing its Lease. The elected agent writes them.
+                  false if the node's agent has stopped renewing its Lease. The controller writes them.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -228,7 +228,7 @@ spec:
               locator:
                 description: |-
                   locator is the locator in use: the last spec.locator that covered no address
-                  of a node, pod or Service. The elected agent writes it.
+                  of a node, pod or Service. The controller writes it.
                 maxLength: 43
                 type: string
               receives:

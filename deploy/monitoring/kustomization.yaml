@@ -3,8 +3,8 @@
 #   components: [../../monitoring]
 #
 # The PodMonitor and the alerts need the Prometheus Operator. Without it, delete the two from the
-# resources below, scrape port 9415 of every node yourself (and 9416 for the OVN gateway), and take
-# the groups of rules.yaml as a rule file.
+# resources below, scrape port 9415 of every node yourself (9416 for the OVN gateway, and 9417 for the
+# controller), and take the groups of rules.yaml as a rule file.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:
@@ -26,3 +26,8 @@ patches:
     - op: add
       path: /spec/template/spec/containers/1/args/-
       value: --metrics-addr=:9416
+- target: {kind: Deployment, name: picot-controller}
+  patch: |
+    - op: add
+      path: /spec/template/spec/containers/0/args/-
+      value: --metrics-addr=:9417

@@ -60,8 +60,16 @@ spec:
       annotations:
         summary: "{{ $labels.device }} on {{ $labels.instance }} has memory for only {{ $value }} frames."
         description: Longer bursts are lost. "kubectl picot show workers" shows where the chunks are; a higher --max-ports adds more.
+    - alert: PicotNoController
+      # A controller that does not run cannot report this finding itself.
+      expr: absent(picot_controller_active == 1)
+      for: 5m
+      labels: {severity: warning}
+      annotations:
+        summary: No replica of picot's controller is active.
+        description: New Networks and nodes wait, and dead nodes go unnoticed. "kubectl picot status" has the remedy.
     - alert: PicotAddressPoolLow
-      # Only the elected agent has the metric, so the instance is left out.
+      # Only the active replica of the controller has the metric, so the instance is left out.
       expr: >-
         max by (network, family) (picot_pool_addresses{state="free"})
         <= max by (network, family) (picot_pool_addresses{state="allocated"}) / 19

@@ -4,6 +4,7 @@ evaluation_interval: 1m
 tests:
 - interval: 1m
   input_series:
+  - &controller {series: picot_controller_active, values: 1x300}
   - {series: 'picot_findings{instance="node1", code="UplinkDown", severity="unready"}', values: _x6 1x10 stale}
   - {series: 'picot_findings{instance="node2", code="NodeSilent", severity="problem"}', values: _x6 1x10 stale}
   - {series: 'picot_findings{instance="node1", code="ObjectInvalid", severity="problem"}', values: _x6 1x10 stale}
@@ -22,6 +23,7 @@ tests:
   - {expr: 'count(ALERTS)', eval_time: 18m}
 - interval: 1m
   input_series:
+  - *controller
   - {series: 'picot_drops_total{instance="node1", network="red", device="v-a", reason="spoofed_ip"}', values: 0+12000x30 360000x30}
   - {series: 'picot_drops_total{instance="node1", network="red", device="v-a", reason="not_flooded_mdns"}', values: 0+12000x60}
   - {series: 'picot_socket_losses_total{instance="node1", network="red", device="v-a", cause="fill_empty"}', values: 0+12000x30 360000x30}
@@ -34,6 +36,7 @@ tests:
   - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 50m}
 - interval: 1m
   input_series:
+  - *controller
   - {series: 'go_build_info{path="picot.dev/picot", version="v1", instance="node1"}', values: 1x200}
   - {series: 'go_build_info{path="picot.dev/picot", version="v2", instance="node2"}', values: 1x180}
   promql_expr_test:
@@ -41,6 +44,7 @@ tests:
   - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 200m}
 - interval: 1m
   input_series:
+  - *controller
   - {series: 'picot_node_probes_total{node="node2", instance="node1", result="answered"}', values: 0+6x20 120x20 120+6x20}
   - {series: 'picot_node_probes_total{node="node2", instance="node1", result="lost"}', values: 0x20 0+6x20 120x20}
   - {series: 'picot_node_probes_total{node="node3", instance="node1", result="answered"}', values: 0+9x140}
@@ -49,9 +53,25 @@ tests:
   - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 14m}
   - {expr: 'ALERTS{alertname="PicotUnderlayLosesPackets", alertstate="firing", node="node3"}', eval_time: 60m, exp_samples: [{labels: '{__name__="ALERTS", alertname="PicotUnderlayLosesPackets", alertstate="firing", severity="warning", node="node3", instance="node1"}', value: 1}]}
   - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 135m}
-# The pool is full from minute 10 to 24. At minute 13 another agent is elected.
+# The active replica dies at minute 10, and the other one takes over only at minute 20.
 - interval: 1m
   input_series:
+  - {series: 'picot_controller_active{instance="node1"}', values: 1x9 stale}
+  - {series: 'picot_controller_active{instance="node2"}', values: 0x19 1x10}
+  alert_rule_test:
+  - {eval_time: 9m, alertname: PicotNoController}
+  - eval_time: 16m
+    alertname: PicotNoController
+    exp_alerts:
+    - exp_labels: {severity: warning}
+      exp_annotations:
+        summary: No replica of picot's controller is active.
+        description: New Networks and nodes wait, and dead nodes go unnoticed. "kubectl picot status" has the remedy.
+  - {eval_time: 21m, alertname: PicotNoController}
+# The pool is full from minute 10 to 24. At minute 13 another replica becomes active.
+- interval: 1m
+  input_series:
+  - *controller
   - {series: 'picot_pool_addresses{instance="node1", network="red", family="IPv4", state="free"}', values: 54x9 0x2 stale}
   - {series: 'picot_pool_addresses{instance="node1", network="red", family="IPv4", state="allocated"}', values: 200x9 254x2 stale}
   - {series: 'picot_pool_addresses{instance="node2", network="red", family="IPv4", state="free"}', values: _x13 0x11 13x10}
@@ -62,6 +82,7 @@ tests:
   - {expr: 'count(ALERTS)', eval_time: 27m}
 - interval: 1m
   input_series:
+  - *controller
   - {series: 'picot_port_fill_chunks{instance="node1", device="v-a"}', values: 513x5 10x20 513x10}
   - {series: 'picot_api_queued{instance="node1", class="learned"}', values: 0x5 500x20 0x10}
   promql_expr_test:
@@ -70,6 +91,7 @@ tests:
   - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 30m}
 - interval: 1m
   input_series:
+  - *controller
   - {series: 'up{job="picot-system/picot-agent", container="gateway", instance="node1"}', values: 1x10 0x20 1x20}
   promql_expr_test:
   - {expr: 'count(ALERTS{alertname="PicotGatewayDown", alertstate="firing"})', eval_time: 25m, exp_samples: [{labels: '{}', value: 1}]}

@@ -18,6 +18,7 @@ contents:
 - {src: "${BIN}/man/*.1.gz", dst: /usr/share/man/man1/, expand: true}
 - {src: deploy/packages/picot.service, dst: /usr/lib/systemd/system/picot.service}
 - {src: deploy/packages/picot-gateway.service, dst: /usr/lib/systemd/system/picot-gateway.service}
+- {src: deploy/packages/picot-controller.service, dst: /usr/lib/systemd/system/picot-controller.service}
 - {src: deploy/packages/default, dst: /etc/default/picot, type: config|noreplace}
 - {dst: /etc/picot, type: dir}
 - {dst: /usr/lib/picot, type: dir}

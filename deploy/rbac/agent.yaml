@@ -1,6 +1,5 @@
 # What an agent may do. Which objects of these kinds it may touch is for the
-# admission policy in policy.yaml to say: those of its own node, and while it is
-# elected those of picot-reclaimer too.
+# admission policy in policy.yaml to say: those of its own node.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -37,7 +36,7 @@ rules:
   resources: [networkendpoints]
   verbs: [get, list, watch, patch]
 - apiGroups: [picot.dev]
-  resources: [networkendpoints/status]
+  resources: [networkendpoints/status, srv6nodes/status]
   verbs: [patch]
 - apiGroups: [picot.dev]
   resources: [fdbentries, neighbors]
@@ -49,22 +48,6 @@ rules:
   resources: [events]
   verbs: [create, patch]
 ---
-# The elected agent's part: it decides about networks and nodes.
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRole
-metadata:
-  name: picot-reclaimer
-rules:
-- apiGroups: [picot.dev]
-  resources: [networks/status, srv6nodes/status]
-  verbs: [patch]
-- apiGroups: [picot.dev]
-  resources: [srv6nodes]
-  verbs: [create, patch, delete]
-- apiGroups: [networking.k8s.io]
-  resources: [servicecidrs]
-  verbs: [list]
----
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -72,12 +55,12 @@ metadata:
   namespace: picot-system
 rules:
 - apiGroups: [coordination.k8s.io]
-  resources: [leases] # picot-reclaimer, and one for each external port
+  resources: [leases] # one for each external port
   verbs: [get, list, watch, create, update]
 - apiGroups: [""]
   resources: [secrets]
   resourceNames: [picot-udp]
-  verbs: [list, watch, update]
+  verbs: [list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -104,16 +87,6 @@ rules:
   verbs: [get, create, update]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
-kind: Role
-metadata:
-  name: picot-reclaimer
-  namespace: picot-nodes
-rules:
-- apiGroups: [coordination.k8s.io]
-  resources: [leases]
-  verbs: [list, watch, delete]
----
-apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: picot-agent
@@ -122,20 +95,6 @@ roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
   name: picot-agent
-subjects:
-- kind: ServiceAccount
-  name: picot-agent
-  namespace: picot-system
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: RoleBinding
-metadata:
-  name: picot-reclaimer
-  namespace: picot-nodes
-roleRef:
-  apiGroup: rbac.authorization.k8s.io
-  kind: Role
-  name: picot-reclaimer
 subjects:
 - kind: ServiceAccount
   name: picot-agent
@@ -152,33 +111,4 @@ roleRef:
 subjects:
 - kind: ServiceAccount
   name: picot-agent
-  namespace: picot-system
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRoleBinding
-metadata:
-  name: picot-reclaimer
-roleRef:
-  apiGroup: rbac.authorization.k8s.io
-  kind: ClusterRole
-  name: picot-reclaimer
-subjects:
-- kind: ServiceAccount
-  name: picot-agent
-  namespace: picot-system
----
-# The Lease of the election, without a holder at first. The policy picot-elected
-# reads it. An agent that is elected makes it again where it is missing.
-apiVersion: coordination.k8s.io/v1
-kind: Lease
-metadata:
-  name: picot-reclaimer
-  namespace: picot-system
----
-# The secret of the UDP transport. The elected agent fills it. It has no data here,
-# so applying this file again keeps the value. Agents may not create Secrets.
-apiVersion: v1
-kind: Secret
-metadata:
-  name: picot-udp
   namespace: picot-system

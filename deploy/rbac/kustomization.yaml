@@ -3,5 +3,6 @@ kind: Kustomization
 resources:
 - agent.yaml
 - cni.yaml
+- controller.yaml
 - policy.yaml
 - priority.yaml

@@ -29,18 +29,17 @@ spec:
   validationActions: [Deny]
 ---
 # No policy here matches an object that is not picot's, in its resource rules or
-# by the namespaces of its selector: a policy that cannot be evaluated, or whose
-# parameter is missing, must never refuse a write to a foreign object. (picot-pods in
-# cni.yaml matches Pods, but has no parameter and is evaluated for agents only.
-# picot-locator matches Nodes, but has no parameter and ignores its own errors.)
+# by the namespaces of its selector: a policy that cannot be evaluated must never refuse
+# a write to a foreign object. (picot-pods in cni.yaml matches Pods, but is evaluated for
+# agents only. picot-locator matches Nodes, but ignores its own errors.)
 #
 # picot-agent holds an agent to its node. The node's name is in the agent's
 # token (Kubernetes 1.32 and later put it there for every pod's token); a token
 # without one may write nothing. Of an endpoint an agent writes the status and
 # picot's finalizer only; those of its node's pods it creates and deletes (cni.yaml).
-# A static binding of another node may be deleted by its owner or the elected agent.
-# It is taken over only in a live migration: it must have an instanceID, and keeps that
-# and its namespace. CEL sees the stored and the new binding only, not whether the
+# It deletes no binding of another node. It takes over a static one only in a live
+# migration: the binding must have an instanceID, and keeps that and its namespace.
+# CEL sees the stored and the new binding only, not whether the
 # endpoint that a claim names exists.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -79,33 +78,21 @@ spec:
       variables.sameNamespace && !has(oldObject.status.endpoint.uid) &&
       (request.resource.resource == 'neighbors' ? !has(oldObject.status.mac) : has(oldObject.status.reservation)) &&
       oldObject.status.endpoint.name in [object.status.endpoint.name, object.status.?reservation.orValue('')]
-  # The binding returns to its reservation. For another node, picot-elected lets only the elected agent do that.
-  - name: returned
-    expression: >-
-      variables.sameNamespace && has(oldObject.status.reservation) && !has(object.status.endpoint.uid) &&
-      object.status.?reservation == oldObject.status.?reservation && object.status.endpoint.name == oldObject.status.reservation &&
-      object.status.?managingNode == oldObject.status.?managingNode
   # A virtual address moves to the node on which an endpoint of its namespace announces it.
   - name: shared
     expression: >-
       variables.sameNamespace && oldObject.status.?virtual.orValue(false) && object.status.?virtual.orValue(false)
-  # An SRv6Node that the elected agent made, and no other.
-  - name: made
-    expression: >-
-      request.resource.resource == 'srv6nodes' &&
-      (request.operation == 'DELETE' || object.metadata.?labels[?'app.kubernetes.io/managed-by'].orValue('') == 'picot') &&
-      (request.operation == 'CREATE' || oldObject.metadata.?labels[?'app.kubernetes.io/managed-by'].orValue('') == 'picot')
   validations:
   - expression: variables.node != ''
     message: the token names no node
   - expression: >-
-      !variables.binding || request.operation == 'DELETE' || variables.returned ||
+      !variables.binding || request.operation == 'DELETE' ||
       (has(object.status) && has(object.status.managingNode) && object.status.managingNode == variables.node)
     messageExpression: "'node ' + variables.node + ' writes only the bindings it manages or takes over'"
   - expression: >-
       !variables.binding || request.operation != 'UPDATE' || oldObject.spec.source != 'static' ||
       !has(oldObject.status) || !has(oldObject.status.managingNode) || oldObject.status.managingNode == variables.node ||
-      variables.claimed || variables.returned || variables.shared ||
+      variables.claimed || variables.shared ||
       (oldObject.status.?instanceID.orValue('') != '' && object.status.?instanceID == oldObject.status.?instanceID &&
       object.status.?endpoint.?namespace.orValue('') == oldObject.status.?endpoint.?namespace.orValue('-'))
     messageExpression: "'node ' + variables.node + ' does not take over a static binding of another node'"
@@ -118,25 +105,32 @@ spec:
       oldObject.metadata.?finalizers.orValue([]).filter(f, f != 'picot.dev/bindings'))
     message: an agent writes only the status and the finalizer picot.dev/bindings of an endpoint
   - expression: >-
-      !variables.endpoint || (has(request.subResource) && request.subResource == 'status'
-      ? oldObject.spec.?nodeName.orValue('') == variables.node : request.operation == 'UPDATE' ||
-      (request.operation == 'CREATE' ? object : oldObject).spec.?nodeName.orValue('') == variables.node)
+      !variables.endpoint || (request.operation == 'CREATE' ? object : oldObject).spec.?nodeName.orValue('') == variables.node
     messageExpression: "'node ' + variables.node + ' writes only its own endpoints'"
   - expression: >-
       !variables.endpoint || request.operation == 'UPDATE' ||
       'picot.dev/attachment' in (request.operation == 'CREATE' ? object : oldObject).metadata.?labels.orValue({}) &&
       (request.operation == 'DELETE' || object.metadata.?ownerReferences.orValue([]).exists(o, o.kind == 'Pod'))
     message: an agent creates and deletes only the endpoints of pods that its CNI plugin attaches
+  # Any node may hold an external port, and so may delete the learned binding of a host behind it.
+  - expression: >-
+      !variables.binding || request.operation != 'DELETE' || oldObject.?status.?managingNode.orValue('') == variables.node ||
+      oldObject.spec.source == 'learned' && oldObject.?status.?endpoint.?namespace.orValue('') == 'picot.external'
+    messageExpression: "'node ' + variables.node + ' deletes only the bindings that it manages'"
+  # A binding keeps its metadata when another node claims it. With an owner of its choice, an agent could
+  # later make Kubernetes delete that node's binding. With a finalizer it could block the address.
+  - expression: >-
+      !variables.binding || request.operation == 'DELETE' || (request.operation == 'CREATE'
+      ? !has(object.metadata.finalizers) && object.metadata.?ownerReferences.orValue([]).all(o,
+      o.apiVersion.startsWith('picot.dev/') && o.kind == 'Network' && o.name == object.spec.network)
+      : object.metadata.?finalizers == oldObject.metadata.?finalizers &&
+      object.metadata.?ownerReferences == oldObject.metadata.?ownerReferences)
+    message: an agent gives a binding no finalizer, and no owner but its Network
   - expression: >-
       !(request.resource.resource in ['networks', 'srv6nodes']) ||
-      (has(request.subResource) && request.subResource == 'status') || variables.made
-    message: an agent writes only the status of Networks and SRv6Nodes, except SRv6Nodes with the label app.kubernetes.io/managed-by=picot
-  # Other nodes send their packets to the addresses in status.receives, so not even the elected agent may
-  # change them for another node.
-  - expression: >-
-      request.resource.resource != 'srv6nodes' || request.operation != 'UPDATE' ||
-      object.metadata.name == variables.node || object.?status.?receives == oldObject.?status.?receives
-    messageExpression: "'node ' + variables.node + ' writes status.receives only in its own SRv6Node'"
+      request.resource.resource == 'srv6nodes' && request.?subResource.orValue('') == 'status' && object.metadata.name == variables.node &&
+      object.?status.?conditions == oldObject.?status.?conditions && object.?status.?locator == oldObject.?status.?locator
+    messageExpression: "'node ' + variables.node + ' writes only status.underlayMTU and status.receives of its own SRv6Node'"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -180,122 +174,7 @@ spec:
   policyName: picot-locator
   validationActions: [Deny]
 ---
-# picot-elected lets only the agent that holds the Lease picot-reclaimer decide about
-# networks and nodes, make SRv6Nodes, and clear up after a dead node: delete its
-# bindings and its Lease, and take picot's finalizer off its endpoints. A former holder
-# whose write arrives late is refused, too. Of its own SRv6Node any agent writes
-# status.underlayMTU and status.receives. Any agent may delete the learned binding of a host
-# behind an external port, because any node may hold that port.
-#
-# Where that Lease is missing this policy is not evaluated. The API server decides
-# that before it asks who writes, so Deny would refuse the writes of all clients. Nothing
-# is lost by Allow: no agent holds the Lease then, and any agent may take it, in its
-# own node's name.
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
-metadata:
-  name: picot-elected
-spec:
-  paramKind:
-    apiVersion: coordination.k8s.io/v1
-    kind: Lease
-  failurePolicy: Fail
-  matchConstraints:
-    resourceRules:
-    - apiGroups: [picot.dev]
-      apiVersions: ["*"]
-      resources: [fdbentries, neighbors]
-      operations: [UPDATE, DELETE]
-    - apiGroups: [picot.dev]
-      apiVersions: ["*"]
-      resources: [networkendpoints, networks/status, srv6nodes/status]
-      operations: [UPDATE]
-    - apiGroups: [picot.dev]
-      apiVersions: ["*"]
-      resources: [srv6nodes]
-      operations: [CREATE, UPDATE, DELETE]
-    - apiGroups: [coordination.k8s.io]
-      apiVersions: ["*"]
-      resources: [leases]
-      operations: [DELETE]
-  matchConditions:
-  - name: agent
-    expression: request.userInfo.username == 'system:serviceaccount:picot-system:picot-agent'
-  # Of the updates of a binding, only its return to a reservation is checked here.
-  - name: no-other-update
-    expression: >-
-      request.operation != 'UPDATE' || !(request.resource.resource in ['fdbentries', 'neighbors']) ||
-      object.?status.?reservation.hasValue() && !object.status.?endpoint.?uid.hasValue()
-  variables:
-  - name: node
-    expression: >-
-      'authentication.kubernetes.io/node-name' in request.userInfo.extra
-      ? request.userInfo.extra['authentication.kubernetes.io/node-name'][0] : ''
-  - name: own
-    expression: >-
-      request.resource.resource == 'networkendpoints' ? oldObject.spec.?nodeName.orValue(variables.node) == variables.node :
-      request.resource.resource == 'srv6nodes' ? has(request.subResource) && request.subResource == 'status' &&
-      object.metadata.name == variables.node && object.?status.?conditions == oldObject.?status.?conditions &&
-      object.?status.?locator == oldObject.?status.?locator :
-      request.resource.resource in ['fdbentries', 'neighbors'] && has(oldObject.status) &&
-      (has(oldObject.status.managingNode) && oldObject.status.managingNode == variables.node ||
-      oldObject.spec.source == 'learned' && oldObject.status.?endpoint.?namespace.orValue('') == 'picot.external')
-  - name: elected
-    expression: >-
-      variables.node != '' && params != null && has(params.spec) && has(params.spec.holderIdentity) &&
-      params.spec.holderIdentity == variables.node
-  # The Lease had expired before the object was created, so any agent may take it. After picot is
-  # installed again, the API server passes the Lease of the earlier installation until it restarts.
-  - name: expired
-    expression: >-
-      variables.node != '' && params != null && has(params.spec) && has(params.spec.renewTime) &&
-      timestamp((oldObject == null ? object : oldObject).metadata.creationTimestamp) >
-      timestamp(params.spec.renewTime) + duration(string(params.spec.?leaseDurationSeconds.orValue(15)) + 's')
-  validations:
-  - expression: variables.own || variables.elected || variables.expired
-    messageExpression: "'node ' + variables.node + ' is not elected: it writes only its own'"
----
-# Two bindings, so that of all Leases only those in picot-nodes are matched.
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: picot-elected
-spec:
-  policyName: picot-elected
-  validationActions: [Deny]
-  matchResources:
-    resourceRules:
-    - apiGroups: [picot.dev]
-      apiVersions: ["*"]
-      resources: ["*/*"]
-      operations: ["*"]
-  paramRef:
-    name: picot-reclaimer
-    namespace: picot-system
-    parameterNotFoundAction: Allow
----
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: picot-elected-leases
-spec:
-  policyName: picot-elected
-  validationActions: [Deny]
-  matchResources:
-    namespaceSelector:
-      matchLabels:
-        kubernetes.io/metadata.name: picot-nodes
-    resourceRules:
-    - apiGroups: [coordination.k8s.io]
-      apiVersions: ["*"]
-      resources: [leases]
-      operations: ["*"]
-  paramRef:
-    name: picot-reclaimer
-    namespace: picot-system
-    parameterNotFoundAction: Allow
----
-# picot-lease lets an agent take the Lease for its own node only, and write only
+# picot-lease lets an agent take a Lease for its own node only, and write only
 # its own node's in picot-nodes. There a holder is the node's name and that of the
 # process, since two of one node share the token during an upgrade. In the Lease of an
 # external port, an agent may annotate another node's unchanged spec to challenge that node.
@@ -329,8 +208,8 @@ spec:
   - name: external
     expression: object.metadata.namespace == 'picot-system' && object.metadata.name.startsWith('picot-external-')
   validations:
-  - expression: object.metadata.namespace != 'picot-system' || object.metadata.name == 'picot-reclaimer' || variables.external
-    message: in picot-system an agent writes only the lease picot-reclaimer and those of external ports
+  - expression: object.metadata.namespace != 'picot-system' || variables.external
+    message: in picot-system an agent writes only the leases of external ports
   - expression: >-
       !variables.external || variables.holder != '' || oldObject == null ||
       oldObject.spec.?holderIdentity.orValue('') in ['', variables.node]
@@ -352,7 +231,7 @@ spec:
   validationActions: [Deny]
 ---
 # picot-in-use refuses changes of a Network that would cut off its endpoints. It reads the
-# status that the elected agent writes. Unlike a finalizer it leaves no half-deleted Network,
+# status that the controller writes. Unlike a finalizer it leaves no half-deleted Network,
 # and it cannot block an uninstall: deleting the CRD deletes its objects without admission.
 # Any change may repair a Network that the agents reject.
 apiVersion: admissionregistration.k8s.io/v1

@@ -2,7 +2,7 @@
 # clients, and others do not starve them. All agents are one user, and the API
 # server distinguishes flows by user or by namespace only, not by node. So what must
 # not wait behind a storm of writes has a FlowSchema of its own: the Leases of the
-# nodes and of the election, two flows with their own queues.
+# nodes and of external ports, two flows with their own queues.
 apiVersion: flowcontrol.apiserver.k8s.io/v1
 kind: PriorityLevelConfiguration
 metadata:
@@ -62,3 +62,50 @@ spec:
       resources: [leases]
       verbs: ["*"]
       namespaces: [picot-system, picot-nodes]
+---
+# The controller shares the priority levels of Kubernetes' own controllers, so that no agent can
+# delay it, or the renewal of its Lease.
+apiVersion: flowcontrol.apiserver.k8s.io/v1
+kind: FlowSchema
+metadata:
+  name: picot-controller
+spec:
+  priorityLevelConfiguration:
+    name: workload-high
+  matchingPrecedence: 1000
+  distinguisherMethod:
+    type: ByUser
+  rules:
+  - subjects:
+    - kind: ServiceAccount
+      serviceAccount:
+        name: picot-controller
+        namespace: picot-system
+    resourceRules:
+    - apiGroups: ["*"]
+      resources: ["*"]
+      verbs: ["*"]
+      clusterScope: true
+      namespaces: ["*"]
+---
+apiVersion: flowcontrol.apiserver.k8s.io/v1
+kind: FlowSchema
+metadata:
+  name: picot-controller-lease
+spec:
+  priorityLevelConfiguration:
+    name: leader-election
+  matchingPrecedence: 900
+  distinguisherMethod:
+    type: ByUser
+  rules:
+  - subjects:
+    - kind: ServiceAccount
+      serviceAccount:
+        name: picot-controller
+        namespace: picot-system
+    resourceRules:
+    - apiGroups: [coordination.k8s.io]
+      resources: [leases]
+      verbs: [get, create, update]
+      namespaces: [picot-system]

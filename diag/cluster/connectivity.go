@@ -247,8 +247,8 @@ func (t *connectivity) addNetwork(ctx context.Context, name string) error {
 	n := &v1alpha1.Network{
 		TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetwork},
 		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{testLabel: ""},
-			// The allow-disruption annotation lets the test delete its Network at once, even if the elected
-			// agent has not yet noticed that the Network's endpoints are gone.
+			// The allow-disruption annotation lets the test delete its Network at once, even if the controller
+			// has not yet noticed that the Network's endpoints are gone.
 			Annotations: map[string]string{v1alpha1.AllowDisruptionAnnotation: "true"}},
 		Spec: v1alpha1.NetworkSpec{NamespaceSelector: only, Prefixes: []v1alpha1.Prefix{testPrefix4, testPrefix6}},
 	}

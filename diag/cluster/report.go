@@ -16,6 +16,7 @@ import (
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/controller/active"
 )
 
 // report is the state of a cluster, as printed by "kubectl picot status -o json". Scripts read the JSON, so
@@ -92,6 +93,9 @@ func readReport(ctx context.Context, o *options) (*report, error) {
 	endpoints, err := c.api.Endpoints("").List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return nil, fmt.Errorf("list NetworkEndpoints: %w", err)
+	}
+	if f.controller, err = active.ReadFindings(ctx, c.api); err != nil && !apierrors.IsForbidden(err) {
+		return nil, err
 	}
 	f.nodes, f.pending, f.networks, f.endpoints = nodes.Items, pods.Items, networks.Items, endpoints.Items
 	return f.report(), nil

@@ -19,6 +19,9 @@ type APIServer interface {
 	Remove(ctx context.Context, name string) error
 	// Kubeconfig returns the path of the kubeconfig file that agents use by default.
 	Kubeconfig() string
+	// WriteControllerKubeconfig writes a kubeconfig file with a token of the controller's service account. The
+	// file names the same server as the kubeconfig file "like".
+	WriteControllerKubeconfig(ctx context.Context, file, like string) error
 	// Address returns the host and port of the server that a kubeconfig file names.
 	Address(kubeconfig string) (string, error)
 }

@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -61,6 +62,8 @@ type Lab struct {
 	pods    []*Pod
 	hosts   []*Host // the lab's network namespaces: the underlay, the nodes and the pods
 	mounted bool
+
+	replicas atomic.Int32 // counts the nodes that asked to start the controller
 }
 
 // New creates a lab without nodes, and needs root. When ctx ends, the commands that run in the lab are
@@ -157,6 +160,9 @@ func (l *Lab) Close() error {
 			// An agent's exit status does not matter when the lab is removed.
 			_ = n.Stop(ctx)
 		}
+	}
+	for _, n := range l.Controllers() {
+		errs = append(errs, n.Controller.Kill())
 	}
 	l.relays.Wait()
 	errs = append(errs, destroy(ctx, l.hosts...))

@@ -55,6 +55,9 @@ type Node struct {
 	Address   netip.Addr   // the IPv6 address of the uplink; the zero Addr in an IPv4 underlay
 	Router    netip.Addr   // the router's IPv6 address on the node's link, if the underlay has a router
 	RouterIf  string       // the name of the uplink's peer device in the underlay namespace
+	// Controller starts and stops this node's replica of the controller. It has no status, so use Launch and not
+	// Start. It is nil in a lab without an API server.
+	Controller *Agent
 
 	options     NodeOptions
 	transport   model.Transport // spec.transport of the SRv6Node
@@ -133,6 +136,9 @@ func (n *Node) build() error {
 	if l.api != nil && !o.NoAgent {
 		var err error
 		if n.server, err = l.api.Address(cmp.Or(o.Kubeconfig, l.api.Kubeconfig())); err != nil {
+			return err
+		}
+		if err := n.prepareController(); err != nil {
 			return err
 		}
 		if err := n.Reach(); err != nil {

@@ -56,7 +56,7 @@ type Network struct {
 	ID       uint32         // the network's 24-bit ID on the wire; never 0
 	Prefixes []netip.Prefix // the network's address ranges, with all host bits zero
 	// MTU is the size of the largest IP packet that a workload may send: spec.mtu, or the default that the
-	// elected agent chose. If it is 0, as with manifests that set none, only the underlay limits the size.
+	// controller chose. If it is 0, as with manifests that set none, only the underlay limits the size.
 	MTU int
 	// LinkLocal is true if fe80::/10 belongs to the network, as it does to every network with an IPv6 prefix.
 	LinkLocal    bool
@@ -226,11 +226,11 @@ type Node struct {
 	// Receives is nil if the node's agent has published nothing, as with manifests. The node is then assumed
 	// to receive UDP at its Addresses.
 	Receives *Receives
-	// Dead is true if the elected agent found the node's Lease stale. The node may still be forwarding, which
+	// Dead is true if the controller found the node's Lease stale. The node may still be forwarding, which
 	// each agent checks with its own probes.
 	Dead        bool
 	UnderlayMTU int // smallest MTU of the node's uplinks; 0 if it is unknown
-	// Refusal explains why the elected agent rejected a setting of the node, and how to fix it. Locator is
+	// Refusal explains why the controller rejected a setting of the node, and how to fix it. Locator is
 	// then the last accepted locator. Unusable is true if no locator was ever accepted.
 	Refusal  string
 	Unusable bool

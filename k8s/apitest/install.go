@@ -133,6 +133,19 @@ func (s *Server) Apply(t testing.TB, text string) {
 	}
 }
 
+// Overwrite creates or updates the objects of a YAML file, like "kubectl apply --server-side --force-conflicts".
+func (s *Server) Overwrite(t testing.TB, file string) {
+	t.Helper()
+	text, err := os.ReadFile(file)
+	testnet.Must(t, err)
+	for doc := range strings.SplitSeq(string(text), "\n---") {
+		var o metav1.PartialObjectMetadata
+		testnet.Must(t, sigsyaml.Unmarshal([]byte(doc), &o))
+		testnet.Must(t, s.raw(t).Patch(types.ApplyPatchType).AbsPath(pathOf(&o), o.Name).
+			Param("fieldManager", "test").Param("force", "true").Body([]byte(doc)).Do(context.Background()).Error())
+	}
+}
+
 // Delete deletes the object at an API path.
 func (s *Server) Delete(t testing.TB, path string) {
 	t.Helper()

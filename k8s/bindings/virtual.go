@@ -19,7 +19,7 @@ import (
 //
 // When that endpoint is deleted, its node turns the Neighbor into a reservation, which one of the others claims.
 // Deleting the Neighbor would let the allocator or another namespace take the address first. If no endpoint is
-// left, the elected agent deletes the reservation.
+// left, the controller deletes the reservation.
 
 // A node moves a virtual address at most moveRate times per second after a burst of moveBurst. Each move is a write
 // to the API server and a watch event for every node of the network.

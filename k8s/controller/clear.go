@@ -93,7 +93,7 @@ func (c *cleaner) node(ctx context.Context, v reclaim.Verdict) {
 		return
 	}
 	deleted, err := c.clear(ctx, v)
-	wait := max(c.o.Times.Stale, 100*time.Millisecond)
+	wait := max(c.stale, 100*time.Millisecond)
 	switch {
 	case ctx.Err() != nil:
 		return
@@ -173,7 +173,7 @@ func (c *cleaner) usedByPod(ctx context.Context, e *v1alpha1.NetworkEndpoint) (b
 	return pod.UID == owner.UID && pod.Status.Phase != corev1.PodSucceeded && pod.Status.Phase != corev1.PodFailed, nil
 }
 
-// deleteSRv6Node deletes the node's SRv6Node if the elected agent created it.
+// deleteSRv6Node deletes the node's SRv6Node if the controller created it.
 func (c *cleaner) deleteSRv6Node(ctx context.Context, v reclaim.Verdict) error {
 	c.mu.Lock()
 	x := c.stored[v.Node]
@@ -261,7 +261,7 @@ func removeFinalizer(ctx context.Context, c *client.Client, e *v1alpha1.NetworkE
 	return c.RemoveFinalizer(ctx, model.EndpointKey{Namespace: e.Namespace, Name: e.Name}, client.VersionOf(e), e.Finalizers)
 }
 
-// deleteLease deletes the Lease of a dead node that has no other objects left, so that the elected agent
+// deleteLease deletes the Lease of a dead node that has no other objects left, so that the controller
 // stops tracking the node.
 func (c *cleaner) deleteLease(ctx context.Context, v reclaim.Verdict) error {
 	c.mu.Lock()
@@ -275,7 +275,7 @@ func (c *cleaner) deleteLease(ctx context.Context, v reclaim.Verdict) error {
 	if err := c.waitForBudget(ctx, v); err != nil {
 		return err
 	}
-	return client.IgnoreOutdated(c.client.Leases(c.o.Namespace).Delete(ctx, v.Node, client.Preconditions("", rv)))
+	return client.IgnoreOutdated(c.client.Leases(v1alpha1.NodesNamespace).Delete(ctx, v.Node, client.Preconditions("", rv)))
 }
 
 // nodeDiscovery calls discoverNodes until one call succeeds, with a backoff after each failure. discoverNodes

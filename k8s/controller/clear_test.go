@@ -5,7 +5,6 @@ package controller
 import (
 	"context"
 	"io"
-	"log/slog"
 	"net/http"
 	"strings"
 	"sync"
@@ -15,9 +14,7 @@ import (
 
 	"k8s.io/client-go/rest"
 
-	"picot.dev/picot/internal/optiontest"
 	"picot.dev/picot/k8s/client"
-	"picot.dev/picot/k8s/controller/reclaim"
 )
 
 // refusing is an API server that refuses the first lists. One binding of a node that
@@ -61,7 +58,7 @@ func TestFailedCensusIsRetried(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		n, err := newNodes(NodeOptions{Namespace: "picot-nodes", Times: optiontest.Override(reclaim.DefaultOptions(), reclaim.Options{Stale: 40 * time.Second})}, cl, 10, slog.New(slog.DiscardHandler))
+		n, err := newNodes(testOptions(), cl)
 		if err != nil {
 			t.Fatal(err)
 		}

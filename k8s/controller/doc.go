@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package controller does the work of the elected agent, which makes the decisions that concern all nodes.
+// Package controller is "picot controller", which makes the decisions that concern all nodes. Existing Networks,
+// their new pods and live migrations work without it.
 //
 // For each Network it writes status.id, which is spec.id or an allocated ID, and the conditions Ready,
 // InUse, Overlap, MTUTooLarge, PoolFull and ExternalPort. If two Networks have the same ID, the Network that
@@ -22,6 +23,8 @@
 //
 // It fills the Secret of the UDP transport while that is empty, and rotates the secret on request.
 //
-// Call [Run] with the context of an election term (k8s/lease). No state is kept between terms. An
-// administrator calls [Uninstall] to clean up after all nodes when picot is removed from a cluster.
+// Of several [Replica] processes, only the holder of a Lease does this work (k8s/lease). Between its terms a
+// replica keeps nothing but the last valid secret. Its methods are safe for concurrent use.
+//
+// An administrator calls [Uninstall] to clean up after all nodes when picot is removed from a cluster.
 package controller

@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/retry"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -23,12 +24,12 @@ import (
 )
 
 // externalPorts copies the holders of external ports from their Leases to the status of the Networks. The nodes
-// elect the holders without the elected agent.
+// elect the holders without the controller.
 type externalPorts struct {
-	leases     *external.Leases
-	mayForward func(node string) bool // nil if the state of the nodes is unknown
-	networks   sync.Map               // the names of the Networks whose status was computed since the last tick
-	removed    sync.Map               // the names of the Networks whose port was removed, and whose outside hosts may still have bindings
+	leases   *external.Leases
+	isDown   func(node string) bool // reports whether a node has stopped forwarding
+	networks sync.Map               // the names of the Networks whose status was computed since the last tick
+	removed  sync.Map               // the names of the Networks whose port was removed, and whose outside hosts may still have bindings
 }
 
 // run calls enqueue once a second for each Network with an external port, until ctx ends.
@@ -47,7 +48,7 @@ func (e *externalPorts) forgetRemoved(ctx context.Context, c *client.Client, log
 	for retry.Sleep(ctx, time.Second) {
 		e.removed.Range(func(name, _ any) bool {
 			if err := deleteOutsideHosts(ctx, c, name.(string)); err != nil {
-				log.Debug("the elected agent will retry", "error", err)
+				log.Debug("the controller will retry", "error", err)
 			} else {
 				e.removed.Delete(name)
 			}
@@ -57,8 +58,8 @@ func (e *externalPorts) forgetRemoved(ctx context.Context, c *client.Client, log
 }
 
 // setStatus updates status.external and the condition ExternalPort in next, the new status of the Network x. It
-// calls "set" with the condition.
-func (e *externalPorts) setStatus(name string, x *source.NetworkObject, next *v1alpha1.NetworkStatus, set func(metav1.Condition)) {
+// calls "set" with the condition. It returns a finding if the port has no holder, unless an agent reports the cause.
+func (e *externalPorts) setStatus(name string, x *source.NetworkObject, next *v1alpha1.NetworkStatus, set func(metav1.Condition)) finding.List {
 	c := metav1.Condition{Type: v1alpha1.ConditionExternalPort, Status: metav1.ConditionFalse}
 	i := slices.IndexFunc(x.Problems, func(p model.Problem) bool { return errors.Is(p.Is, model.ErrLinkInUse) })
 	if i >= 0 {
@@ -73,27 +74,35 @@ func (e *externalPorts) setStatus(name string, x *source.NetworkObject, next *v1
 		if x.Resolved && i < 0 {
 			meta.RemoveStatusCondition(&next.Conditions, c.Type)
 		}
-		return
+		return nil
 	}
 	e.networks.Store(name, nil)
 	e.removed.Delete(name)
 	lease, listed := e.leases.Get(name)
 	if !listed {
-		return
+		return nil
 	}
 	next.External = &v1alpha1.ExternalStatus{ExternalLink: v1alpha1.ExternalLink{Device: x.External.Device, VLAN: int32(x.External.VLAN)}}
+	f := finding.Finding{Code: finding.NoExternalHolder, Object: networkRef(name), Severity: finding.Problem}
 	switch {
-	case lease.Node != "" && e.mayForward != nil && !e.mayForward(lease.Node):
-		c.Reason, c.Message = "HolderDown", fmt.Sprintf("node %s held the port and is down: start it, or select another node that has the device", lease.Node)
+	case lease.Node != "" && e.isDown(lease.Node):
+		f.Cause, f.Remedy = fmt.Sprintf("node %s held the external port and is down", lease.Node), "start it, or select another node that has the device"
+		c.Reason, c.Message = "HolderDown", f.Text()
 	case lease.Node != "":
 		next.External.ActiveNode = lease.Node
 		c.Status, c.Reason, c.Message = metav1.ConditionTrue, "Active", fmt.Sprintf("node %s holds the port on %s", lease.Node, x.External.Link())
 	case lease.Reason != "":
 		c.Reason, c.Message = "NoUsableNode", "no selected node can hold the port; "+lease.Reason
 	default:
-		c.Reason, c.Message = "NoNodeSelected", "no running agent is on a selected node: label the nodes that have the device, or correct spec.external.nodeSelector"
+		f.Cause = "no running agent is on a node that is selected for the external port"
+		f.Remedy = "label the nodes that have the device, or correct spec.external.nodeSelector"
+		c.Reason, c.Message = "NoNodeSelected", f.Text()
 	}
 	set(c)
+	if f.Cause == "" {
+		return nil
+	}
+	return finding.List{f}
 }
 
 // externalPatch returns the JSON merge patch that sets status.external to s.

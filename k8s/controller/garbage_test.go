@@ -4,7 +4,6 @@ package controller
 
 import (
 	"context"
-	"log/slog"
 	"net/http"
 	"path"
 	"slices"
@@ -27,7 +26,7 @@ import (
 	"picot.dev/picot/k8s/controller/reclaim"
 )
 
-// garbageCandidates returns objects that the elected agent may consider for deletion. Each name shows how the
+// garbageCandidates returns objects that the controller may consider for deletion. Each name shows how the
 // object differs from the others.
 func garbageCandidates() []apisim.Object {
 	const static, learned = v1alpha1.SourceStatic, v1alpha1.SourceLearned
@@ -136,7 +135,7 @@ func writesOf(t *testing.T, run func(context.Context, *cleaner) error, changing 
 	})
 	api, err := client.New(config)
 	testnet.Must(t, err)
-	n, err := newNodes(NodeOptions{Namespace: "picot-nodes", Times: reclaim.DefaultOptions()}, api, 10, slog.New(slog.DiscardHandler))
+	n, err := newNodes(testOptions(), api)
 	testnet.Must(t, err)
 	server.Put(objects...)
 	for _, name := range []string{"n1", "empty", "unmanaged"} {

@@ -3,7 +3,6 @@
 package controller
 
 import (
-	"context"
 	"testing"
 	"time"
 
@@ -11,11 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apisim"
-	"picot.dev/picot/k8s/client"
-	"picot.dev/picot/k8s/controller/reclaim"
 )
 
 // kubectl wait ignores a condition of an earlier generation, and trusts one of the current generation.
@@ -26,14 +22,8 @@ func TestConditionsNameTheGenerationThatTheyDescribe(t *testing.T) {
 			&v1alpha1.SRv6Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}, Spec: v1alpha1.SRv6NodeSpec{Locator: "2001:db8:1::/64"}},
 			&v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red"},
 				Spec: v1alpha1.NetworkSpec{NamespaceSelector: &v1alpha1.NamespaceSelector{}, Prefixes: []v1alpha1.Prefix{"10.0.0.0/24"}}})
-		api, err := client.New(server.Link().Config())
-		testnet.Must(t, err)
-		term, resign := context.WithCancel(t.Context())
-		done := make(chan error)
-		go func() {
-			done <- Run(term, Options{Client: api, Nodes: &NodeOptions{Namespace: "picot-nodes", Times: reclaim.DefaultOptions()}})
-		}()
-		defer func() { resign(); testnet.Must(t, <-done) }()
+		_, stop := startReplica(t, server.Link(), testOptions())
+		defer stop()
 		network := func() *v1alpha1.Network { return apisim.All[*v1alpha1.Network](server)[0].DeepCopy() }
 		node := func() *v1alpha1.SRv6Node { return apisim.All[*v1alpha1.SRv6Node](server)[0].DeepCopy() }
 		want := func(list []metav1.Condition, kind string, generation int64) {

@@ -4,23 +4,27 @@ package controller
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"hash/fnv"
 	"log/slog"
+	"maps"
 	"net/netip"
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/resolve"
 	"picot.dev/picot/k8s/writer"
 )
 
-// Locators configures how the elected agent chooses the locator for the SRv6Node of each Node. The annotation
+// Locators configures how the controller chooses the locator for the SRv6Node of each Node. The annotation
 // v1alpha1.LocatorAnnotation on a Node takes precedence.
 type Locators struct {
 	// Pool is a prefix from which each Node gets a /64.
@@ -32,17 +36,17 @@ type Locators struct {
 	Covers func(netip.Prefix) string
 }
 
-// locatorBits is the prefix length of the locators that the elected agent chooses.
+// locatorBits is the prefix length of the locators that the controller chooses.
 const locatorBits = 64
 
 // nodeSpec has the fields of an SRv6Node that the locator allocator reads.
 type nodeSpec struct {
-	managed    bool // true if an elected agent, not an operator, created the SRv6Node
+	managed    bool // true if the controller, not an operator, created the SRv6Node
 	locator    netip.Prefix
 	age        resolve.Age
 	attachment attachment
 
-	accepted netip.Prefix // the locator that the elected agent has accepted, from the SRv6Node's status.locator
+	accepted netip.Prefix // the locator that the controller has accepted, from the SRv6Node's status.locator
 	refused  bool         // true if the SRv6Node has the condition Accepted=False
 }
 
@@ -71,7 +75,9 @@ type allocator struct {
 	// chosen holds the locators of new SRv6Nodes that the watch has not reported yet, so that no other node
 	// gets one of these locators meanwhile.
 	chosen map[string]netip.Prefix
-	logged map[string]string // for each Node, the last error that was logged about its SRv6Node
+	// unplaced holds the finding of each Node that has no SRv6Node because it gets no locator.
+	unplaced map[string]finding.Finding
+	logged   map[string]string // for each Node, the last error that was logged about its SRv6Node
 
 	addresses map[string][]netip.Addr // all IPv6 addresses of each Node
 	// The function in the field "services" checks whether a prefix overlaps a Kubernetes Service address
@@ -81,7 +87,7 @@ type allocator struct {
 
 func newAllocator(o Locators, log *slog.Logger) *allocator {
 	return &allocator{o: o, log: log, hosts: map[string]host{}, chosen: map[string]netip.Prefix{}, logged: map[string]string{},
-		addresses: map[string][]netip.Addr{}, services: func(netip.Prefix) string { return "" }}
+		unplaced: map[string]finding.Finding{}, addresses: map[string][]netip.Addr{}, services: func(netip.Prefix) string { return "" }}
 }
 
 // setHost stores a Node and reports whether its SRv6Node may have to change.
@@ -119,6 +125,7 @@ func (p *allocator) forget(name string) {
 	delete(p.hosts, name)
 	delete(p.chosen, name)
 	delete(p.logged, name)
+	delete(p.unplaced, name)
 	delete(p.addresses, name)
 }
 
@@ -149,6 +156,7 @@ func (p *allocator) missing(stored map[string]srv6Node) (names []string) {
 func (p *allocator) decide(name string, stored map[string]srv6Node) writer.Op {
 	h, exists := p.hosts[name]
 	x, has := stored[name]
+	delete(p.unplaced, name)
 	if has {
 		delete(p.chosen, name)
 	}
@@ -164,6 +172,11 @@ func (p *allocator) decide(name string, stored map[string]srv6Node) writer.Op {
 	}
 	locator, err := p.locator(name, &h, stored)
 	p.setProblem(name, cmp.Or(err, annotationErr))
+	if why, ok := errors.AsType[locatorError](err); ok && !has && !locator.IsValid() {
+		p.unplaced[name] = finding.Finding{
+			Code: finding.NoLocator, Object: finding.Node(name), Severity: finding.Problem, Cause: why.cause, Remedy: why.remedy,
+		}
+	}
 	if !locator.IsValid() || has && x.locator == locator && x.attachment == attached {
 		return writer.Op{}
 	}
@@ -180,6 +193,21 @@ func (p *allocator) decide(name string, stored map[string]srv6Node) writer.Op {
 	op.Patch = client.MergePatch(x.version, map[string]any{"spec": attached.patch(locator)})
 	return op
 }
+
+func (n *nodes) findings() finding.List {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	list := slices.Collect(maps.Values(n.allocator.unplaced))
+	for _, x := range n.stored {
+		list = append(list, findingsOf(x.problems)...)
+	}
+	return list
+}
+
+// locatorError explains why a Node does not get the configured locator.
+type locatorError struct{ cause, remedy string }
+
+func (e locatorError) Error() string { return e.cause + ": " + e.remedy }
 
 // setProblem records why a Node's SRv6Node is not as configured, and logs the error if it is new. A nil
 // error clears the record.
@@ -223,10 +251,16 @@ func (p *allocator) locator(name string, h *host, stored map[string]srv6Node) (l
 func (p *allocator) annotated(name string, h *host, stored map[string]srv6Node) (netip.Prefix, error) {
 	l, err := netip.ParsePrefix(h.locator)
 	if err != nil || !isGlobal6(l.Addr()) || l.Bits() < 32 || l.Bits() > 64 || l != l.Masked() {
-		return netip.Prefix{}, fmt.Errorf("annotation %s: %.50q is not a global IPv6 prefix of 32 to 64 bits: correct it", v1alpha1.LocatorAnnotation, h.locator)
+		return netip.Prefix{}, locatorError{
+			cause:  fmt.Sprintf("annotation %s: %.50q is not a global IPv6 prefix of 32 to 64 bits", v1alpha1.LocatorAnnotation, h.locator),
+			remedy: "correct it",
+		}
 	}
 	if why := p.conflict(name, l, stored); why != "" {
-		return netip.Prefix{}, fmt.Errorf("annotation %s: %s %s: give a prefix that nothing else uses", v1alpha1.LocatorAnnotation, l, why)
+		return netip.Prefix{}, locatorError{
+			cause:  fmt.Sprintf("annotation %s: %s %s", v1alpha1.LocatorAnnotation, l, why),
+			remedy: "give a prefix that nothing else uses",
+		}
 	}
 	return l, nil
 }
@@ -235,11 +269,17 @@ func (p *allocator) annotated(name string, h *host, stored map[string]srv6Node) 
 // start of the range.
 func (p *allocator) fromPodCIDR(name string, h *host, stored map[string]srv6Node) (netip.Prefix, error) {
 	if !h.podCIDR.IsValid() || h.podCIDR.Bits() >= locatorBits {
-		return netip.Prefix{}, fmt.Errorf("the Node has no IPv6 pod CIDR shorter than /%d: set --node-cidr-mask-size-ipv6 of kube-controller-manager, or give --locator-pool a prefix", locatorBits)
+		return netip.Prefix{}, locatorError{
+			cause:  fmt.Sprintf("the Node has no IPv6 pod CIDR shorter than /%d", locatorBits),
+			remedy: "set --node-cidr-mask-size-ipv6 of kube-controller-manager, or give --locator-pool a prefix",
+		}
 	}
 	l := subnet(h.podCIDR, 1<<min(locatorBits-h.podCIDR.Bits(), 63)-1)
 	if why := p.conflict(name, l, stored); why != "" {
-		return netip.Prefix{}, fmt.Errorf("%s, of the Node's pod CIDR, %s: annotate the Node with %s", l, why, v1alpha1.LocatorAnnotation)
+		return netip.Prefix{}, locatorError{
+			cause:  fmt.Sprintf("%s, of the Node's pod CIDR, %s", l, why),
+			remedy: "annotate the Node with " + v1alpha1.LocatorAnnotation,
+		}
 	}
 	return l, nil
 }
@@ -256,7 +296,10 @@ func (p *allocator) fromPool(name string, stored map[string]srv6Node) (netip.Pre
 			return l, nil
 		}
 	}
-	return netip.Prefix{}, fmt.Errorf("--locator-pool %s has no free /%d: delete SRv6Nodes that are no longer needed, or give a shorter prefix", p.o.Pool, locatorBits)
+	return netip.Prefix{}, locatorError{
+		cause:  fmt.Sprintf("--locator-pool %s has no free /%d", p.o.Pool, locatorBits),
+		remedy: "delete SRv6Nodes that are no longer needed, or give a shorter prefix",
+	}
 }
 
 // subnet returns the nth /64 of a prefix.
@@ -269,10 +312,10 @@ func subnet(p netip.Prefix, n uint64) netip.Prefix {
 	return netip.PrefixFrom(netip.AddrFrom16(b), locatorBits)
 }
 
-// ParseLocators parses the value of --locator-pool, which is an IPv6 prefix or "podCIDR".
-func ParseLocators(s string) (l Locators, err error) {
+// parseLocators parses the value of --locator-pool, which is an IPv6 prefix, "podCIDR" or "none".
+func parseLocators(s string) (l Locators, err error) {
 	switch {
-	case s == "":
+	case s == "", s == "none":
 		return l, nil
 	case strings.EqualFold(s, "podCIDR"):
 		l.PodCIDR = true

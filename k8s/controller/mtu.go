@@ -11,6 +11,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/mtu"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -19,7 +20,7 @@ import (
 
 // This file chooses the default MTU of Networks, and finds the nodes that cannot carry a Network's MTU.
 
-// waitForMTUs is how long after its election the agent waits for all nodes to publish their underlay MTU.
+// waitForMTUs is how long after its election the replica waits for all nodes to publish their underlay MTU.
 // Without this wait, the agent that starts first in a new cluster would fix the MTU of the Networks from its
 // own node alone. The wait has an end, because picot may never run on some nodes.
 const waitForMTUs = time.Minute
@@ -101,12 +102,14 @@ func (s mtuSummary) setMTU(x *source.NetworkObject, next *v1alpha1.NetworkStatus
 	next.DefaultMTU = next.MTU
 }
 
-// tooLarge returns the condition MTUTooLarge for a Network with the given MTU. The message of the condition
-// is empty if every node can carry that MTU.
-func (s mtuSummary) tooLarge(x *source.NetworkObject, size int32) metav1.Condition {
+// tooLarge returns the condition MTUTooLarge and its finding for a Network with the given MTU. If every node can
+// carry that MTU, there is no finding, and the message of the condition is empty.
+func (s mtuSummary) tooLarge(name string, x *source.NetworkObject, size int32) (metav1.Condition, finding.List) {
 	c := metav1.Condition{Type: v1alpha1.ConditionMTUTooLarge, Status: metav1.ConditionTrue, Reason: "UnderlayMTU"}
-	if f, found := s.narrowest.Check(&model.Network{MTU: int(size), Prefixes: x.Prefixes}); found {
-		c.Message = f.Cause + ": " + f.Remedy
+	f, found := s.narrowest.Check(&model.Network{Name: name, MTU: int(size), Prefixes: x.Prefixes})
+	if !found || size == 0 { // 0 means that the MTU is not chosen yet
+		return c, nil
 	}
-	return c
+	c.Message = f.Text()
+	return c, finding.List{f}
 }

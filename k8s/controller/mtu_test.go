@@ -3,22 +3,18 @@
 package controller
 
 import (
-	"context"
 	"fmt"
 	"net/netip"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apisim"
-	"picot.dev/picot/k8s/client"
-	"picot.dev/picot/k8s/controller/reclaim"
 	"picot.dev/picot/k8s/resolve"
 )
 
@@ -50,21 +46,10 @@ func TestDefaultMTUIsChosenOnce(t *testing.T) {
 		server := apisim.New()
 		server.Put(&v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red"},
 			Spec: v1alpha1.NetworkSpec{NamespaceSelector: &v1alpha1.NamespaceSelector{}, Prefixes: []v1alpha1.Prefix{"fd00:10::/64"}}})
-		api, err := client.New(server.Link().Config())
-		if err != nil {
-			t.Fatal(err)
-		}
-		var warnings atomic.Int32
+		var active *Replica
 		elect := func() (resign func()) {
-			term, cancel := context.WithCancel(t.Context())
-			var wg sync.WaitGroup
-			wg.Go(func() {
-				if err := Run(term, Options{Client: api, Warn: func(model.Ref, string, string, string) { warnings.Add(1) },
-					Nodes: &NodeOptions{Namespace: "picot-nodes", Times: reclaim.DefaultOptions()}}); err != nil {
-					t.Error(err)
-				}
-			})
-			return func() { cancel(); wg.Wait() }
+			active, resign = startReplica(t, server.Link(), testOptions())
+			return resign
 		}
 		publish := func(node int, mtu int32) {
 			server.Put(&v1alpha1.SRv6Node{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("n", node)},
@@ -96,8 +81,8 @@ func TestDefaultMTUIsChosenOnce(t *testing.T) {
 		resign()
 		defer elect()()
 		want("after another election", 3886, true)
-		if got := warnings.Load(); got != 1 {
-			t.Errorf("%d Events, want 1", got)
+		if list := active.Findings(); len(list) != 1 || list[0].Code != finding.MTUTooLarge {
+			t.Errorf("the findings are %v, want only MTUTooLarge", list)
 		}
 		edit(func(n *v1alpha1.Network) { n.Status.DefaultMTU = 0 })
 		want("after the default was removed", 1386, false)

@@ -3,93 +3,23 @@
 package controller
 
 import (
-	"cmp"
-	"context"
 	"errors"
 	"hash/crc32"
-	"log/slog"
-	"net/netip"
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
-	"picot.dev/picot/k8s/external"
-	"picot.dev/picot/k8s/ipam"
 	"picot.dev/picot/k8s/source"
 	"picot.dev/picot/k8s/writer"
 )
-
-// Options configures [Run].
-type Options struct {
-	Client *client.Client
-	Rate   float64 // maximum number of writes to the API server per second; 0 means 20
-	// Nodes configures the management of SRv6Nodes and dead nodes. Nil turns both off.
-	Nodes *NodeOptions
-	// Secret configures the creation and rotation of the secret of the UDP transport. Nil turns both off.
-	Secret *SecretOptions
-	// Reservation is how long an address stays reserved for an endpoint that has not been created. 0 means
-	// [ipam.Unclaimed].
-	Reservation time.Duration
-	// Usage, if set, is called with the address usage of all networks whenever it changes, and with nil when
-	// this agent stops being the elected agent. It must not block.
-	Usage func([]ipam.Usage)
-	// Warn, if set, records a warning Event on an object.
-	Warn func(object model.Ref, uid, reason, message string)
-	Log  *slog.Logger
-}
-
-// Run does the leader's work until ctx ends.
-func Run(ctx context.Context, o Options) error {
-	o.Rate, o.Reservation = cmp.Or(o.Rate, 20), cmp.Or(o.Reservation, ipam.Unclaimed)
-	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
-	n := &networks{offered: map[int32]string{}, warn: o.Warn}
-	w := writer.New[string](writer.Options{API: o.Client, Rate: o.Rate, Burst: 100, Workers: 4, Log: o.Log})
-	enqueue := func(names []string) {
-		for _, name := range names {
-			w.Enqueue(name, writer.Static)
-		}
-	}
-	n.view = source.NewNetworks(source.NetworksOptions{Client: o.Client, Log: o.Log, Changed: enqueue})
-	n.users = newUsers(o.Client, o.Log, func(name string) { w.Enqueue(name, writer.Static) }, func() { enqueue(n.view.Names()) })
-	n.ranges = &clusterRanges{nodes: map[string][]clusterRange{}, changed: func(list []netip.Prefix) { enqueue(n.view.Overlapping(list)) }}
-	n.mtus = &mtus{changed: func() { enqueue(n.view.Names()) }}
-	n.external = &externalPorts{leases: external.New(external.Options{Client: o.Client, Log: o.Log})}
-	var wg sync.WaitGroup
-	if o.Nodes != nil {
-		nodes, err := newNodes(*o.Nodes, o.Client, o.Rate, o.Log)
-		if err != nil {
-			return err
-		}
-		nodes.ranges, nodes.mtus, n.external.mayForward = n.ranges, n.mtus, o.Nodes.MayForward
-		wg.Go(func() { nodes.run(ctx) })
-		wg.Go(func() { n.ranges.followServices(ctx, o.Client, o.Log) })
-	}
-	if o.Secret != nil {
-		wg.Go(func() { (&secretKeeper{SecretOptions: *o.Secret, client: o.Client, log: o.Log}).run(ctx) })
-	}
-	wg.Go(func() { n.users.endpoints.Run(ctx) })
-	r := &reservations{client: o.Client, users: n.users, networks: n.view, after: o.Reservation, log: o.Log}
-	if o.Nodes != nil {
-		r.node = o.Nodes.Self
-	}
-	wg.Go(func() { r.run(ctx) })
-	wg.Go(func() { newPools(o.Client, o.Usage, o.Log).run(ctx) })
-	wg.Go(func() { n.external.leases.Run(ctx) })
-	wg.Go(func() { n.external.run(ctx, enqueue) })
-	wg.Go(func() { n.external.forgetRemoved(ctx, o.Client, o.Log) })
-	wg.Go(func() { n.view.Run(ctx) })
-	wg.Go(func() { w.Run(ctx, n) })
-	wg.Wait()
-	return nil
-}
 
 // networks computes the status of Networks. It is a writer.Decider.
 type networks struct {
@@ -98,10 +28,11 @@ type networks struct {
 	ranges   *clusterRanges
 	mtus     *mtus
 	external *externalPorts
-	warn     func(object model.Ref, uid, reason, message string)
+	pools    *pools
+	found    sync.Map // the findings of each Network, by its name, from its latest Decide
 
 	mu sync.Mutex
-	// The map "offered" holds the network IDs that this agent has allocated since its election, each with its
+	// The map "offered" holds the network IDs that this replica has allocated since its election, each with its
 	// Network's UID. It keeps an ID from being allocated twice while the watch cache does not show the first
 	// allocation yet.
 	offered map[int32]string
@@ -111,6 +42,7 @@ type networks struct {
 func (n *networks) Decide(name string) writer.Op {
 	x, ok := n.view.Get(name)
 	if !ok {
+		n.found.Delete(name)
 		return writer.Op{}
 	}
 	next, now := x.Status.DeepCopy(), metav1.Now()
@@ -144,32 +76,26 @@ func (n *networks) Decide(name string) writer.Op {
 	setOrRemove(metav1.Condition{Type: v1alpha1.ConditionOverlap, Status: metav1.ConditionTrue, Reason: "ClusterAddresses", Message: message}, known)
 	sizes := n.mtus.get()
 	sizes.setMTU(&x, next)
-	setOrRemove(sizes.tooLarge(&x, next.MTU), sizes.known)
-	n.external.setStatus(name, &x, next, set)
+	tooLarge, mtuFindings := sizes.tooLarge(name, &x, next.MTU)
+	setOrRemove(tooLarge, sizes.known)
+	n.pools.setStatus(name, &x, next)
+	portFindings := n.external.setStatus(name, &x, next, set)
+	n.found.Store(name, slices.Concat(findingsOf(x.Problems), mtuFindings, portFindings))
 	if equality.Semantic.DeepEqual(next, &x.Status) {
 		return writer.Op{}
 	}
 	patch := client.MergePatch(x.Version, map[string]any{"status": map[string]any{
 		"id": client.OrNull(next.ID), "mtu": client.OrNull(next.MTU), "defaultMTU": client.OrNull(next.DefaultMTU),
-		"conditions": next.Conditions, "prefixesInUse": next.PrefixesInUse, "external": externalPatch(next.External)}})
+		"conditions": next.Conditions, "pools": next.Pools, "prefixesInUse": next.PrefixesInUse, "external": externalPatch(next.External)}})
 	return writer.Op{Verb: writer.Patch, Resource: client.Resource{Name: v1alpha1.ResourceNetworks}, Name: name, Subresource: "status",
-		Patch: patch, Object: &v1alpha1.Network{}, Then: n.warnings(name, &x, next)}
+		Patch: patch, Object: &v1alpha1.Network{}}
 }
 
-// warnings returns a function that records a warning Event for each of the conditions Overlap and MTUTooLarge
-// that is new in next, the new status of the Network x. It returns nil if there is no such condition.
-func (n *networks) warnings(name string, x *source.NetworkObject, next *v1alpha1.NetworkStatus) func() {
-	added := slices.DeleteFunc(slices.Clone(next.Conditions), func(c metav1.Condition) bool {
-		return c.Type != v1alpha1.ConditionOverlap && c.Type != v1alpha1.ConditionMTUTooLarge || meta.IsStatusConditionTrue(x.Status.Conditions, c.Type)
-	})
-	if n.warn == nil || len(added) == 0 {
-		return nil
+func (n *networks) findings() (list finding.List) {
+	for _, found := range n.found.Range {
+		list = append(list, found.(finding.List)...)
 	}
-	return func() {
-		for _, c := range added {
-			n.warn(model.Ref{Kind: v1alpha1.KindNetwork, Name: name}, x.Version.UID, c.Type, c.Message)
-		}
-	}
+	return list
 }
 
 // reasonDuplicateID is the reason of Ready=False for a Network that is ignored because another one has its ID.
@@ -190,7 +116,7 @@ func validity(problems []model.Problem) metav1.Condition {
 		ready.Reason = "InvalidSelector"
 	case errors.Is(is, model.ErrDuplicate) && problems[0].Field == "spec.id":
 		ready.Reason = reasonDuplicateID
-	case !problems[0].Kept: // this agent never saw a valid version of the Network, but other nodes may still use one
+	case !problems[0].Kept: // this replica never saw a valid version of the Network, but other nodes may still use one
 		ready.Message += keptByNodes
 	}
 	return ready

@@ -3,7 +3,6 @@
 package controller
 
 import (
-	"context"
 	"testing"
 	"time"
 
@@ -13,10 +12,9 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apisim"
-	"picot.dev/picot/k8s/client"
 )
 
-// Networks that were created while no agent was elected have no status.id, so their age would decide.
+// Networks that were created while no controller was active have no status.id, so their age would decide.
 func TestInvalidNetworkDoesNotTakeTheIDOfAValidOne(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		network := func(name string, id int32, age time.Duration, gateway v1alpha1.IPAddress) *v1alpha1.Network {
@@ -27,15 +25,9 @@ func TestInvalidNetworkDoesNotTakeTheIDOfAValidOne(t *testing.T) {
 		}
 		server := apisim.New()
 		server.Put(network("invalid", 5, time.Hour, "10.9.0.1"), network("valid", 5, time.Minute, "10.0.0.1"), network("alone", 6, time.Hour, "10.9.0.1"))
-		api, err := client.New(server.Link().Config())
-		if err != nil {
-			t.Fatal(err)
-		}
-		term, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-		defer cancel()
-		if err := Run(term, Options{Client: api}); err != nil {
-			t.Fatal(err)
-		}
+		_, stop := startReplica(t, server.Link(), testOptions())
+		defer stop()
+		time.Sleep(10 * time.Second)
 		want := map[string]int32{"invalid": 0, "valid": 5, "alone": 6}
 		for _, n := range apisim.All[*v1alpha1.Network](server) {
 			if n.Status.ID != want[n.Name] {

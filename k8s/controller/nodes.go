@@ -3,6 +3,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -23,21 +24,6 @@ import (
 	"picot.dev/picot/k8s/writer"
 )
 
-// NodeOptions configures how the elected agent manages SRv6Nodes and detects dead nodes.
-type NodeOptions struct {
-	Namespace string // namespace of the nodes' Leases
-	// Self is the name of the elected agent's own node. This agent renews that node's Lease, so if the watch
-	// of Leases shows no such renewals, the watch is considered broken. An empty name turns this check off.
-	Self  string
-	Times reclaim.Options
-	// MayForward reports whether a node may still be forwarding, judging by the elected agent's probes. If it
-	// is nil, only the Leases decide.
-	MayForward func(node string) bool
-	// Locators configures the locators of new SRv6Nodes. With the zero value, only annotated Nodes get an
-	// SRv6Node.
-	Locators Locators
-}
-
 // These constants are array indexes for the watches of Nodes, Leases and SRv6Nodes; numWatches is their
 // count.
 const (
@@ -53,26 +39,29 @@ const taint = corev1.TaintNodeOutOfService
 // nodes manages the SRv6Nodes and decides which nodes are alive. The informers of Nodes, Leases and SRv6Nodes
 // record changes in this struct, and its method run evaluates them periodically.
 type nodes struct {
-	o        NodeOptions
+	stale    time.Duration // a Lease that is not renewed for this long is stale
 	log      *slog.Logger
 	client   *client.Client
 	writer   *writer.Writer[string]
 	detector *reclaim.Detector // decides which nodes are dead; only the goroutine of nodes.run uses it
 	ranges   *clusterRanges    // collects the Nodes' addresses and pod CIDRs, to find Networks that overlap them
 	mtus     *mtus             // receives the summary of the nodes' MTUs after each check
-	elected  time.Time         // when this agent's term began
+	elected  time.Time         // when this replica's term began
 
-	mu            sync.Mutex
-	watching      [numWatches]bool  // for Nodes, Leases and SRv6Nodes, whether the watch worked at the latest check
-	exists        map[string]bool   // has an entry for each Node object; the value is true if the Node is out of service
-	allocator     *allocator        // decides the specs of SRv6Nodes
-	lease         map[string]string // the resourceVersion of each node's Lease
-	stored        map[string]srv6Node
-	found         map[string]bool // names of the nodes that a binding or an endpoint refers to
-	dirty         map[string]bool
-	ownLeaseSeen  int64 // monotonic time at which the watch last showed a renewal of this node's Lease
-	hasNodeObject bool  // true if a Node object exists for the elected agent's own node
-	verdicts      map[string]reclaim.Verdict
+	mu             sync.Mutex
+	watching       [numWatches]bool  // for Nodes, Leases and SRv6Nodes, whether the watch worked at the latest check
+	exists         map[string]bool   // has an entry for each Node object; the value is true if the Node is out of service
+	allocator      *allocator        // decides the specs of SRv6Nodes
+	lease          map[string]string // the resourceVersion of each node's Lease
+	stored         map[string]srv6Node
+	found          map[string]bool // names of the nodes that a binding or an endpoint refers to
+	dirty          map[string]bool
+	lastRenewal    int64 // monotonic time at which the watch last showed a renewal of any node's Lease
+	hasNodeObjects bool  // true if at least one of picot's nodes has a Node object
+	witnesses      *reclaim.Witnesses
+	down           map[string]bool // the nodes that the agents find silent, as of the latest check
+	watchErr       error           // why a watch failed at the latest check
+	verdicts       map[string]reclaim.Verdict
 }
 
 // srv6Node is the cached state of an SRv6Node.
@@ -85,22 +74,22 @@ type srv6Node struct {
 	problems []model.Problem
 }
 
-func newNodes(o NodeOptions, c *client.Client, rate float64, log *slog.Logger) (*nodes, error) {
-	n := &nodes{o: o, log: log, client: c, exists: map[string]bool{}, lease: map[string]string{}, stored: map[string]srv6Node{},
-		found: map[string]bool{}, dirty: map[string]bool{}, verdicts: map[string]reclaim.Verdict{}, allocator: newAllocator(o.Locators, log)}
-	n.elected = time.Now()
-	if o.MayForward != nil {
-		n.o.Times.MayForward = func(name string) bool {
-			// Other nodes cannot send packets to a node without an SRv6Node, so such a node does not count as
-			// forwarding. It is safe to read n.stored here, because nodes.check holds n.mu while the detector
-			// calls this function.
-			_, probed := n.stored[name]
-			return probed && o.MayForward(name)
-		}
+func newNodes(o Options, api *client.Client) (*nodes, error) {
+	locators, err := parseLocators(o.LocatorPool)
+	if err != nil {
+		return nil, err
 	}
-	n.writer = writer.New[string](writer.Options{API: c, Rate: rate, Burst: 100, Workers: 4, Log: log})
-	var err error
-	n.detector, err = reclaim.New(n.o.Times)
+	locators.Covers = o.Covers
+	n := &nodes{
+		stale: o.Stale, log: o.Log, client: api, elected: time.Now(),
+		writer:    writer.New[string](writer.Options{API: api, Rate: o.Rate, Burst: 100, Workers: 4, Log: o.Log}),
+		allocator: newAllocator(locators, o.Log), witnesses: reclaim.NewWitnesses(o.Stale),
+		exists: map[string]bool{}, lease: map[string]string{}, stored: map[string]srv6Node{},
+		found: map[string]bool{}, dirty: map[string]bool{}, verdicts: map[string]reclaim.Verdict{},
+	}
+	times := o.times()
+	times.MayForward = n.mayForward // nodes.check holds n.mu while the detector calls it
+	n.detector, err = reclaim.New(times)
 	return n, err
 }
 
@@ -113,8 +102,8 @@ func (n *nodes) run(ctx context.Context) {
 	wg.Go(func() { n.clearAll(ctx) })
 	objects := client.NewInformer(n.client.Core().Nodes(), client.InformerOptions[*corev1.Node]{
 		Trim: trimNode, Changed: n.setNode, Synced: func() { n.ranges.markRead(&n.ranges.nodesRead) }, Log: n.log})
-	leases := client.NewInformer(n.client.Leases(n.o.Namespace), client.InformerOptions[*coordinationv1.Lease]{
-		Trim: func(*coordinationv1.Lease) *coordinationv1.Lease { return &coordinationv1.Lease{} }, Changed: n.setLease, Log: n.log})
+	leases := client.NewInformer(n.client.Leases(v1alpha1.NodesNamespace), client.InformerOptions[*coordinationv1.Lease]{
+		Trim: trimLease, Changed: n.setLease, Log: n.log})
 	stored := client.NewInformer(n.client.SRv6Nodes(), client.InformerOptions[*v1alpha1.SRv6Node]{
 		Trim: trimSRv6Node, Changed: n.setSRv6Node, Log: n.log})
 	wg.Go(func() { objects.Run(ctx) })
@@ -132,20 +121,20 @@ func (n *nodes) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			n.check([numWatches]bool{objects.Watching(), leases.Watching(), stored.Watching()})
+			n.check([numWatches]bool{objects.Watching(), leases.Watching(), stored.Watching()}, cmp.Or(objects.Err(), leases.Err(), stored.Err()))
 		}
 	}
 }
 
-// mono returns the nanoseconds since this agent was elected.
+// mono returns the nanoseconds since this replica became active.
 func (n *nodes) mono() int64 { return int64(time.Since(n.elected)) }
 
 // checkInterval returns the time between two checks of the nodes.
 func (n *nodes) checkInterval() time.Duration {
-	return min(max(n.o.Times.Stale/20, 5*time.Millisecond), time.Second)
+	return min(max(n.stale/20, 5*time.Millisecond), time.Second)
 }
 
-// trimNode keeps the fields of a Node that the elected agent reads.
+// trimNode keeps the fields of a Node that the controller reads.
 func trimNode(o *corev1.Node) *corev1.Node {
 	out := &corev1.Node{Spec: corev1.NodeSpec{PodCIDRs: o.Spec.PodCIDRs, Taints: o.Spec.Taints}, Status: corev1.NodeStatus{Addresses: o.Status.Addresses}}
 	out.Status.NodeInfo.KubeletVersion = o.Status.NodeInfo.KubeletVersion
@@ -180,24 +169,6 @@ func (n *nodes) setNode(o *corev1.Node, gone bool) {
 	n.dirty[o.Name] = true
 }
 
-func (n *nodes) setLease(o *coordinationv1.Lease, gone bool) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if o.Name == n.o.Self && n.lease[o.Name] != o.ResourceVersion {
-		n.ownLeaseSeen = n.mono()
-	}
-	if gone {
-		delete(n.lease, o.Name)
-	} else {
-		if n.lease[o.Name] == "" {
-			// The node has got a Lease, so queue its SRv6Node for a write of the Alive condition.
-			n.writer.Enqueue(o.Name, writer.Static)
-		}
-		n.lease[o.Name] = o.ResourceVersion
-	}
-	n.dirty[o.Name] = true
-}
-
 func (n *nodes) setSRv6Node(o *v1alpha1.SRv6Node, gone bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -213,14 +184,14 @@ func (n *nodes) setSRv6Node(o *v1alpha1.SRv6Node, gone bool) {
 
 // check decides again which nodes are dead, from the latest changes of Nodes, Leases and SRv6Nodes, and
 // queues the SRv6Nodes that may need a write.
-func (n *nodes) check(watching [numWatches]bool) {
+func (n *nodes) check(watching [numWatches]bool, watchErr error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.watching != watching {
 		n.log.Debug("watches of Nodes, Leases and SRv6Nodes", "complete", watching)
 	}
 	wasListed := n.listed()
-	n.watching = watching
+	n.watching, n.watchErr = watching, watchErr
 	now := n.mono()
 	if n.listed() {
 		if !wasListed {
@@ -235,14 +206,16 @@ func (n *nodes) check(watching [numWatches]bool) {
 	}
 	n.mtus.set(n.mtuSummary())
 	healthy := n.watching == [numWatches]bool{true, true, true}
-	if healthy && n.o.Self != "" && time.Duration(now-n.ownLeaseSeen) > n.o.Times.Stale/2 {
-		// This agent renews its own node's Lease. If the watch of Leases has not shown these renewals for a
-		// while, the watch must be broken.
+	if len(n.lease) > 0 && time.Duration(now-n.lastRenewal) > n.stale/2 {
+		// No agent seems to renew its Lease, so the watch of Leases may have stalled without an error.
 		healthy = false
 	}
 	n.detector.Watching(healthy, now)
-	if _, has := n.exists[n.o.Self]; has != n.hasNodeObject {
-		n.hasNodeObject = has
+	if n.down = nil; healthy {
+		n.down = n.witnesses.Down(now)
+	}
+	if has := n.anyNodeObject(); has != n.hasNodeObjects {
+		n.hasNodeObjects = has
 		n.allDirty()
 	}
 	for name := range n.dirty {
@@ -266,6 +239,29 @@ func (n *nodes) check(watching [numWatches]bool) {
 // listed reports whether the caches of Nodes and SRv6Nodes were complete at the latest check.
 func (n *nodes) listed() bool { return n.watching[nodeObjects] && n.watching[srv6Nodes] }
 
+// anyNodeObject reports whether a node with an SRv6Node or a Lease has a Node object.
+func (n *nodes) anyNodeObject() bool {
+	for name := range n.exists {
+		if _, has := n.stored[name]; has || n.lease[name] != "" {
+			return true
+		}
+	}
+	return false
+}
+
+// uid returns the UID of an SRv6Node, or "" if there is none with that name.
+func (n *nodes) uid(name string) string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.stored[name].version.UID
+}
+
+func (n *nodes) watchError() error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.watchErr
+}
+
 func (n *nodes) allDirty() {
 	for name := range n.stored {
 		n.dirty[name] = true
@@ -288,9 +284,8 @@ func (n *nodes) observe(name string, now int64) {
 		return
 	}
 	out, exists := n.exists[name]
-	if !n.hasNodeObject && n.o.Self != "" {
-		// The node that runs this agent has no Node object, so this cluster does not use Node objects at all.
-		// A missing Node object therefore does not mean that a node was removed.
+	if !n.hasNodeObjects {
+		// This cluster does not use Node objects, so a missing one does not mean that a node was removed.
 		exists = true
 	}
 	alive := !meta.IsStatusConditionFalse(x.conditions, v1alpha1.ConditionAlive)

@@ -15,13 +15,15 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/tools/cache"
 
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/retry"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/ipam"
+	"picot.dev/picot/k8s/source"
 )
 
 // These constants keep writes of a Network's address usage (status.pools) rare, because every node receives
@@ -36,78 +38,58 @@ const (
 	poolWriteEvery = 10 * time.Second
 )
 
-// pools counts the allocated addresses of each network, and writes them to its status.
+// pools counts the allocated addresses of each network, and decides when a count is written to its status.
 type pools struct {
-	client *client.Client
-	report func([]ipam.Usage)
-	log    *slog.Logger
+	network func(name string) *v1alpha1.Network // returns a cached Network, or nil
 
-	mu       sync.Mutex
-	networks map[string]*v1alpha1.Network
+	mu sync.Mutex
 	// The map static holds, for each network, the addresses of its static Neighbors. It is nil until the
 	// Neighbors have been listed.
 	static    map[string]map[netip.Addr]bool
-	dirty     map[string]bool // the networks whose allocated addresses must be counted again
-	usage     map[string][]ipam.Usage
-	unwritten map[string]bool // networks whose status.pools may differ from the latest count of their addresses
-
-	// The map attempted holds the time of the last attempt to write each Network's address usage. Only the
-	// goroutine of pools.run uses it.
-	attempted map[string]time.Time
+	dirty     map[string]bool      // the networks whose allocated addresses must be counted again
+	latest    map[string]poolCount // the latest count of each network
+	released  map[string]poolCount // the count that each network's status should show
+	unwritten map[string]bool      // networks whose status.pools may differ from the latest count
 }
 
-func newPools(c *client.Client, report func([]ipam.Usage), log *slog.Logger) *pools {
-	if report == nil {
-		report = func([]ipam.Usage) {}
-	}
-	return &pools{client: c, report: report, log: log, networks: map[string]*v1alpha1.Network{}, dirty: map[string]bool{},
-		usage: map[string][]ipam.Usage{}, unwritten: map[string]bool{}, attempted: map[string]time.Time{}}
+// poolCount is the address usage of one generation of a Network.
+type poolCount struct {
+	uid        string
+	generation int64
+	usage      []ipam.Usage
+	released   time.Time // when the count was passed on for its write
 }
 
-// run counts the addresses and writes the status of Networks until ctx ends.
-func (p *pools) run(ctx context.Context) {
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	defer p.report(nil)
-	wg.Go(func() {
-		client.NewInformer(p.client.Networks(), client.InformerOptions[*v1alpha1.Network]{Changed: p.setNetwork, Log: p.log}).Run(ctx)
-	})
-	wg.Go(func() { p.followNeighbors(ctx) })
-	tick := time.NewTicker(poolRound)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+func newPools(network func(name string) *v1alpha1.Network) *pools {
+	return &pools{network: network, dirty: map[string]bool{}, latest: map[string]poolCount{}, released: map[string]poolCount{}, unwritten: map[string]bool{}}
+}
+
+// run counts the addresses until ctx ends, and calls enqueue with the Networks whose status should be written.
+func (p *pools) run(ctx context.Context, enqueue func(names []string)) {
+	for retry.Sleep(ctx, poolRound) {
 		p.count()
-		for _, n := range p.due(time.Now()) {
-			if err := p.write(ctx, n); client.IgnoreOutdated(err) != nil && ctx.Err() == nil {
-				p.log.Warn("write the usage of a Network's addresses", "network", n.Name, "error", err)
-			}
-		}
+		enqueue(p.release(time.Now()))
 	}
 }
 
-func (p *pools) setNetwork(n *v1alpha1.Network, gone bool) {
+// changed records that the named Networks have changed or were deleted.
+func (p *pools) changed(names []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.networks[n.Name], p.dirty[n.Name] = n, true
-	if gone {
-		delete(p.networks, n.Name)
+	for _, name := range names {
+		p.dirty[name] = true
 	}
 }
 
 // followNeighbors watches all Neighbors until ctx ends. It uses no informer, because an informer
 // would keep every Neighbor of the cluster in memory.
-func (p *pools) followNeighbors(ctx context.Context) {
-	client.Reflect(ctx, p.log, v1alpha1.ResourceNeighbors, &cache.ListWatch{
+func (p *pools) followNeighbors(ctx context.Context, api *client.Client, log *slog.Logger) {
+	client.Reflect(ctx, log, v1alpha1.ResourceNeighbors, &cache.ListWatch{
 		ListWithContextFunc: func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
-			return p.client.Neighbors().List(ctx, o)
+			return api.Neighbors().List(ctx, o)
 		},
 		WatchFuncWithContext: func(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
-			return p.client.Stream(ctx, client.Resource{Name: v1alpha1.ResourceNeighbors}, o, decodeNeighborSpec)
+			return api.Stream(ctx, client.Resource{Name: v1alpha1.ResourceNeighbors}, o, decodeNeighborSpec)
 		},
 	}, &v1alpha1.Neighbor{}, neighborStore{p})
 }
@@ -148,7 +130,7 @@ func (s neighborStore) Replace(list []any, _ string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.static = map[string]map[netip.Addr]bool{}
-	for name := range s.networks {
+	for name := range s.latest {
 		s.dirty[name] = true
 	}
 	for _, o := range list {
@@ -176,20 +158,20 @@ func (p *pools) setNeighbor(n *v1alpha1.Neighbor, gone bool) {
 	}
 }
 
-// count recounts the addresses of the networks that changed, and reports the usage of all networks.
+// count recounts the addresses of the networks that changed.
 func (p *pools) count() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.static == nil || len(p.dirty) == 0 {
+	if p.static == nil {
 		return
 	}
 	for name := range p.dirty {
 		delete(p.dirty, name)
-		n := p.networks[name]
+		n := p.network(name)
 		if n == nil {
-			delete(p.usage, name)
+			delete(p.latest, name)
 			delete(p.unwritten, name)
-			delete(p.attempted, name)
+			delete(p.released, name)
 			continue
 		}
 		pool, err := ipam.PoolOf(n)
@@ -198,61 +180,92 @@ func (p *pools) count() {
 			delete(p.unwritten, name)
 			continue
 		}
-		p.usage[name], p.unwritten[name] = pool.Usage(maps.Keys(p.static[name])), true
+		p.latest[name] = poolCount{uid: string(n.UID), generation: n.Generation, usage: pool.Usage(maps.Keys(p.static[name]))}
+		p.unwritten[name] = true
 	}
-	var all []ipam.Usage
-	for _, name := range slices.Sorted(maps.Keys(p.usage)) {
-		all = append(all, p.usage[name]...)
-	}
-	p.report(all)
 }
 
-// due returns the Networks whose address usage should be written now, as copies with the new status.
-func (p *pools) due(now time.Time) (list []*v1alpha1.Network) {
+// release chooses the counts that are written now, and returns the names of their Networks.
+func (p *pools) release(now time.Time) (names []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for name := range p.unwritten {
-		stored := p.networks[name]
+		stored, count := p.network(name), p.latest[name]
 		if stored == nil || p.dirty[name] {
 			continue
 		}
-		n := stored.DeepCopy()
-		urgent := setPools(n, p.usage[name])
+		next := stored.Status.DeepCopy()
+		urgent := count.setStatus(next)
 		switch {
-		case !urgent && slices.Equal(n.Status.Pools, stored.Status.Pools):
+		case !urgent && slices.Equal(next.Pools, stored.Status.Pools):
 			delete(p.unwritten, name)
-		case urgent || len(list) == 0 && now.Sub(p.attempted[name]) >= poolWriteEvery:
-			p.attempted[name] = now
-			if list = append(list, n); len(list) == poolsPerRound {
-				return list
+		case urgent || len(names) == 0 && now.Sub(p.released[name].released) >= poolWriteEvery:
+			count.released = now
+			p.released[name] = count
+			if names = append(names, name); len(names) == poolsPerRound {
+				return names
 			}
+		}
+	}
+	return names
+}
+
+// setStatus puts the released count into next, the new status of the Network x, unless the count belongs to
+// another spec.
+func (p *pools) setStatus(name string, x *source.NetworkObject, next *v1alpha1.NetworkStatus) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if count, ok := p.released[name]; ok && count.uid == x.Version.UID && count.generation == x.Generation {
+		count.setStatus(next)
+	}
+}
+
+// setStatus sets the field pools and the condition PoolFull. It reports whether the condition changed.
+func (c poolCount) setStatus(s *v1alpha1.NetworkStatus) bool {
+	s.Pools = nil
+	if len(c.usage) == 0 {
+		return meta.RemoveStatusCondition(&s.Conditions, v1alpha1.ConditionPoolFull)
+	}
+	for _, u := range c.usage {
+		s.Pools = append(s.Pools, v1alpha1.PoolStatus{Family: u.Family, Allocated: int64(u.Taken), Free: int64(u.Size - u.Taken)})
+	}
+	condition := metav1.Condition{Type: v1alpha1.ConditionPoolFull, Status: metav1.ConditionFalse, Reason: "AddressesFree",
+		Message: "addresses are free", ObservedGeneration: c.generation}
+	if f, full := c.finding(); full {
+		condition.Status, condition.Reason, condition.Message = metav1.ConditionTrue, "NoFreeAddress", f.Text()
+	}
+	return meta.SetStatusCondition(&s.Conditions, condition)
+}
+
+// The method finding returns the finding PoolFull for the first family without a free address.
+func (c poolCount) finding() (f finding.Finding, full bool) {
+	for _, u := range c.usage {
+		if err := u.Full(); err != nil {
+			return finding.Finding{
+				Code: finding.PoolFull, Object: networkRef(u.Network), Severity: finding.Problem, Cause: err.Error(), Remedy: ipam.FullRemedy,
+			}, true
+		}
+	}
+	return f, false
+}
+
+func (p *pools) findings() (list finding.List) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, count := range p.latest {
+		if f, full := count.finding(); full {
+			list = append(list, f)
 		}
 	}
 	return list
 }
 
-// setPools sets status.pools and the condition PoolFull of the Network n from usage. It reports whether the
-// condition changed.
-func setPools(n *v1alpha1.Network, usage []ipam.Usage) bool {
-	n.Status.Pools = nil
-	if len(usage) == 0 {
-		return meta.RemoveStatusCondition(&n.Status.Conditions, v1alpha1.ConditionPoolFull)
+// all returns the latest usage of all networks.
+func (p *pools) all() (list []ipam.Usage) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, count := range p.latest {
+		list = append(list, count.usage...)
 	}
-	full := metav1.Condition{Type: v1alpha1.ConditionPoolFull, Status: metav1.ConditionFalse, Reason: "AddressesFree",
-		Message: "addresses are free", ObservedGeneration: n.Generation}
-	for _, u := range usage {
-		n.Status.Pools = append(n.Status.Pools, v1alpha1.PoolStatus{Family: u.Family, Allocated: int64(u.Taken), Free: int64(u.Size - u.Taken)})
-		if err := u.Err(); err != nil {
-			full.Status, full.Reason, full.Message = metav1.ConditionTrue, "NoFreeAddress", err.Error()
-		}
-	}
-	return meta.SetStatusCondition(&n.Status.Conditions, full)
-}
-
-// write stores the address usage (status.pools) and the conditions of a Network in the API server. It fails
-// if the Network has changed since it was read.
-func (p *pools) write(ctx context.Context, n *v1alpha1.Network) error {
-	patch := client.MergePatch(client.VersionOf(n), map[string]any{"status": map[string]any{"conditions": n.Status.Conditions, "pools": n.Status.Pools}})
-	_, err := p.client.Networks().Patch(ctx, n.Name, types.MergePatchType, patch, metav1.PatchOptions{}, "status")
-	return err
+	return list
 }

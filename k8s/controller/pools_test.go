@@ -4,7 +4,6 @@ package controller
 
 import (
 	"fmt"
-	"log/slog"
 	"net/netip"
 	"testing"
 	"time"
@@ -16,16 +15,17 @@ import (
 
 // A pool gets one more endpoint each second until it is full.
 func TestUsageIsWrittenRarelyButAFullPoolAtOnce(t *testing.T) {
-	p := newPools(nil, nil, slog.New(slog.DiscardHandler))
-	p.networks["red"] = &v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red"}, Spec: v1alpha1.NetworkSpec{Prefixes: []v1alpha1.Prefix{"10.0.0.0/28"}}}
+	red := &v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red"}, Spec: v1alpha1.NetworkSpec{Prefixes: []v1alpha1.Prefix{"10.0.0.0/28"}}}
+	p := newPools(func(string) *v1alpha1.Network { return red })
 	p.static = map[string]map[netip.Addr]bool{}
 	var written []int64
 	began := time.Now()
 	for i := 1; i <= 60; i++ {
 		p.setNeighbor(&v1alpha1.Neighbor{Spec: v1alpha1.NeighborSpec{Network: "red", IP: v1alpha1.IPAddress(fmt.Sprint("10.0.0.", i)), Source: v1alpha1.SourceStatic}}, false)
 		p.count()
-		for _, n := range p.due(began.Add(time.Duration(i) * time.Second)) {
-			p.networks["red"], written = n, append(written, n.Status.Pools[0].Free)
+		for _, name := range p.release(began.Add(time.Duration(i) * time.Second)) {
+			p.released[name].setStatus(&red.Status)
+			written = append(written, red.Status.Pools[0].Free)
 		}
 	}
 	if got := fmt.Sprint(written); got != "[13 3 0]" {

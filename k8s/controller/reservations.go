@@ -21,7 +21,7 @@ import (
 	"picot.dev/picot/k8s/source"
 )
 
-// releasePause is how long the elected agent waits after a reservation was deleted, so that one check handles
+// releasePause is how long the controller waits after a reservation was deleted, so that one check handles
 // a burst of deletions.
 const releasePause = time.Second
 
@@ -35,10 +35,10 @@ type reservations struct {
 	client   *client.Client
 	users    *users
 	networks *source.Networks
-	node     string // the elected agent's node, which manages the bindings that it creates; "" creates none
+	node     string // the replica's node, which the bindings that it creates name as their managing node
 	after    time.Duration
 	log      *slog.Logger
-	seen     map[string]time.Time // for the UID of each reserved binding, when this agent first saw it
+	seen     map[string]time.Time // for the UID of each reserved binding, when this replica first saw it
 }
 
 // run checks all reserved bindings periodically, and when users.recheck asks for it, until ctx ends.
@@ -60,7 +60,7 @@ func (r *reservations) run(ctx context.Context) {
 }
 
 // The method check deletes the reserved bindings that no NetworkEndpoint asks for. A newly allocated address
-// is kept until this agent has seen it for r.after, because its endpoint may be about to be created.
+// is kept until this replica has seen it for r.after, because its endpoint may be about to be created.
 func (r *reservations) check(ctx context.Context) error {
 	seen, listed := map[string]time.Time{}, map[string]bool{}
 	for _, resource := range []string{v1alpha1.ResourceNeighbors, v1alpha1.ResourceFDBEntries} {
@@ -86,7 +86,7 @@ func (r *reservations) check(ctx context.Context) error {
 // restore creates the missing bindings of the reservations that no endpoint uses. The argument "listed" holds
 // the names of all reserved bindings. A MAC or address that another workload has taken meanwhile stays with it.
 func (r *reservations) restore(ctx context.Context, listed map[string]bool) error {
-	if r.node == "" || !r.users.endpoints.HasSynced() {
+	if !r.users.endpoints.HasSynced() {
 		return nil
 	}
 	all, used := r.users.endpoints.List(), map[string]bool{}

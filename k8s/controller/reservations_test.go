@@ -20,7 +20,7 @@ import (
 )
 
 // Uninstalling picot deletes the bindings of stopped VMs. After a new installation, pods could take them.
-func TestElectedAgentRestoresReservationsAtOnce(t *testing.T) {
+func TestControllerRestoresReservationsAtOnce(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		server, log := apisim.New(), slog.New(slog.DiscardHandler)
 		server.Put(

@@ -11,26 +11,38 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/retry"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/resolve"
-	"picot.dev/picot/k8s/source"
 )
 
-// SecretOptions configures how the elected agent creates and rotates the secret of the UDP transport.
-type SecretOptions struct {
-	Source *source.Source // the agent's running Source, which watches the Secret and the SRv6Nodes
-	// MayForward reports whether a node whose Lease is stale may still be forwarding. A rotation waits for
-	// such a node.
-	MayForward func(node string) bool
+// secretCache watches the Secret of the UDP transport. It also runs while the replica stands by, so that every
+// replica can restore the value of an emptied Secret.
+type secretCache struct {
+	*client.Informer[*corev1.Secret]
+	lastValid atomic.Pointer[model.Secrets] // nil until the Secret was valid once
+}
+
+func newSecretCache(api *client.Client, log *slog.Logger) *secretCache {
+	c := &secretCache{}
+	c.Informer = client.NewInformer(api.Core().Secrets(v1alpha1.SystemNamespace), client.InformerOptions[*corev1.Secret]{
+		FieldSelector: "metadata.name=" + resolve.SecretName, Log: log,
+		Changed: func(o *corev1.Secret, _ bool) {
+			if s, problems := resolve.ParseSecret(o); len(o.Data) > 0 && len(problems) == 0 {
+				c.lastValid.Store(&s)
+			}
+		},
+	})
+	return c
 }
 
 const (
@@ -43,7 +55,7 @@ const (
 	maxNamedNodes = 3
 )
 
-// The elected agent writes these values into the annotation [v1alpha1.RotationAnnotation]. Any other value
+// The controller writes these values into the annotation [v1alpha1.RotationAnnotation]. Any other value
 // starts a rotation.
 const (
 	rotationStep = "step " // the prefix of the progress, as in "step 1 of 3: waiting for node-b"
@@ -51,12 +63,14 @@ const (
 )
 
 // secretKeeper fills the Secret of the UDP transport and takes it through the steps of a rotation (see
-// [model.Secrets]). The keys of the Secret show the current step, so a newly elected agent continues a
-// rotation. Each write requires the resourceVersion that was read, so two agents cannot overwrite each other.
+// [model.Secrets]). The keys of the Secret show the current step, so the next active replica continues a
+// rotation. Each write requires the resourceVersion that was read, so two replicas cannot overwrite each other.
 type secretKeeper struct {
-	SecretOptions
-	client *client.Client
-	log    *slog.Logger
+	cache   *secretCache
+	behind  func(step int) (names []string, known bool) // see nodes.behind
+	failure finding.Latest                              // holds a finding while writes fail
+	client  *client.Client
+	log     *slog.Logger
 	// All nodes have reported the step of the secrets "reached" since the time "since".
 	reached model.Secrets
 	since   time.Time
@@ -64,34 +78,40 @@ type secretKeeper struct {
 
 // run maintains the Secret until ctx ends.
 func (k *secretKeeper) run(ctx context.Context) {
-	limit := retry.Limiter[struct{}]{Interval: time.Minute}
 	for ok := true; ok; ok = retry.Sleep(ctx, secretInterval) {
-		o := k.decide(time.Now())
-		if o == nil {
-			continue
-		}
-		_, err := k.client.Core().Secrets(o.Namespace).Update(ctx, o, metav1.UpdateOptions{})
-		switch {
-		case err == nil:
-			k.log.Info("wrote the Secret of the UDP transport", "rotation", cmp.Or(o.Annotations[v1alpha1.RotationAnnotation], "none"))
-		case ctx.Err() == nil && !apierrors.IsConflict(err):
-			if _, allowed := limit.Allow(struct{}{}, time.Now()); allowed {
-				k.log.Warn("cannot write the Secret of the UDP transport; retrying", "error", err)
-			}
-		}
+		k.failure.Set(k.write(ctx)...)
 	}
+}
+
+// write stores the next state of the Secret, if there is one. It returns a finding if that fails.
+func (k *secretKeeper) write(ctx context.Context) finding.List {
+	o := k.decide(time.Now())
+	if o == nil {
+		return nil
+	}
+	_, err := k.client.Core().Secrets(o.Namespace).Update(ctx, o, metav1.UpdateOptions{})
+	if err == nil {
+		k.log.Info("wrote the Secret of the UDP transport", "rotation", cmp.Or(o.Annotations[v1alpha1.RotationAnnotation], "none"))
+	}
+	if client.IgnoreOutdated(err) == nil {
+		return nil
+	}
+	return finding.List{{
+		Code: finding.SecretNotWritten, Object: model.Ref{Kind: resolve.KindSecret, Namespace: o.Namespace, Name: o.Name}, Severity: finding.Problem,
+		Cause: fmt.Sprintf("the controller cannot write it: %v", err), Remedy: requestRemedy(err),
+	}}
 }
 
 // decide returns the next state of the Secret, or nil if the Secret needs no write. It leaves a missing or
 // invalid Secret to the user.
 func (k *secretKeeper) decide(now time.Time) *corev1.Secret {
-	old, lastValid := k.Source.Secret()
-	if old == nil {
+	old, exists := k.cache.Get(v1alpha1.SystemNamespace + "/" + resolve.SecretName)
+	if !exists {
 		return nil
 	}
 	o := old.DeepCopy()
 	if len(old.Data) == 0 {
-		o.Data = resolve.SecretData(cmp.Or(lastValid, model.Secrets{Current: newSecret()}))
+		o.Data = resolve.SecretData(*cmp.Or(k.cache.lastValid.Load(), &model.Secrets{Current: newSecret()}))
 		return o
 	}
 	s, problems := resolve.ParseSecret(old)
@@ -117,7 +137,11 @@ func (k *secretKeeper) rotate(now time.Time, s model.Secrets, progress string) (
 		}
 		return model.Secrets{Current: s.Current, Next: newSecret()}, progressOf(1, nil)
 	}
-	if behind := k.behind(step); len(behind) > 0 {
+	behind, known := k.behind(step)
+	if !known {
+		return s, progress
+	}
+	if len(behind) > 0 {
 		k.reached = model.Secrets{}
 		return s, progressOf(step, behind)
 	}
@@ -136,15 +160,18 @@ func (k *secretKeeper) rotate(now time.Time, s model.Secrets, progress string) (
 }
 
 // behind returns the sorted names of the nodes that have not reported a step. It omits the nodes that are
-// down, and those on which no agent has ever run.
-func (k *secretKeeper) behind(step int) (names []string) {
-	for name, n := range k.Source.Nodes() {
-		if n.Receives != nil && n.Receives.RotationStep != step && (!n.Dead || k.MayForward(name)) {
+// down, and those on which no agent has ever run. The result "known" is false while the cache of SRv6Nodes is
+// incomplete.
+func (n *nodes) behind(step int) (names []string, known bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for name, x := range n.stored {
+		if r := x.parsed.Receives; r != nil && r.RotationStep != step && n.mayForward(name) {
 			names = append(names, name)
 		}
 	}
 	slices.Sort(names)
-	return names
+	return names, n.watching[srv6Nodes]
 }
 
 // progressOf describes a step of a rotation and the nodes that it waits for. The step 0 is the last one.

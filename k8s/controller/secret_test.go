@@ -28,6 +28,7 @@ type secretRig struct {
 	server *apisim.Server
 	api    *client.Client
 	source *source.Source
+	cache  *secretCache
 }
 
 func withSecretRig(t *testing.T, test func(*secretRig)) {
@@ -38,6 +39,8 @@ func withSecretRig(t *testing.T, test func(*secretRig)) {
 		testnet.Must(t, err)
 		r.source = source.New(source.Options{Client: r.api, Node: "a", SecretNamespace: "picot-system"})
 		go r.source.Run(t.Context())
+		r.cache = newSecretCache(r.api, nil)
+		go r.cache.Run(t.Context())
 		test(r)
 	})
 }
@@ -57,14 +60,19 @@ func (r *secretRig) report(name string, alive metav1.ConditionStatus, receives *
 		Status: v1alpha1.SRv6NodeStatus{Receives: receives, Conditions: []metav1.Condition{{Type: v1alpha1.ConditionAlive, Status: alive}}}})
 }
 
-// lead lets two new agents act as the elected one at once, for a minute. It returns the stored secrets and
+// lead lets two replicas act at once, for a minute. It returns the stored secrets and
 // the progress. Of the nodes whose Lease is stale, only node c answers probes.
 func (r *secretRig) lead() (model.Secrets, string) {
 	term, cancel := context.WithTimeout(r.t.Context(), time.Minute)
 	defer cancel()
-	o := SecretOptions{Source: r.source, MayForward: func(node string) bool { return node == "c" }}
+	n, err := newNodes(testOptions(), r.api)
+	testnet.Must(r.t, err)
+	n.watching[srv6Nodes], n.down = true, map[string]bool{"b": true}
+	for _, o := range apisim.All[*v1alpha1.SRv6Node](r.server) {
+		n.setSRv6Node(o, false)
+	}
 	for range 2 {
-		go (&secretKeeper{SecretOptions: o, client: r.api, log: slog.New(slog.DiscardHandler)}).run(term)
+		go (&secretKeeper{cache: r.cache, behind: n.behind, client: r.api, log: slog.New(slog.DiscardHandler)}).run(term)
 	}
 	time.Sleep(time.Minute + time.Second)
 	for _, stored := range apisim.All[*corev1.Secret](r.server) {
@@ -105,13 +113,20 @@ func TestSecretIsFilledOnceAndSurvivesMistakes(t *testing.T) {
 	})
 }
 
-func TestEmptySecretIsFilledFromTheCheckpoint(t *testing.T) {
+func TestStandbyRestoresAnEmptiedSecret(t *testing.T) {
 	withSecretRig(t, func(r *secretRig) {
 		last := model.Secrets{Current: 7}
-		r.source.Remember(model.State{Secrets: last})
+		r.put(resolve.SecretData(last), "")
+		_, stopActive := startReplica(r.t, r.server.Link(), testOptions())
+		time.Sleep(time.Second)
+		_, stop := startReplica(r.t, r.server.Link(), testOptions())
+		defer stop()
+		time.Sleep(time.Second)
+		stopActive()
 		r.put(nil, "")
-		if stored, _ := r.lead(); stored != last {
-			r.t.Error("the elected agent replaced the secret that the nodes use")
+		time.Sleep(time.Minute)
+		if stored, _ := resolve.ParseSecret(apisim.All[*corev1.Secret](r.server)[0]); stored != last {
+			r.t.Error("the controller did not restore the secret that the nodes use")
 		}
 	})
 }

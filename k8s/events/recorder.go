@@ -28,9 +28,10 @@ const maxRate, maxBurst = 5, 50
 
 // Recorder writes Kubernetes Events. Create one with New.
 type Recorder struct {
-	api  client.Core
-	node string
-	log  *slog.Logger
+	api       client.Core
+	component string
+	node      string
+	log       *slog.Logger
 	// to is the client-go recorder to which Events are passed. It is nil while Recorder.Run is not running.
 	to atomic.Pointer[record.EventRecorderLogger]
 }
@@ -38,9 +39,9 @@ type Recorder struct {
 // maxMessage is the maximum length of an Event's message in events.k8s.io/v1, in bytes.
 const maxMessage = 1024
 
-// New returns the Recorder of a node, which drops all Events until Run is called.
-func New(api *client.Client, node string, log *slog.Logger) *Recorder {
-	return &Recorder{api: api.Core(), node: node, log: log}
+// New returns the Recorder of a program, such as picot-agent, on a node. It drops all Events until Run is called.
+func New(api *client.Client, component, node string, log *slog.Logger) *Recorder {
+	return &Recorder{api: api.Core(), component: component, node: node, log: log}
 }
 
 // Run sends the recorded Events to the API server until ctx ends.
@@ -48,7 +49,7 @@ func (r *Recorder) Run(ctx context.Context) {
 	ctx = klog.NewContext(ctx, client.Quiet(r.log))
 	b := record.NewBroadcaster(record.WithContext(ctx))
 	b.StartRecordingToSink(&sink{ctx: ctx, api: r.api, limit: rate.NewLimiter(maxRate, maxBurst)})
-	to := b.NewRecorder(runtime.NewScheme(), corev1.EventSource{Component: "picot-agent", Host: r.node})
+	to := b.NewRecorder(runtime.NewScheme(), corev1.EventSource{Component: r.component, Host: r.node})
 	r.to.Store(&to)
 	<-ctx.Done()
 	r.to.Store(nil)

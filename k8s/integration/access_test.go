@@ -3,15 +3,11 @@
 package integration
 
 import (
-	"encoding/json"
 	"strings"
 	"testing"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/apimachinery/pkg/runtime/serializer"
-	"k8s.io/client-go/rest"
 
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -42,9 +38,6 @@ func testAccess(t *testing.T, s *apitest.Server) {
 		return c
 	}
 	a, nobody := clientOf("picot-agent", "node-a"), clientOf("picot-agent", "")
-	a2 := s.AgentConfig(t, "node-a")
-	net := network(unique("net"), 56)
-	testnet.Must(t, create(admin, net))
 	entry := func(mac, source, node string) *v1alpha1.FDBEntry {
 		o := &v1alpha1.FDBEntry{TypeMeta: typeMeta("FDBEntry"), Spec: v1alpha1.FDBEntrySpec{Network: "acc", MAC: v1alpha1.MACAddress(mac), Source: v1alpha1.Source(source)}}
 		o.Name, o.Labels = "acc."+strings.ReplaceAll(mac, ":", "-"), map[string]string{v1alpha1.NetworkLabel: "acc"}
@@ -126,7 +119,7 @@ func testAccess(t *testing.T, s *apitest.Server) {
 			return patch(a, res, mine.Name, "", `{"status":{"managingNode":"node-b","endpoint":{"namespace":"x","name":"y","uid":"z"}}}`)
 		}, own},
 		{"changes another's", func() error { return patch(a, res, ofB.Name, "", `{"status":{"segment":2}}`) }, own},
-		{"deletes another's", func() error { return a.Delete(ctx(), res, ofB.Name, "", "") }, "not elected"},
+		{"deletes another's", func() error { return a.Delete(ctx(), res, ofB.Name, "", "") }, "deletes only the bindings that it manages"},
 		{"takes over a learned one", func() error { return patch(a, res, learnedB.Name, "", `{"status":{"managingNode":"node-a"}}`) }, ""},
 		{"takes a static one", func() error { return patch(a, res, ofB.Name, "", `{"status":{"managingNode":"node-a"}}`) }, "keeps its managingNode"},
 		{"takes a static one for an endpoint it invented", func() error {
@@ -138,7 +131,7 @@ func testAccess(t *testing.T, s *apitest.Server) {
 		{"reserves an address", func() error { return create(a, reserved("10.0.0.13", "node-a", "e")) }, ""},
 		{"reserves an address for another", func() error { return create(a, reserved("10.0.0.14", "node-b", "e")) }, own},
 		{"releases its reservation", func() error { return a.Delete(ctx(), neighbors, "acc.10.0.0.13", "", "") }, ""},
-		{"releases another's reservation", func() error { return a.Delete(ctx(), neighbors, reservedB.Name, "", "") }, "not elected"},
+		{"releases another's reservation", func() error { return a.Delete(ctx(), neighbors, reservedB.Name, "", "") }, "deletes only the bindings that it manages"},
 		{"claims another's reservation for another endpoint", func() error {
 			return patch(a, neighbors, reservedB.Name, "", `{"status":{"managingNode":"node-a","mac":"02:00:00:00:00:a1","endpoint":{"namespace":"default","name":"x","uid":"u"}}}`)
 		}, "does not take over a static binding"},
@@ -176,7 +169,7 @@ func testAccess(t *testing.T, s *apitest.Server) {
 		{"its endpoint's status", func() error { return patch(a, resource(epA), epA.Name, "status", `{"status":{"port":"1"}}`) }, ""},
 		{"another's endpoint", func() error {
 			return patch(a, resource(epB), epB.Name, "", `{"metadata":{"finalizers":["picot.dev/bindings"]}}`)
-		}, "not elected"},
+		}, "writes only its own endpoints"},
 		{"another's endpoint's status", func() error { return patch(a, resource(epB), epB.Name, "status", `{"status":{"port":"1"}}`) }, "writes only its own endpoints"},
 		{"creates a pod's endpoint", func() error { return create(a, podA) }, ""},
 		{"creates one on another node", func() error { return create(a, attached("node-b", asIs)) }, "writes only its own endpoints"},
@@ -193,43 +186,9 @@ func testAccess(t *testing.T, s *apitest.Server) {
 		{"a Network", func() error { return create(a, network(unique("net"), 55)) }, "forbidden"},
 		{"a token without a node", func() error { return create(nobody, entry("02:00:00:00:00:a4", "static", "node-a")) }, "names no node"},
 		{"a token without a node, of no node", func() error { return create(nobody, entry("02:00:00:00:00:a5", "static", "")) }, "names no node"},
-		{"a Network's status, not elected", func() error {
-			return patch(a, resource(net), net.Name, "status", `{"status":{"conditions":[]}}`)
-		}, "not elected"},
-		{"a Lease in another's name", func() error { return hold(t, a2, "node-b") }, "only in its own node's name"},
-		{"the Lease", func() error { return hold(t, a2, "node-a") }, ""},
 	} {
 		t.Run(x.name, func(t *testing.T) { wantErr(t, x.do(), x.refusal) })
 	}
-	testnet.Eventually(t, 0, "the elected agent to be let through", func() error {
-		return patch(a, resource(net), net.Name, "status", `{"status":{"conditions":[]}}`)
-	})
-	wantErr(t, patch(a, resource(net), net.Name, "", `{"spec":{"mtu":1400}}`), "forbidden")
-	// It clears up after dead nodes: it may delete, and nothing else.
-	wantErr(t, patch(a, res, ofB.Name, "", `{"status":{"segment":2}}`), own)
-	wantErr(t, create(a, entry("02:00:00:00:00:a6", "static", "node-b")), own)
-	testnet.Must(t, a.Delete(ctx(), res, ofB.Name, "", ""))
-}
-
-// hold writes a holder into the election's Lease with a node's token.
-func hold(t *testing.T, rc *rest.Config, holder string) error {
-	t.Helper()
-	c := rest.CopyConfig(rc)
-	c.GroupVersion = &schema.GroupVersion{Group: "coordination.k8s.io", Version: "v1"}
-	scheme := runtime.NewScheme()
-	metav1.AddToGroupVersion(scheme, schema.GroupVersion{Version: "v1"})
-	c.NegotiatedSerializer = serializer.NewCodecFactory(scheme).WithoutConversion()
-	r, err := rest.RESTClientFor(c)
-	testnet.Must(t, err)
-	const path = "/apis/coordination.k8s.io/v1/namespaces/picot-system/leases/picot-reclaimer"
-	raw, err := r.Get().AbsPath(path).DoRaw(ctx())
-	testnet.Must(t, err)
-	var l map[string]any
-	testnet.Must(t, json.Unmarshal(raw, &l))
-	l["spec"] = map[string]any{"holderIdentity": holder}
-	raw, err = json.Marshal(l)
-	testnet.Must(t, err)
-	return r.Put().AbsPath(path).SetHeader("Content-Type", "application/json").Body(raw).Do(ctx()).Error()
 }
 
 type notYet struct{}

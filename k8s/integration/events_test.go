@@ -46,7 +46,7 @@ func eventsOf(t *testing.T, s *apitest.Server, ref model.Ref) []corev1.Event {
 func TestEvents(t *testing.T) {
 	t.Parallel()
 	s := server(t)
-	r := events.New(agentClient(t, s, "node-a"), "node-a", testLog(t))
+	r := events.New(agentClient(t, s, "node-a"), "picot-agent", "node-a", testLog(t))
 	run, stop := context.WithCancel(ctx())
 	done := make(chan struct{})
 	go func() { defer close(done); r.Run(run) }()

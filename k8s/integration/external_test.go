@@ -69,5 +69,5 @@ func TestAgentsHoldExternalPortsOnlyInTheirOwnName(t *testing.T) {
 	api, err := client.New(a)
 	testnet.Must(t, err)
 	_, err = api.Leases(external.Namespace).Create(ctx(), &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: "foreign"}}, metav1.CreateOptions{})
-	wantErr(t, err, "writes only the lease picot-reclaimer and those of external ports")
+	wantErr(t, err, "writes only the leases of external ports")
 }

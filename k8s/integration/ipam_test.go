@@ -3,7 +3,6 @@
 package integration
 
 import (
-	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -268,7 +267,7 @@ func (r *rig) reservedIsNotLearned(t *testing.T) {
 	}
 }
 
-// neverClaimed: the elected agent deletes what no endpoint claims, and keeps what an
+// neverClaimed: the controller deletes what no endpoint claims, and keeps what an
 // endpoint is about to claim.
 func (r *rig) neverClaimed(t *testing.T) {
 	net := r.network(t, "10.0.0.0/24")
@@ -279,16 +278,7 @@ func (r *rig) neverClaimed(t *testing.T) {
 	testnet.Must(t, err)
 	// No agent runs on node-c, so the address is not claimed.
 	testnet.Must(t, create(r.c, endpoint("kept", net, "node-c", mac(1), plain(kept)...)))
-	testnet.Must(t, hold(t, r.s.AgentConfig(t, "node-a"), "node-a"))
-	term, end := context.WithCancel(ctx())
-	var done sync.WaitGroup
-	done.Go(func() {
-		_ = controller.Run(term, controller.Options{Client: agentClient(t, r.s, "node-a"), Reservation: 200 * time.Millisecond, Log: testLog(t)})
-	})
-	defer func() {
-		end()
-		done.Wait()
-	}()
+	startController(t, r.s, controller.Options{Reservation: 200 * time.Millisecond})
 	testnet.Eventually(t, 0, "the lost reservation to go", func() error {
 		if r.neighbor(t, net, lost[0].Addr().String()) != nil {
 			return errNotYet

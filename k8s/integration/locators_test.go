@@ -3,11 +3,8 @@
 package integration
 
 import (
-	"context"
 	"fmt"
-	"net/netip"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -19,11 +16,9 @@ import (
 	"k8s.io/client-go/rest"
 
 	"picot.dev/picot/internal/lab/testnet"
-	"picot.dev/picot/internal/optiontest"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/controller"
-	"picot.dev/picot/k8s/controller/reclaim"
 )
 
 // A locator that covers an address in use is refused with the reason, and the node keeps the one it had.
@@ -45,19 +40,7 @@ spec: {podCIDR: "fd00:244::/64", podCIDRs: ["fd00:244::/64"]}
 	nodeObject(t, s, "n0", "", "2001:db8:ff::1")
 	nodeObject(t, s, "n1", `picot.dev/locator: "2001:db8:1:1::/64"`, "2001:db8:ee::1")
 	testnet.Must(t, create(c, &v1alpha1.SRv6Node{TypeMeta: typeMeta("SRv6Node"), ObjectMeta: metav1.ObjectMeta{Name: "by-hand"}, Spec: v1alpha1.SRv6NodeSpec{Locator: "2001:db8:1:2::/64"}}))
-	rc := s.AgentConfig(t, "n0")
-	testnet.Must(t, hold(t, rc, "n0"))
-	cl, err := client.New(rc)
-	testnet.Must(t, err)
-	term, end := context.WithCancel(ctx())
-	var done sync.WaitGroup
-	defer done.Wait()
-	defer end()
-	done.Go(func() {
-		_ = controller.Run(term, controller.Options{Client: cl, Rate: 1000, Log: testLog(t), Nodes: &controller.NodeOptions{
-			Namespace: "picot-nodes", Times: optiontest.Override(reclaim.DefaultOptions(), reclaim.Options{Stale: time.Second}),
-			Locators: controller.Locators{Pool: netip.MustParsePrefix("2001:db8:2::/48")}}})
-	})
+	startController(t, s, controller.Options{Settings: controller.Settings{LocatorPool: "2001:db8:2::/48", Stale: time.Second}})
 	// uses waits until a node uses the locator and is refused for this reason, or for "" is accepted.
 	uses := func(name, locator, reason string) {
 		t.Helper()
@@ -106,7 +89,7 @@ spec: {podCIDR: "fd00:244::/64", podCIDRs: ["fd00:244::/64"]}
 
 	// Nor can it, or the agent of its node, choose one.
 	wantErr(t, agentClient(t, s, "n1").Patch(ctx(), client.Resource{Name: v1alpha1.ResourceSRv6Nodes}, "n1", "status",
-		[]byte(`{"status":{"locator":"2001:db8:53::/64"}}`), &v1alpha1.SRv6Node{}), "not elected")
+		[]byte(`{"status":{"locator":"2001:db8:53::/64"}}`), &v1alpha1.SRv6Node{}), "of its own SRv6Node")
 	as := s.Config()
 	as.Impersonate = rest.ImpersonationConfig{UserName: "system:node:n1", Groups: []string{"system:masters"}}
 	kubelet, err := dynamic.NewForConfig(as)

@@ -97,7 +97,7 @@ func newNode(t *testing.T, rc *rest.Config, name string, c config) *node {
 	n.learned = bindings.NewLearned(bindings.LearnedOptions{API: cl, Source: n.source, Queue: n.writer, Feedback: c.feedback})
 	var ctx context.Context
 	ctx, n.stop = context.WithCancel(context.Background())
-	n.events = events.New(cl, name, cmp.Or(c.log, slog.New(slog.DiscardHandler)))
+	n.events = events.New(cl, "picot-agent", name, cmp.Or(c.log, slog.New(slog.DiscardHandler)))
 	n.done.Go(func() { n.source.Run(ctx) })
 	n.done.Go(func() { n.events.Run(ctx) })
 	n.done.Go(func() { n.writer.Run(ctx, n.planner, n.learned) })

@@ -3,9 +3,14 @@
 package integration
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -18,20 +23,18 @@ import (
 
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
-	"picot.dev/picot/internal/optiontest"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apitest"
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/controller"
-	"picot.dev/picot/k8s/controller/reclaim"
 	"picot.dev/picot/k8s/lease"
 )
 
 // stale is when a Lease of these tests is: many renewals, so that a starved
-// machine kills no one. The leader counts as disconnected before any node counts as dead.
+// machine kills no one. The controller counts as disconnected before any node counts as dead.
 const stale = 3 * time.Second
 
-// fleet is nodes that renew their Leases, and an elected agent that checks them.
+// fleet is nodes that renew their Leases, and a controller that checks them.
 type fleet struct {
 	t     *testing.T
 	s     *apitest.Server
@@ -40,9 +43,11 @@ type fleet struct {
 
 	mu     sync.Mutex
 	silent map[string]bool
+	// notes holds, for some nodes, the annotation in which they name the silent ones in place of the usual one.
+	notes map[string]string
 }
 
-// startFleet makes nodes of which the first is the elected agent's.
+// startFleet creates the nodes.
 func startFleet(t *testing.T, s *apitest.Server, prefix string, count int, withNodes bool) *fleet {
 	t.Helper()
 	f := &fleet{t: t, s: s, c: s.Client(t), silent: map[string]bool{}}
@@ -75,19 +80,21 @@ func (f *fleet) disband() {
 	}
 }
 
-// renew writes the Leases of those who are not silent, the first node's too: if
-// this is starved, so is that.
+// renew writes the Leases of those who are not silent, with notes about the silent ones.
 func (f *fleet) renew(ctx context.Context) {
 	api := leases(f.t, f.s)
 	for beat := 0; ctx.Err() == nil; beat++ {
 		for _, name := range f.names {
 			f.mu.Lock()
 			silent := f.silent[name]
+			notes := map[string]string{lease.SilentAnnotation: "", lease.AnsweringAnnotation: ""}
+			notes[cmp.Or(f.notes[name], lease.SilentAnnotation)] = strings.Join(slices.Sorted(maps.Keys(f.silent)), ",")
 			f.mu.Unlock()
 			if silent {
 				continue
 			}
-			patch := fmt.Sprintf(`{"spec":{"renewTime":"2026-01-01T00:%02d:%02d.000000Z"}}`, beat/60%60, beat%60)
+			annotations, _ := json.Marshal(notes)
+			patch := fmt.Sprintf(`{"metadata":{"annotations":%s},"spec":{"renewTime":"2026-01-01T00:%02d:%02d.000000Z"}}`, annotations, beat/60%60, beat%60)
 			err := api.Patch(types.MergePatchType).Namespace("picot-nodes").Resource("leases").Name(name).Body([]byte(patch)).Do(ctx).Error()
 			if err != nil {
 				l := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: name}}
@@ -110,27 +117,10 @@ func (f *fleet) silence(names ...string) {
 	}
 }
 
-// lead elects the agent of the first node, with these times, until the test's end
-// or until it is stopped.
-func (f *fleet) lead(times reclaim.Options) (stop func()) {
+// lead runs a replica of the controller until the test ends or stop is called.
+func (f *fleet) lead(s controller.Settings) (stop func()) {
 	f.t.Helper()
-	rc := f.s.AgentConfig(f.t, "leader")
-	cl, err := client.New(rc)
-	testnet.Must(f.t, err)
-	e, err := lease.New(lease.Options{Config: rc, Namespace: "picot-system", Name: "picot-reclaimer", Identity: "leader",
-		Times: lease.Times{Duration: 3 * time.Second, Renew: 1500 * time.Millisecond, Retry: 200 * time.Millisecond}})
-	testnet.Must(f.t, err)
-	run, cancel := context.WithCancel(ctx())
-	var done sync.WaitGroup
-	done.Go(func() {
-		e.Run(run, func(term context.Context) {
-			_ = controller.Run(term, controller.Options{Client: cl, Rate: 1000, Log: testLog(f.t),
-				Nodes: &controller.NodeOptions{Namespace: "picot-nodes", Self: f.names[0], Times: optiontest.Override(reclaim.DefaultOptions(), times)}})
-		})
-	})
-	end := sync.OnceFunc(func() { cancel(); done.Wait() })
-	f.t.Cleanup(end)
-	return end
+	return startController(f.t, f.s, controller.Options{Settings: s}).end
 }
 
 // testLog logs to the test.
@@ -275,7 +265,7 @@ func TestNodes(t *testing.T) {
 		for i, n := range f.names {
 			b[i] = f.settle(n, net)
 		}
-		f.lead(reclaim.Options{Stale: stale})
+		f.lead(controller.Settings{Stale: stale})
 		f.alive(metav1.ConditionTrue, f.names...)
 		t.Run("silent", func(t *testing.T) {
 			f.silence(f.names[1])
@@ -317,13 +307,13 @@ func TestNodes(t *testing.T) {
 	t.Run("silent for long", func(t *testing.T) {
 		f := startFleet(t, s, "long", 4, true)
 		b := f.settle(f.names[1], net)
-		end := f.lead(reclaim.Options{Stale: stale, Forget: time.Hour})
+		end := f.lead(controller.Settings{Stale: stale, Forget: time.Hour})
 		f.alive(metav1.ConditionTrue, f.names...)
 		f.silence(f.names[1])
 		f.alive(metav1.ConditionFalse, f.names[1])
 		f.still(b, "lnshfL", metav1.ConditionFalse)
 		end() // what the next one does not see for itself does not count
-		f.lead(reclaim.Options{Stale: stale, Forget: stale * 2})
+		f.lead(controller.Settings{Stale: stale, Forget: stale * 2})
 		f.untilHas(b, "shfL")
 		f.silence()
 		f.alive(metav1.ConditionTrue, f.names[1])
@@ -333,7 +323,7 @@ func TestNodes(t *testing.T) {
 	t.Run("named by bindings alone", func(t *testing.T) {
 		f := startFleet(t, s, "named", 2, true)
 		b := f.settle("long-forgotten", net)
-		f.lead(reclaim.Options{Stale: stale})
+		f.lead(controller.Settings{Stale: stale})
 		f.untilHas(b, "shf")
 		f.untilGoneWithEndpoint(b)
 	})
@@ -353,7 +343,7 @@ func testSuccessorOfADeadNode(s *apitest.Server, net string) func(t *testing.T) 
 	return func(t *testing.T) {
 		f := startFleet(t, s, "off", 4, true)
 		b, other := f.settle(f.names[1], net), f.settle(f.names[1], net)
-		f.lead(reclaim.Options{Stale: stale})
+		f.lead(controller.Settings{Stale: stale})
 		f.alive(metav1.ConditionTrue, f.names...)
 		endpoints := client.Resource{Name: v1alpha1.ResourceNetworkEndpoints, Namespace: "default"}
 		testnet.Must(t, f.c.Delete(ctx(), endpoints, b.endpoint, "", ""))
@@ -376,7 +366,7 @@ func testWithoutNodeObjects(s *apitest.Server, net string) func(t *testing.T) {
 	return func(t *testing.T) {
 		f := startFleet(t, s, "bare", 4, false)
 		b := f.settle(f.names[1], net)
-		f.lead(reclaim.Options{Stale: stale})
+		f.lead(controller.Settings{Stale: stale})
 		f.alive(metav1.ConditionTrue, f.names...)
 		f.silence(f.names[1])
 		f.alive(metav1.ConditionFalse, f.names[1])
@@ -387,21 +377,4 @@ func testWithoutNodeObjects(s *apitest.Server, net string) func(t *testing.T) {
 func (f *fleet) taint(node, taints string) {
 	f.t.Helper()
 	f.s.Patch(f.t, "/api/v1/nodes/"+node, `{"spec":{"taints":`+taints+`}}`)
-}
-
-// TestDeafLeader: a leader that does not see its own Lease renewed finds no one dead.
-func TestDeafLeader(t *testing.T) {
-	t.Parallel()
-	s := server(t)
-	f := startFleet(t, s, "deaf", 6, true)
-	f.lead(reclaim.Options{Stale: stale})
-	f.alive(metav1.ConditionTrue, f.names...)
-	f.silence(f.names[0], f.names[1])
-	for end := time.Now().Add(stale * 2); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
-		if f.condition(f.names[1]) != metav1.ConditionTrue {
-			t.Fatal("checked by one that hears nothing of itself")
-		}
-	}
-	f.silence(f.names[1])
-	f.alive(metav1.ConditionFalse, f.names[1])
 }

@@ -3,10 +3,8 @@
 package integration
 
 import (
-	"context"
 	"fmt"
 	"net/netip"
-	"sync"
 	"testing"
 	"time"
 
@@ -14,12 +12,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/lab/testnet"
-	"picot.dev/picot/internal/optiontest"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apitest"
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/controller"
-	"picot.dev/picot/k8s/controller/reclaim"
 )
 
 // nodeObject makes a Kubernetes Node.
@@ -53,7 +49,7 @@ func untilPlaced(t *testing.T, c *client.Client, name string, f func(*v1alpha1.S
 	})
 }
 
-// madeAndGone has the elected agent make, change and delete the SRv6Node of an annotated
+// madeAndGone has the controller make, change and delete the SRv6Node of an annotated
 // Node.
 func madeAndGone(t *testing.T, s *apitest.Server, name string) {
 	t.Helper()
@@ -68,7 +64,7 @@ func madeAndGone(t *testing.T, s *apitest.Server, name string) {
 	untilPlaced(t, c, name, func(o *v1alpha1.SRv6Node) bool { return o == nil })
 }
 
-// TestSRv6NodesAreMade: the elected agent makes one for each Node, of the pool, and
+// TestSRv6NodesAreMade: the controller makes one for each Node, of the pool, and
 // leaves those alone that an operator wrote.
 func TestSRv6NodesAreMade(t *testing.T) {
 	t.Parallel()
@@ -82,22 +78,8 @@ func TestSRv6NodesAreMade(t *testing.T) {
 		nodeObject(t, s, fmt.Sprintf("n%d", i), "", fmt.Sprintf("2001:db8:ff::%d", i+1))
 	}
 	nodeObject(t, s, "by-hand", `picot.dev/locator: "2001:db8:bb::/64"`, "2001:db8:ff::9")
-	rc := s.AgentConfig(t, "n0")
-	testnet.Must(t, hold(t, rc, "n0"))
-	cl, err := client.New(rc)
-	testnet.Must(t, err)
-	pool := netip.MustParsePrefix("2001:db8:1::/60")
-	term, end := context.WithCancel(ctx())
-	var done sync.WaitGroup
-	done.Go(func() {
-		_ = controller.Run(term, controller.Options{Client: cl, Rate: 1000, Log: testLog(t), Nodes: &controller.NodeOptions{
-			Namespace: "picot-nodes", Times: optiontest.Override(reclaim.DefaultOptions(), reclaim.Options{Stale: time.Second}),
-			Locators: controller.Locators{Pool: pool}}})
-	})
-	defer func() {
-		end()
-		done.Wait()
-	}()
+	cl, pool := controllerClient(t, s), netip.MustParsePrefix("2001:db8:1::/60")
+	startController(t, s, controller.Options{Settings: controller.Settings{LocatorPool: pool.String(), Stale: time.Second}})
 	locators := map[string]string{}
 	for i := range 4 {
 		name := fmt.Sprintf("n%d", i)
@@ -138,10 +120,11 @@ func TestSRv6NodesAreMade(t *testing.T) {
 		return b.Patch(ctx(), client.Resource{Name: v1alpha1.ResourceSRv6Nodes}, name, "status", []byte(patch), &v1alpha1.SRv6Node{})
 	}
 	wantErr(t, status("n1", `{"status":{"underlayMTU":1500}}`), "")
-	wantErr(t, status("n2", `{"status":{"underlayMTU":1500}}`), "not elected")
+	wantErr(t, status("n2", `{"status":{"underlayMTU":1500}}`), "of its own SRv6Node")
 	const receives = `{"status":{"receives":{"udp":["192.0.2.1:4754"]}}}`
 	wantErr(t, status("n1", receives), "")
-	wantErr(t, cl.Patch(ctx(), client.Resource{Name: v1alpha1.ResourceSRv6Nodes}, "by-hand", "status", []byte(receives), &v1alpha1.SRv6Node{}), "only in its own SRv6Node")
-	wantErr(t, status("n1", `{"status":{"conditions":[{"type":"Alive","status":"False","reason":"R","message":"","lastTransitionTime":"2026-01-01T00:00:00Z"}]}}`), "not elected")
+	wantErr(t, status("n2", receives), "of its own SRv6Node")
+	wantErr(t, cl.Patch(ctx(), client.Resource{Name: v1alpha1.ResourceSRv6Nodes}, "by-hand", "status", []byte(receives), &v1alpha1.SRv6Node{}), "only a node's own agent")
+	wantErr(t, status("n1", `{"status":{"conditions":[{"type":"Alive","status":"False","reason":"R","message":"","lastTransitionTime":"2026-01-01T00:00:00Z"}]}}`), "of its own SRv6Node")
 	wantErr(t, cl.Delete(ctx(), client.Resource{Name: v1alpha1.ResourceSRv6Nodes}, "by-hand", "", ""), "managed-by=picot")
 }

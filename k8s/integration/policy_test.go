@@ -147,7 +147,7 @@ func namespacesOf(m *admissionv1.MatchResources) (names []string) {
 	return names
 }
 
-// TestOthersWriteWithoutTheLease deletes the election's Lease, then its namespace:
+// TestOthersWriteWithoutTheLease deletes the controller's Lease, then its namespace:
 // other users can still write. The agents' own writes stay held to their node.
 func TestOthersWriteWithoutTheLease(t *testing.T) {
 	t.Parallel()
@@ -155,15 +155,6 @@ func TestOthersWriteWithoutTheLease(t *testing.T) {
 	a := agentClient(t, s, "node-a")
 	net := network(unique("net"), 77)
 	testnet.Must(t, create(s.Client(t), net))
-	verify := func() error {
-		return a.Patch(ctx(), resource(net), net.Name, "status", []byte(`{"status":{"conditions":[]}}`), &v1alpha1.Network{})
-	}
-	testnet.Eventually(t, 0, "an agent that is not elected to be refused", func() error {
-		if err := verify(); err == nil || !strings.Contains(err.Error(), "not elected") {
-			return errNotYet
-		}
-		return nil
-	})
 	alice := s.Config()
 	alice.Impersonate = rest.ImpersonationConfig{UserName: "alice", Groups: []string{"system:masters"}}
 	for _, missing := range []struct {
@@ -186,8 +177,6 @@ func TestOthersWriteWithoutTheLease(t *testing.T) {
 		if missing.what != "the Lease" {
 			continue
 		}
-		testnet.Eventually(t, 0, "the API server to notice", func() error { return verify() })
-		// What needs no election is still held to the node.
 		other := endpoint(unique("ep"), net.Name, "node-b", "")
 		testnet.Must(t, create(s.Client(t), other))
 		wantErr(t, a.Patch(ctx(), resource(other), other.Name, "status", []byte(`{"status":{"port":"1"}}`), &v1alpha1.NetworkEndpoint{}),

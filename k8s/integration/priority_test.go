@@ -32,16 +32,22 @@ func testPriority(t *testing.T, s *apitest.Server) {
 		}
 		return r.Header, o, json.NewDecoder(r.Body).Decode(&o)
 	}
-	agent := s.AgentConfig(t, "node-a")
-	for path, schema := range map[string]string{
-		"coordination.k8s.io/v1/namespaces/picot-system/leases/picot-reclaimer": "picot-leases",
-		"coordination.k8s.io/v1/namespaces/picot-nodes/leases":                  "picot-leases",
-		"picot.dev/v1alpha1/fdbentries":                                         "picot-agents",
+	agent, replica := s.AgentConfig(t, "node-a"), s.TokenConfig(t, "picot-controller", "")
+	s.Apply(t, "{apiVersion: coordination.k8s.io/v1, kind: Lease, metadata: {name: flow, namespace: picot-nodes}}")
+	for _, c := range []struct {
+		as           *rest.Config
+		path, schema string
+	}{
+		{agent, systemLeases, "picot-leases"},
+		{agent, nodeLeases + "/flow", "picot-leases"},
+		{agent, picotAPI + "fdbentries", "picot-agents"},
+		{replica, systemLeases + "/picot-reclaimer", "picot-controller-lease"},
+		{replica, picotAPI + "fdbentries", "picot-controller"},
 	} {
-		_, want, err := get(s.Config(), "/apis/flowcontrol.apiserver.k8s.io/v1/flowschemas/"+schema)
+		_, want, err := get(s.Config(), "/apis/flowcontrol.apiserver.k8s.io/v1/flowschemas/"+c.schema)
 		testnet.Must(t, err)
-		testnet.Eventually(t, 0, path+" in the flow "+schema, func() error {
-			h, _, err := get(agent, "/apis/"+path)
+		testnet.Eventually(t, 0, c.path+" in the flow "+c.schema, func() error {
+			h, _, err := get(c.as, c.path)
 			if got := h.Get("X-Kubernetes-PF-FlowSchema-UID"); err == nil && got != string(want.UID) {
 				err = fmt.Errorf("the FlowSchema's UID is %q, want %q", got, want.UID)
 			}

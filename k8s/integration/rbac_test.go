@@ -10,8 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -22,24 +20,21 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apitest"
+	"picot.dev/picot/k8s/controller"
+	"picot.dev/picot/k8s/controller/active"
 )
 
-// TestGrantedVerbsAreUsed runs two nodes and an election under an audit log: the
-// verbs that deploy/rbac grants to the agents are the verbs they use, no more.
+// TestGrantedVerbsAreUsed runs two nodes and the controller under an audit log: the
+// verbs that deploy/rbac grants to each account are the verbs it uses, no more.
 func TestGrantedVerbsAreUsed(t *testing.T) {
 	t.Parallel()
 	r := &rig{s: apitest.Start(t, apitest.Options{AuditPolicy: "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Metadata}]\n"})}
 	r.c = r.s.Client(t)
-	// The Lease is in deploy/rbac; an agent makes it only where another process
-	// deleted it. The policy has to be distinguished from that.
-	var leaders atomic.Int32
-	var names sync.Map
-	candidate := stand(t, r.s, "node-a", &leaders, &names)
+	r.s.Delete(t, systemLeases+"/"+active.LeaseName) // the controller recreates it
+	replica := startController(t, r.s, controller.Options{})
 	own := startProcess(t, r.s.AgentConfig(t, "node-a"), "node-a", "1", true, nil)
-	// What a node left behind that is gone, for the elected one to clear up.
+	// What a node left behind that is gone, for the controller to clear up.
 	f := &fleet{t: t, s: r.s, c: r.c}
-	testnet.Must(t, create(r.c, &v1alpha1.SRv6Node{TypeMeta: typeMeta("SRv6Node"), ObjectMeta: metav1.ObjectMeta{Name: "gone"},
-		Spec: v1alpha1.SRv6NodeSpec{Locator: "2001:db8:dead::/64"}}))
 	testnet.Must(t, leases(t, r.s).Post().Namespace("picot-nodes").Resource("leases").
 		Body(&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: "gone"}}).Do(ctx()).Error())
 	left := f.settle("gone", r.network(t, "10.9.0.0/16"))
@@ -77,15 +72,20 @@ func TestGrantedVerbsAreUsed(t *testing.T) {
 	})
 	f.untilGoneWithEndpoint(left)
 	own.end()
-	candidate.end()
+	replica.end()
 	r.a.kill()
 	r.b.kill()
 	r.s.Stop(t)
 
-	used := auditedVerbs(t, r.s.AuditLog)
-	granted := grantedVerbs(t)
+	for _, program := range []string{"agent", "controller"} {
+		t.Run(program, func(t *testing.T) { compareVerbs(t, r.s.AuditLog, program) })
+	}
+}
+
+func compareVerbs(t *testing.T, auditLog, program string) {
+	used, granted := auditedVerbs(t, auditLog, program), grantedVerbs(t, program)
 	for _, v := range granted {
-		if !slices.Contains(used, v) && !slices.Contains(rarelyUsed(), v) {
+		if !slices.Contains(used, v) && !slices.Contains(rarelyUsed(program), v) {
 			t.Errorf("granted and never used: %s", v)
 		}
 	}
@@ -100,16 +100,28 @@ func TestGrantedVerbsAreUsed(t *testing.T) {
 // rarelyUsed are verbs that this run has no need of, each with its reason: a
 // list is the reflectors' way when a streamed list is refused, and a binding is
 // asked for after a conflict that the cache does not explain.
-func rarelyUsed() []string {
-	list := []string{"get fdbentries", "get neighbors"}
+func rarelyUsed(program string) []string {
+	list := map[string][]string{
+		"agent": {
+			"get fdbentries", "get neighbors",
+			"watch leases", "watch nodes", // for external ports
+			"patch srv6nodes/status", "watch secrets", // for the underlay, which this test lacks
+			"get networkendpoints", // for the CNI plugin
+		},
+		"controller": {
+			"create fdbentries", "create neighbors", "patch fdbentries", "patch neighbors", "get networkendpoints", // for reservations
+			"get pods",                      // for a pod on a dead node
+			"create events", "patch events", // for findings
+		},
+	}[program]
 	for _, r := range []string{"networks", "srv6nodes", "networkendpoints", "fdbentries", "neighbors", "nodes", "leases", "namespaces", "secrets"} {
 		list = append(list, "list "+r)
 	}
 	return list
 }
 
-// auditedVerbs returns "verb resource" of what the agents were let do.
-func auditedVerbs(t *testing.T, path string) []string {
+// auditedVerbs returns "verb resource" of a program's requests.
+func auditedVerbs(t *testing.T, path, program string) []string {
 	t.Helper()
 	f, err := os.Open(path)
 	testnet.Must(t, err)
@@ -125,7 +137,7 @@ func auditedVerbs(t *testing.T, path string) []string {
 			ResponseStatus struct{ Code int }
 		}
 		testnet.Must(t, json.Unmarshal(sc.Bytes(), &e))
-		if e.User.Username != "system:serviceaccount:picot-system:picot-agent" {
+		if e.User.Username != "system:serviceaccount:picot-system:picot-"+program {
 			continue
 		}
 		if e.ResponseStatus.Code == 403 {
@@ -153,10 +165,10 @@ func sorted(set map[string]bool) []string {
 	return list
 }
 
-// grantedVerbs returns "verb resource" of every role in deploy/rbac/agent.yaml.
-func grantedVerbs(t *testing.T) []string {
+// grantedVerbs returns "verb resource" of every role in a program's file in deploy/rbac.
+func grantedVerbs(t *testing.T, program string) []string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(apitest.Root(), "deploy", "rbac", "agent.yaml"))
+	text, err := os.ReadFile(filepath.Join(apitest.Root(), "deploy", "rbac", program+".yaml"))
 	testnet.Must(t, err)
 	set := map[string]bool{}
 	for _, doc := range strings.Split(string(text), "\n---") {

@@ -16,7 +16,7 @@ import (
 )
 
 // testReservationAccess shows who may write reservations and their bindings. It needs the accounts of
-// testInterface. The agent of node-c is not elected.
+// testInterface.
 func testReservationAccess(t *testing.T, s *apitest.Server) {
 	clientOf := func(account, node string) *client.Client {
 		c, err := client.New(s.TokenConfig(t, account, node))
@@ -63,8 +63,9 @@ func testReservationAccess(t *testing.T, s *apitest.Server) {
 		{"a tenant changes it", editor, stored, stored.Name, `{"spec": {"mac": "02:00:00:00:00:03"}}`, "may not set mac"},
 		{"it becomes an endpoint", admin, stored, stored.Name, `{"spec": {"reservedFor": null, "nodeName": "node-c"}}`, "nodeName is immutable"},
 		{"an agent takes a running VM's MAC", agent, running, running.Name, claim("default", stored.Name), takeOver},
-		{"or returns it to the reservation", agent, running, running.Name, string(giveBack), "is not elected"},
-		{"or takes an operator's", agent, byHand, byHand.Name, claim("default", stored.Name), takeOver},
+		{"or returns it to the reservation", agent, running, running.Name, string(giveBack), "writes only the bindings it manages"},
+		{"which the controller may", controllerClient(t, s), running, running.Name, string(giveBack), ""},
+		{"an agent takes an operator's", agent, byHand, byHand.Name, claim("default", stored.Name), takeOver},
 		{"or a stopped VM's for another namespace", agent, stopped, stopped.Name, claim("other", stored.Name), takeOver},
 		{"or for another VM", agent, stopped, stopped.Name, claim("default", "vm.other.kept"), takeOver},
 		{"the VM starts on the agent's node", agent, stopped, stopped.Name, claim("default", stored.Name), ""},

@@ -19,7 +19,7 @@ import (
 )
 
 // Unclaimed is how long an address stays reserved for an endpoint that has not been created. After that time
-// the elected agent deletes the reservation. It is twice the time that an agent may take to attach a pod.
+// the controller deletes the reservation. It is twice the time that an agent may take to attach a pod.
 const Unclaimed = time.Minute
 
 // These are the values of Finding.Outcome.
@@ -171,7 +171,7 @@ func (c *checker) neighbor(o *v1alpha1.Neighbor) {
 	switch {
 	case Reserved(o) && (e != nil || isVirtual(o) || c.now.Sub(o.CreationTimestamp.Time) < 5*Unclaimed):
 		// The reserved address has not leaked if its endpoint exists. A recent reservation is not reported
-		// either, because the elected agent deletes unused reservations only after a delay.
+		// either, because the controller deletes unused reservations only after a delay.
 		return
 	case Reserved(o):
 		c.find(Fail, network, ip.String(), name, "leaked: reserved for an endpoint that was never created", remedy)

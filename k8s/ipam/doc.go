@@ -10,14 +10,14 @@
 //  2. When the endpoint is created, its node claims the Neighbor and fills in the MAC (k8s/bindings).
 //  3. When the endpoint is deleted, its node deletes the Neighbor (k8s/bindings).
 //
-// If the endpoint is never created, [Allocator.Release] deletes the reservation, or the elected agent deletes
+// If the endpoint is never created, [Allocator.Release] deletes the reservation, or the controller deletes
 // it after a minute (k8s/controller).
 //
 // The MAC and addresses of a VM outlive its pods. They are stored in a NetworkEndpoint without a node, and
 // allocated under that object's name. The endpoints of the VM's pods name it in spec.reservation, and their
 // bindings in status.reservation. In step 3 such a binding is not deleted: one write turns it back into a
 // reserved one ([ReservePatch]), so there is no moment in which another workload could take it. The same
-// happens to the FDBEntry. The elected agent deletes both once the stored object no longer has them.
+// happens to the FDBEntry. The controller deletes both once the stored object no longer has them.
 //
 // The endpoint's name determines which address is tried first, so a recreated endpoint gets its previous
 // address if that is still free. A learned Neighbor never blocks an allocation: it is turned into a

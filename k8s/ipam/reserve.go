@@ -173,7 +173,7 @@ func (r *request) undo(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
 	for _, n := range r.created {
-		// Ignore a failure to delete an address reservation, because the elected agent deletes unused
+		// Ignore a failure to delete an address reservation, because the controller deletes unused
 		// reservations later.
 		_ = r.remove(ctx, n)
 	}

@@ -19,12 +19,23 @@ type Usage struct {
 	Size uint64 `json:"size"`
 }
 
-// Err returns an error that wraps ErrFull if no address is free, else nil.
-func (u Usage) Err() error {
+// FullRemedy tells the operator how to get free addresses.
+const FullRemedy = "delete endpoints, or add to the network's spec.allocation.ranges or spec.prefixes"
+
+// Full returns an error that wraps ErrFull if no address is free, else nil.
+func (u Usage) Full() error {
 	if u.Taken < u.Size {
 		return nil
 	}
-	return fmt.Errorf("%w: all %d %s addresses are taken: delete endpoints, or add to the network's spec.allocation.ranges or spec.prefixes", ErrFull, u.Size, u.Family)
+	return fmt.Errorf("%w: all %d %s addresses are taken", ErrFull, u.Size, u.Family)
+}
+
+// Err is like Full, but the error ends with the remedy.
+func (u Usage) Err() error {
+	if err := u.Full(); err != nil {
+		return fmt.Errorf("%w: %s", err, FullRemedy)
+	}
+	return nil
 }
 
 // Usage counts how many addresses of the pool are taken, given the addresses of the network's static

@@ -14,7 +14,7 @@ import (
 
 // ReserveVirtual reserves virtual addresses for the namespace of an endpoint, unless the namespace has them already.
 // Call it before Allocate, which could otherwise choose one of them. The caller must have checked that the addresses
-// belong to the network. The elected agent deletes a reservation that no endpoint claims.
+// belong to the network. The controller deletes a reservation that no endpoint claims.
 //
 // An error wraps ErrTaken or an error of the API server.
 func (a *Allocator) ReserveVirtual(ctx context.Context, network string, endpoint types.NamespacedName, addresses []netip.Addr) error {

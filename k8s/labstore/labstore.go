@@ -13,6 +13,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/tools/clientcmd"
+	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 	"sigs.k8s.io/yaml"
 
 	"picot.dev/picot/internal/lab"
@@ -33,8 +35,8 @@ type stored struct {
 	object string
 }
 
-// New returns a Store for an API server that has picot's CRDs. The kubeconfig file must grant an
-// administrator's permissions.
+// New returns a Store for an API server that has deploy/crd and deploy/rbac. The kubeconfig file must grant
+// an administrator's permissions.
 func New(kubeconfig string) (*Store, error) {
 	config, err := client.Config(kubeconfig)
 	if err != nil {
@@ -58,6 +60,28 @@ func (*Store) Address(kubeconfig string) (string, error) {
 		return "", fmt.Errorf("kubeconfig %s: server: %w", kubeconfig, err)
 	}
 	return u.Host, nil
+}
+
+// WriteControllerKubeconfig implements [lab.APIServer]. The token is valid for a week.
+func (o *Store) WriteControllerKubeconfig(ctx context.Context, file, like string) error {
+	const request = `{"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {"expirationSeconds": 604800}}`
+	body, err := o.client.Core().RESTClient().Post().Namespace(v1alpha1.SystemNamespace).Resource("serviceaccounts").
+		Name("picot-controller").SubResource("token").SetHeader("Content-Type", "application/json").Body([]byte(request)).DoRaw(ctx)
+	if err != nil {
+		return fmt.Errorf("create a token of the service account picot-controller: %w: apply deploy/rbac", err)
+	}
+	var answer struct{ Status struct{ Token string } }
+	if err := json.Unmarshal(body, &answer); err != nil {
+		return fmt.Errorf("decode the controller's token: %w", err)
+	}
+	config, err := (&clientcmd.ClientConfigLoadingRules{ExplicitPath: like}).Load()
+	if err != nil {
+		return fmt.Errorf("read kubeconfig %s: %w", like, err)
+	}
+	for user := range config.AuthInfos {
+		config.AuthInfos[user] = &clientcmdapi.AuthInfo{Token: answer.Status.Token}
+	}
+	return clientcmd.WriteToFile(*config, file)
 }
 
 // Write creates the object in a YAML manifest, or updates the spec of the existing object.

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
 	"picot.dev/picot/internal/retry"
@@ -23,13 +25,20 @@ type Options struct {
 	Name      string // name of the election's Lease
 	Identity  string // names this process as the Lease's holder; no other process may use it
 	Times     Times
-	Log       *slog.Logger // if Log is nil, nothing is logged
+	// Annotate, if set, updates the annotations of the Lease before each write. Its argument "held" is false for
+	// the write that releases the Lease.
+	Annotate func(m *metav1.ObjectMeta, held bool)
+	Log      *slog.Logger // if Log is nil, nothing is logged
 }
 
 // Elector takes part in a leader election for one process. Create it with [New].
 type Elector struct {
 	o    Options
 	lock lock
+
+	mu     sync.Mutex // guards the results of Holder
+	holder string
+	err    error
 }
 
 // New returns an Elector that does nothing until Run.
@@ -45,7 +54,9 @@ func New(o Options) (*Elector, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Elector{o: o, lock: lock{api: api, namespace: o.Namespace, name: o.Name, id: o.Identity, duration: o.Times.Duration, now: time.Now}}, nil
+	return &Elector{o: o, err: errors.New("the API server has not answered yet"), lock: lock{
+		api: api, namespace: o.Namespace, name: o.Name, id: o.Identity, duration: o.Times.Duration, now: time.Now, annotate: o.Annotate,
+	}}, nil
 }
 
 // Run takes part in the election until ctx ends. Each time this process is elected, Run calls lead with a
@@ -68,7 +79,22 @@ func (e *Elector) try(ctx context.Context) (until time.Time, err error) {
 	until = time.Now().Add(e.o.Times.Renew)
 	ctx, cancel := context.WithTimeout(ctx, e.o.Times.requestTimeout())
 	defer cancel()
-	return until, e.lock.try(ctx, false)
+	err = e.lock.try(ctx, false)
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.holder, e.err = e.lock.holder, err
+	if errors.Is(err, errHeld) || apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) {
+		e.err = nil // losing to another process is no failure
+	}
+	return until, err
+}
+
+// Holder returns the last known holder of the Lease, and an error if the latest request for the Lease failed.
+// Any goroutine may call it.
+func (e *Elector) Holder() (identity string, err error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.holder, e.err
 }
 
 // hold runs lead and renews the Lease. It cancels lead and waits for it when ctx ends, when another process

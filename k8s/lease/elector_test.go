@@ -26,21 +26,21 @@ import (
 
 // server is one Lease behind a transport that may answer late.
 type server struct {
-	late func(agent string) time.Duration // nil: at once
+	late func(replica string) time.Duration // nil: at once
 
 	mu      sync.Mutex
 	version int
 	lease   *coordinationv1.Lease
 }
 
-// of returns the configuration of one agent.
-func (s *server) of(agent string) *rest.Config {
-	return &rest.Config{Host: "http://lease", Transport: from{s, agent}, ContentConfig: rest.ContentConfig{ContentType: "application/json"}}
+// of returns the configuration of one replica.
+func (s *server) of(replica string) *rest.Config {
+	return &rest.Config{Host: "http://lease", Transport: from{s, replica}, ContentConfig: rest.ContentConfig{ContentType: "application/json"}}
 }
 
 type from struct {
 	*server
-	agent string
+	replica string
 }
 
 // RoundTrip implements http.RoundTripper: what is written is stored at once, and the
@@ -51,7 +51,7 @@ func (f from) RoundTrip(r *http.Request) (*http.Response, error) {
 		select {
 		case <-r.Context().Done():
 			return nil, r.Context().Err()
-		case <-time.After(f.late(f.agent)):
+		case <-time.After(f.late(f.replica)):
 		}
 	}
 	return &http.Response{StatusCode: code, Header: http.Header{"Content-Type": {"application/json"}},
@@ -89,18 +89,18 @@ func status(code int, reason metav1.StatusReason) (int, []byte) {
 	return code, body
 }
 
-// run starts agents that stand for election until the end of the bubble's test.
-func (s *server) run(t *testing.T, count int, lead func(agent string, ctx context.Context)) (stop func()) {
+// run starts replicas that stand for election until the end of the bubble's test.
+func (s *server) run(t *testing.T, count int, lead func(replica string, ctx context.Context)) (stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	var all sync.WaitGroup
 	for i := range count {
-		agent := fmt.Sprintf("node-%d", i)
-		e, err := New(Options{Config: s.of(agent), Namespace: "n", Name: "l", Identity: agent, Times: DefaultTimes()})
+		replica := fmt.Sprintf("node-%d", i)
+		e, err := New(Options{Config: s.of(replica), Namespace: "n", Name: "l", Identity: replica, Times: DefaultTimes()})
 		if err != nil {
 			t.Fatal(err)
 		}
-		all.Go(func() { e.Run(ctx, func(term context.Context) { lead(agent, term) }) })
+		all.Go(func() { e.Run(ctx, func(term context.Context) { lead(replica, term) }) })
 	}
 	return func() { cancel(); all.Wait() }
 }
@@ -109,13 +109,13 @@ func (s *server) run(t *testing.T, count int, lead func(agent string, ctx contex
 // the request, and cuts off the leader again and again: there are never two.
 func TestNeverTwoLeaders(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
-		var slow sync.Map // agents that hear nothing in time
-		s := &server{late: func(agent string) time.Duration {
-			if _, ok := slow.Load(agent); ok {
+		var slow sync.Map // replicas that hear nothing in time
+		s := &server{late: func(replica string) time.Duration {
+			if _, ok := slow.Load(replica); ok {
 				return time.Minute
 			}
 			switch rand.N(8) {
-			case 0: // an agent may be elected by this answer when its term is over
+			case 0: // a replica may be elected by this answer when its term is over
 				return rand.N(time.Minute)
 			case 1, 2:
 				return rand.N(5 * time.Second)
@@ -124,11 +124,11 @@ func TestNeverTwoLeaders(t *testing.T) {
 		}}
 		var leaders, terms atomic.Int32
 		var leader atomic.Value
-		stop := s.run(t, 5, func(agent string, term context.Context) {
+		stop := s.run(t, 5, func(replica string, term context.Context) {
 			if leaders.Add(1) > 1 {
-				t.Errorf("%s leads and so does %v", agent, leader.Load())
+				t.Errorf("%s leads and so does %v", replica, leader.Load())
 			}
-			leader.Store(agent)
+			leader.Store(replica)
 			terms.Add(1)
 			<-term.Done()
 			leaders.Add(-1)
@@ -137,13 +137,13 @@ func TestNeverTwoLeaders(t *testing.T) {
 		for range hours * 6 {
 			time.Sleep(10 * time.Minute)
 			slow.Clear()
-			if agent := leader.Load(); agent != nil {
-				slow.Store(agent, true) // what it writes arrives, and it never knows
+			if replica := leader.Load(); replica != nil {
+				slow.Store(replica, true) // what it writes arrives, and it never knows
 			}
 		}
 		stop()
 		if n := int(terms.Load()); n <= hours {
-			t.Errorf("%d terms in %d hours: no agent takes over", n, hours)
+			t.Errorf("%d terms in %d hours: no replica takes over", n, hours)
 		}
 		t.Logf("%d terms", terms.Load())
 	})
@@ -165,27 +165,27 @@ func TestNodeGetsItsLeaseFromAServerThatIsSlowerThanItsInterval(t *testing.T) {
 	})
 }
 
-// TestTakeOver measures how long no agent leads after a leader is cut off.
+// TestTakeOver measures how long no replica leads after a leader is cut off.
 func TestTakeOver(t *testing.T) {
 	for _, count := range []int{2, 3} {
 		t.Run(fmt.Sprint(count), func(t *testing.T) {
 			apisim.Test(t, func(t *testing.T) {
 				var cut sync.Map
-				s := &server{late: func(agent string) time.Duration {
-					if _, ok := cut.Load(agent); ok {
+				s := &server{late: func(replica string) time.Duration {
+					if _, ok := cut.Load(replica); ok {
 						return time.Hour
 					}
 					return 0
 				}}
 				led := make(chan string, 10)
-				stop := s.run(t, count, func(agent string, term context.Context) { led <- agent; <-term.Done() })
+				stop := s.run(t, count, func(replica string, term context.Context) { led <- replica; <-term.Done() })
 				cut.Store(<-led, true)
 				began := time.Now()
 				<-led
 				if took := time.Since(began); took > DefaultTimes().Duration+3*DefaultTimes().Retry {
-					t.Errorf("no agent led for %v", took)
+					t.Errorf("no replica led for %v", took)
 				} else {
-					t.Logf("no agent led for %v", took)
+					t.Logf("no replica led for %v", took)
 				}
 				stop()
 			})

@@ -28,8 +28,9 @@ type lock struct {
 	// for the write that releases the Lease.
 	annotate func(m *metav1.ObjectMeta, held bool)
 
-	seen  observer
-	lease *coordinationv1.Lease // the Lease as this process last wrote it; nil if the Lease must be read again
+	seen   observer
+	holder string                // the holder of the Lease when this process last read or wrote it
+	lease  *coordinationv1.Lease // the Lease as this process last wrote it; nil if the Lease must be read again
 }
 
 // try makes one attempt to acquire or renew the Lease. If force is true, it takes the Lease even from
@@ -41,6 +42,7 @@ func (k *lock) try(ctx context.Context, force bool) error {
 		if err != nil {
 			return err
 		}
+		k.holder = r.holder
 		if age := k.seen.unchangedFor(r, time.Now()); !force && !free(r, k.id, age, k.duration) {
 			return errHeld
 		}
@@ -56,7 +58,7 @@ func (k *lock) try(ctx context.Context, force bool) error {
 	if err != nil {
 		return err
 	}
-	k.lease = stored
+	k.lease, k.holder = stored, k.id
 	return nil
 }
 

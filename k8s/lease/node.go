@@ -35,8 +35,9 @@ type NodeOptions struct {
 // running and can reach the API server. If the node has several agent processes, only the holder of the Lease
 // may write bindings. Create a Node with [NewNode].
 type Node struct {
-	o    NodeOptions
-	lock lock
+	o     NodeOptions
+	lock  lock
+	notes *notebook
 }
 
 // NewNode returns a Node that does nothing until Run.
@@ -55,7 +56,10 @@ func NewNode(o NodeOptions) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Node{o: o, lock: lock{api: api, namespace: o.Namespace, name: o.Node, id: o.Node + "/" + o.Instance, duration: o.Duration, now: o.Now}}, nil
+	notes := newNotebook()
+	return &Node{o: o, notes: notes, lock: lock{
+		api: api, namespace: o.Namespace, name: o.Node, id: o.Node + "/" + o.Instance, duration: o.Duration, now: o.Now, annotate: notes.annotate,
+	}}, nil
 }
 
 // Run acquires this node's Lease, holds it until ctx ends, and then releases it. While it holds the Lease, it

@@ -27,7 +27,7 @@ type networkRow struct {
 	problems   []model.Problem // the Network's problems, other than conflicts with other objects
 }
 
-// allocated reports whether the elected agent has confirmed the network's ID in status.id.
+// allocated reports whether the controller has confirmed the network's ID in status.id.
 func (n *networkRow) allocated() bool { return n.ID != 0 && n.ID == n.statusID }
 
 // claimsID reports whether the network competes for its ID with other networks that ask for the same ID. A
@@ -51,7 +51,7 @@ func (r *Resolver) SetNetwork(name string, o *v1alpha1.Network) {
 	} else if !n.valid && apimeta.IsStatusConditionTrue(o.Status.Conditions, v1alpha1.ConditionInUse) {
 		n.valid = keepWithoutRoutes(list)
 	}
-	// A Network without an ID is not reported as a problem, because the elected agent is about to allocate an
+	// A Network without an ID is not reported as a problem, because the controller is about to allocate an
 	// ID for it.
 	list = slices.DeleteFunc(list, func(p model.Problem) bool { return errors.Is(p.Is, model.ErrNoID) })
 	n.problems = append(list, n.parseSelectors(o)...)
@@ -167,7 +167,7 @@ func (r *Resolver) missingNetwork(object model.Ref, network string) model.Proble
 	case len(r.NetworkProblems(network)) > 0:
 		p.Reason, p.Remedy = fmt.Sprintf("Network %s was rejected", network), "fix the Network"
 	default:
-		p.Reason, p.Remedy = fmt.Sprintf("Network %s has no id yet", network), "wait until the elected agent has allocated one"
+		p.Reason, p.Remedy = fmt.Sprintf("Network %s has no id yet", network), "wait until the controller has allocated one"
 	}
 	return p
 }

@@ -31,7 +31,7 @@ func ParseNetwork(o *v1alpha1.Network) (model.Network, []model.Problem) {
 		n.ID = uint32(p.rangeOf("spec.id", id, 1, v1alpha1.MaxID))
 	} else {
 		p.list = append(p.list, model.Problem{Object: p.object, Field: "spec.id", Reason: "the network has no id",
-			Remedy: "write one from 1 to 16777215; only the elected agent of a cluster allocates them", Is: model.ErrNoID})
+			Remedy: "write one from 1 to 16777215; only the controller of a cluster allocates them", Is: model.ErrNoID})
 	}
 	for i, x := range s.Prefixes {
 		field := fmt.Sprintf("spec.prefixes[%d]", i)

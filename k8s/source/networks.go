@@ -25,7 +25,7 @@ type NetworksOptions struct {
 	Log     *slog.Logger // if Log is nil, nothing is logged
 }
 
-// Networks watches only the Network objects, for the elected agent. It is safe for concurrent use.
+// Networks watches only the Network objects, for the controller. It is safe for concurrent use.
 type Networks struct {
 	s       *Source
 	changed func(names []string)
@@ -37,6 +37,8 @@ type Networks struct {
 
 // NetworkObject is a Network's cached state.
 type NetworkObject struct {
+	object *v1alpha1.Network
+
 	Version    model.Version
 	Generation int64
 	SpecID     int32
@@ -90,6 +92,7 @@ func (n *Networks) store(name string, o *v1alpha1.Network) {
 	}
 	spec, _ := resolve.ParseNetwork(o) // ignore validation errors; Networks.Get gets them from the Resolver
 	n.stored[name] = NetworkObject{
+		object:     o,
 		Prefixes:   spec.Prefixes,
 		Version:    client.VersionOf(o),
 		Generation: o.Generation,
@@ -112,6 +115,14 @@ func (n *Networks) Get(name string) (NetworkObject, bool) {
 	effective, resolved := n.s.p.Network(name)
 	x.External, x.Resolved = effective.External, resolved
 	return x, ok && n.synced
+}
+
+// Object returns a Network as the watch last showed it, or nil. The caller must not change it. Unlike Get, Object
+// does not wait for a running call of NetworksOptions.Changed.
+func (n *Networks) Object(name string) *v1alpha1.Network {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.stored[name].object
 }
 
 // Names returns the names of all networks.

@@ -108,9 +108,6 @@ func (s *sink[T]) Transformer() cache.TransformFunc {
 	return func(obj any) (any, error) {
 		if o, ok := obj.(metav1.Object); ok {
 			o.SetManagedFields(nil)
-			if _, ok := obj.(*corev1.Secret); ok {
-				return obj, nil // the elected agent writes the whole Secret back
-			}
 			o.SetAnnotations(nil)
 			o.SetOwnerReferences(nil)
 			if _, ok := obj.(*corev1.Namespace); ok {

@@ -4,7 +4,6 @@ package source
 
 import (
 	"context"
-	"maps"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -19,19 +18,10 @@ import (
 
 // secret is the Source's state of the Secret of the UDP transport. The Source's lock guards its fields.
 type secret struct {
-	object *corev1.Secret // the Secret as the watch last showed it; nil if it is missing or has not been read
 	// valid holds the last valid secrets. They stay in effect if the Secret is deleted, emptied or invalid.
 	valid    model.Secrets
 	taken    model.Secrets // the secrets that Source.Take last returned
 	findings finding.List  // why the Secret is unusable; empty if it is valid or waits to be filled
-}
-
-// Secret returns the Secret of the UDP transport, or nil if it is missing or has not been read. The caller
-// must not change it. The second result holds the last valid secrets, which may be those of the checkpoint.
-func (s *Source) Secret() (*corev1.Secret, model.Secrets) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.secret.object, s.secret.valid
 }
 
 // SecretFindings returns a finding if the Secret of the UDP transport is missing, forbidden or invalid.
@@ -40,13 +30,6 @@ func (s *Source) SecretFindings() finding.List {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.secret.findings
-}
-
-// Nodes returns a copy of the nodes that are in effect, by name.
-func (s *Source) Nodes() map[string]model.Node {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return maps.Clone(s.p.State().Nodes)
 }
 
 func (s *Source) secretRef() model.Ref {
@@ -77,7 +60,7 @@ func (s *Source) followSecret(ctx context.Context) {
 
 // setSecret records a new state of the Secret, or its absence if o is nil. The caller must hold the lock.
 func (s *Source) setSecret(o *corev1.Secret) {
-	s.secret.object, s.secret.findings = o, nil
+	s.secret.findings = nil
 	switch {
 	case o == nil:
 		s.rejectSecret("it does not exist", "apply picot's install file or chart again")
@@ -85,7 +68,7 @@ func (s *Source) setSecret(o *corev1.Secret) {
 		if value, problems := resolve.ParseSecret(o); len(problems) == 0 {
 			s.secret.valid = value
 		} else {
-			s.rejectSecret(finding.Of(problems[0]).Cause, "remove all keys, so that the agents write the last valid secret again")
+			s.rejectSecret(finding.Of(problems[0]).Cause, "remove all keys, so that the controller writes the last valid secret again")
 		}
 	}
 }

@@ -111,6 +111,7 @@ func (c *cluster) explainFailure(t *testing.T) {
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Log(c.try("kubectl get pods -A -o wide; kubectl get events -A | tail -n 30; kubectl -n picot-system logs daemonset/picot-agent -c agent | tail -n 30"))
+			t.Log(c.try("kubectl -n picot-system logs -l app.kubernetes.io/name=picot-controller --prefix --tail=20"))
 		}
 	})
 }

@@ -17,7 +17,7 @@ func TestProgramsKilledWhilePodsStart(t *testing.T) {
 	c := start(t)
 	c.install(t)
 	c.scale(t, 0, 0)
-	restarts := "kubectl -n picot-system get pods -o jsonpath='{.items[*].status.containerStatuses[*].restartCount}'"
+	restarts := "kubectl -n picot-system get pods -l app.kubernetes.io/name=picot-agent -o jsonpath='{.items[*].status.containerStatuses[*].restartCount}'"
 	before := c.run(t, restarts)
 	c.run(t, "kubectl -n peers scale deployment/peers --replicas=16")
 	for i, program := range []string{"agent", "kubelet", "containerd", "apiserver"} {

@@ -168,6 +168,7 @@ func (c *cluster) install(t *testing.T) {
 	t.Helper()
 	c.run(t, `kubectl annotate nodes --all --overwrite picot.dev/transport=native
 		kubectl apply -k deploy/overlays/plain
+		kubectl -n picot-system rollout status deployment/picot-controller --timeout=5m
 		kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m
 		kubectl apply -f test/e2ecluster/testdata/peers.yaml`)
 }

@@ -123,7 +123,7 @@ func TestPluginCommands(t *testing.T) {
 	c.run(t, "kubectl apply -k deploy/overlays/plain; kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m")
 	c.checkPeers(t, 2)
 	c.run(t, `kubectl -n picot-system logs -l app.kubernetes.io/name=picot-agent -c agent --tail=-1 --prefix |
-		grep "$(kubectl -n picot-system get pods --field-selector spec.nodeName=node1 --sort-by .metadata.creationTimestamp -o name | tail -n 1).*took over"`)
+		grep "$(kubectl -n picot-system get pods -l app.kubernetes.io/name=picot-agent --field-selector spec.nodeName=node1 --sort-by .metadata.creationTimestamp -o name | tail -n 1).*took over"`)
 	c.run(t, "test/lab/cluster/cluster off node2")
 	for _, x := range commands {
 		want(x.args, x.nodeDown)
@@ -143,7 +143,7 @@ func (c *cluster) downgrade(t *testing.T, node string) {
 		test/lab/cluster/cluster load %[1]s/previous.tar
 		kubectl -n picot-system patch daemonset picot-agent -p '{"spec": {"updateStrategy": {"type": "OnDelete", "rollingUpdate": null}}}'
 		kubectl -n picot-system set image daemonset/picot-agent '*=picot.dev/picot:previous'
-		kubectl -n picot-system delete pods --field-selector spec.nodeName=%[2]s
+		kubectl -n picot-system delete pods -l app.kubernetes.io/name=picot-agent --field-selector spec.nodeName=%[2]s
 		timeout 120 bash -c 'until kubectl picot status | grep "true *picot:previous"; do sleep 1; done'
 		kubectl picot status --wait 1m`, c.files, node))
 }

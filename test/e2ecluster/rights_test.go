@@ -26,17 +26,17 @@ func TestRightsOfTheAgent(t *testing.T) {
 		return all
 	}
 	everywhere := []string{
-		"events create patch", "namespaces get list watch", "nodes list watch", "pods get list watch", "pods/status patch", "servicecidrs.networking.k8s.io list",
+		"events create patch", "namespaces get list watch", "nodes list watch", "pods get list watch", "pods/status patch",
 		"network-attachment-definitions.k8s.cni.cncf.io get", "ipamclaims.k8s.cni.cncf.io get", "ipamclaims.k8s.cni.cncf.io/status patch",
 		"virtualmachines.kubevirt.io get", "virtualmachineinstances.kubevirt.io get",
 		"fdbentries create delete get list patch watch", "neighbors create delete get list patch watch",
 		"networkendpoints create delete get list patch setidentity setinterface watch", "networkendpoints/status patch",
-		"networks get list watch", "networks/status patch", "srv6nodes create delete list patch watch", "srv6nodes/status patch",
+		"networks get list watch", "srv6nodes list watch", "srv6nodes/status patch",
 	}
 	for namespace, more := range map[string][]string{
 		"kube-system":  nil,
-		"picot-system": {"leases create get list update watch", "secrets list picot-udp update watch"},
-		"picot-nodes":  {"leases create delete get list update watch"},
+		"picot-system": {"leases create get list update watch", "secrets list picot-udp watch"},
+		"picot-nodes":  {"leases create get update"},
 	} {
 		got, want := rights("picot-agent", namespace), slices.Concat(rights("default", namespace), everywhere, more)
 		slices.Sort(got)

@@ -14,33 +14,34 @@ func TestRolloutWithAWrongUplink(t *testing.T) {
 	c.install(t)
 	c.scale(t, 2, 0)
 	const k = "kubectl -n picot-system "
+	const agents = k + "get pods -l app.kubernetes.io/name=picot-agent "
 	t.Cleanup(func() {
 		if t.Failed() {
 			c.run(t, rollOut(defaultSettings))
 		}
 		c.run(t, k+`patch daemonset picot-agent -p '{"spec":{"minReadySeconds":10}}'`)
-		// The controller's timer still has the longer time. A change of the object makes it check the pods again.
+		// The DaemonSet controller's timer still has the longer time. A change of the object makes it check the pods again.
 		c.await(t, k+"annotate --overwrite daemonset picot-agent checked=$SECONDS && "+k+"rollout status daemonset/picot-agent --timeout=10s")
 	})
 	logged := func(text string) {
 		t.Helper()
 		c.await(t, "("+k+`logs -l app.kubernetes.io/name=picot-agent -c agent --tail=-1 --ignore-errors || true) | grep "`+text+`" >/dev/null`)
 	}
-	old := strings.Fields(c.run(t, k+"get pods -o name --field-selector status.phase=Running"))
+	old := strings.Fields(c.run(t, agents+"-o name --field-selector status.phase=Running"))
 
 	stop := c.streamBetweenPeers(t)
 	c.run(t, rollOut("uplink: eht0"))
 	logged("keeps forwarding: --uplink eht0")
-	c.await(t, k+`get pods -o jsonpath='{..containerStatuses[*].restartCount}' | grep '[1-9]'`)
+	c.await(t, agents+`-o jsonpath='{..containerStatuses[*].restartCount}' | grep '[1-9]'`)
 	if sent, arrived := stop(); sent == 0 || arrived != sent {
 		t.Error("packets were lost")
 	}
-	if pods := strings.Fields(c.run(t, k+"get pods -o name")); len(pods) != len(nodes)+1 {
+	if pods := strings.Fields(c.run(t, agents+"-o name")); len(pods) != len(nodes)+1 {
 		t.Errorf("pods %q, want %q and one new one", pods, old)
 	}
 
-	// If the other node's container ends now, the controller replaces its pod by one with the wrong uplink.
-	other := strings.TrimSpace(c.run(t, k+`get pods -o jsonpath='{range .items[*]}{.spec.nodeName}{"\n"}{end}' | sort | uniq -u`))
+	// If the other node's container ends now, Kubernetes replaces its pod by one with the wrong uplink.
+	other := strings.TrimSpace(c.run(t, agents+`-o jsonpath='{range .items[*]}{.spec.nodeName}{"\n"}{end}' | sort | uniq -u`))
 	c.on(t, other, `kill $(pgrep -o -f "^/picot agent")`)
 	logged("forwarding with the last settings that worked: --uplink eht0")
 	c.checkPeers(t, 2)

@@ -18,9 +18,10 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/ipam"
+	"picot.dev/picot/k8s/lease"
 )
 
-// TestNodeLosesOnlyTheAPIServer: node1, which started first and is elected, is cut off from the
+// TestNodeLosesOnlyTheAPIServer: node1, which started first and has the active replica, is cut off from the
 // API server. Its pod and its learned host are answered for while it forwards, also without its objects
 // and after restarts, and no longer. Its pod's address is not given again.
 func TestNodeLosesOnlyTheAPIServer(t *testing.T) {
@@ -63,6 +64,7 @@ func TestNodeLosesOnlyTheAPIServer(t *testing.T) {
 	})
 	time.Sleep(forget) // the span is the test
 	reachable("its Lease is stale")
+	l.wantNote(l.n2, lease.AnsweringAnnotation, "node1")
 
 	l.server.Delete(t, "/api/v1/nodes/node1")
 	l.server.Delete(t, "/apis/coordination.k8s.io/v1/namespaces/picot-nodes/leases/node1")
@@ -86,6 +88,7 @@ func TestNodeLosesOnlyTheAPIServer(t *testing.T) {
 	testnet.Must(t, l.n1.Kill())
 	l.wantAlive(l.n1, l.n2, false)
 	l.wantSilence(a, hostOf(l.t, d), c, learned)
+	l.wantNote(l.n2, lease.SilentAnnotation, "node1")
 	l.wantNobody(time.Minute, learned)
 	addressIsKept()
 }

@@ -99,7 +99,7 @@ func TestBadObjectsPastTheServer(t *testing.T) {
 		}
 		return nil
 	})
-	// What is wrong with a network for all nodes the elected agent says.
+	// What is wrong with a network for all nodes the controller says.
 	testnet.Must(t, network("twin", 100, "10.9.0.0/24"))
 	for name, kind := range map[string]string{"hostbits": "Ready=False Invalid", "big": "Ready=False Invalid", "twin": "Ready=False DuplicateID", "red": "Ready=True Valid"} {
 		c.eventually(time.Minute, "Network "+name+" to have "+kind, func() error {

@@ -158,6 +158,8 @@ func (c *campaign) faults(p *witness) []fault {
 		}},
 		{"no file descriptors", agent, atNode(n), limit(unix.RLIMIT_NOFILE)},
 		{"log and checkpoint cannot grow", agent, harm{}, limit(unix.RLIMIT_FSIZE)},
+		{"controller killed", "controller", harm{}, func() func() { return c.killControllers(c.Controllers()[:1]) }},
+		{"both controllers killed", "controller", harm{}, func() func() { return c.killControllers(c.Controllers()) }},
 		{"API server unreachable", "API server", harm{}, func() func() { c.way.Cut(); return c.way.Restore }},
 		{"API server stopped", "API server", harm{}, func() func() { return testnet.Pause(c.t, c.server.PID) }},
 		{"API server slow", "API server", harm{}, func() func() { way.Delay(500 * time.Millisecond); return func() { way.Delay(0) } }},
@@ -182,6 +184,18 @@ func (c *campaign) rareFaults(p *witness) []fault {
 		{"memory limit", agent, atNode(n).uncounted(1), func() func() { return c.limitMemory(n) }},
 		{"API server killed", "API server", harm{}, func() func() { c.server.Kill(c.t); return func() { c.server.Restart(c.t) } }},
 		{"etcd restored", "API server", harm{}, func() func() { offline(c.server.Backup); return func() { offline(c.server.Restore) } }},
+	}
+}
+
+// killControllers kills the replicas of the controller on the given nodes.
+func (c *campaign) killControllers(nodes []*lab.Node) (undo func()) {
+	for _, n := range nodes {
+		testnet.Must(c.t, n.Controller.Kill())
+	}
+	return func() {
+		for _, n := range nodes {
+			testnet.Must(c.t, n.Controller.Launch(c.t.Context()))
+		}
 	}
 }
 

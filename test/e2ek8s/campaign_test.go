@@ -316,7 +316,7 @@ func TestSoak(t *testing.T) {
 	stop()
 	for i, n := range c.members() {
 		c.eventually(time.Minute, n.Name+" to hold no more than before", func() error {
-			// The margins are for garbage, and for the watches of an agent that became the leader.
+			// The margins are for garbage.
 			was, is := before[i], c.usageOf(n)
 			if is.RSS > was.RSS+32 || is.Files > was.Files+4 || is.Goroutines > was.Goroutines+50 {
 				return fmt.Errorf("%+v, before %+v", is, was)

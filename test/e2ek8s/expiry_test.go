@@ -26,7 +26,7 @@ import (
 func TestWatchExpired(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{}, "--log-level", "debug")
-	// Without its Node, an agent that is elected late would delete what is planted for node3.
+	// Without its Node, a replica that becomes active late would delete what is planted for node3.
 	c.server.Apply(t, "apiVersion: v1\nkind: Node\nmetadata: {name: node3}\n")
 	pods := c.fourReadyPods()
 	a := pods[0]

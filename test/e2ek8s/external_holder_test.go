@@ -39,7 +39,7 @@ func newHolderLab(t *testing.T) *holderLab {
 	testnet.Must(t, err, l.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"},
 		"allocation: {ranges: [10.0.0.0/26]}\nexternal: {device: ext0, nodeSelector: {matchLabels: {edge: 'yes'}}}"))
 	l.pod = l.addPod(n3, "a")
-	// node3 starts first and so is the elected agent, which keeps the status current while other nodes fail.
+	// node3 starts first and so has the active replica, which keeps the status current while other nodes fail.
 	testnet.Must(t, n3.Start(testnet.Within(t, time.Minute)))
 	l.wantCondition("NoNodeSelected", "spec.external.nodeSelector")
 	for _, n := range []*lab.Node{l.n1, l.n2} {

@@ -171,7 +171,7 @@ func TestEndpointIsDeletedWhileItsAgentIsDown(t *testing.T) {
 	l.server.Delete(t, keptPath)
 	l.forceDelete("ended")
 	l.server.Delete(t, "/apis/picot.dev/v1alpha1/namespaces/default/networkendpoints/ended.net1")
-	l.wantGone("ended.net1") // the elected agent has cleared up after node1
+	l.wantGone("ended.net1") // the controller has cleared up after node1
 	l.wantAddressTaken("thief-1")
 
 	l.server.Patch(t, keptPath, `{"metadata": {"finalizers": null}}`)

@@ -16,7 +16,7 @@ import (
 	"picot.dev/picot/k8s/client"
 )
 
-// TestNodesGetTheirSRv6Nodes: no SRv6Node is written by hand. The elected agent makes
+// TestNodesGetTheirSRv6Nodes: no SRv6Node is written by hand. The controller makes
 // them, one from an annotation and one from --locator-pool, and pods on both nodes reach
 // each other. Each agent reports the MTU of its uplink.
 func TestNodesGetTheirSRv6Nodes(t *testing.T) {

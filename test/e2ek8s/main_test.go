@@ -81,7 +81,7 @@ func buildPrograms(dir string) (err error) {
 }
 
 // cluster is an API server and two nodes whose agents follow it, each with the
-// token of its own node.
+// token of its own node. Each node also runs a replica of the controller.
 type cluster struct {
 	*lab.Lab
 	t      *testing.T
@@ -161,6 +161,9 @@ func newClusterOn(t *testing.T, underlay lab.Options, o apitest.Options, args ..
 		if t.Failed() {
 			for _, n := range c.Nodes() {
 				t.Logf("log of %s:\n%s", n.Name, lastLines(n.Log(), 80))
+				if n.Controller != nil {
+					t.Logf("log of the controller on %s:\n%s", n.Name, lastLines(n.Controller.Log(), 30))
+				}
 			}
 		}
 		if err := c.Close(); err != nil {

@@ -233,7 +233,7 @@ type write struct {
 	Code                          int
 }
 
-// writes are what the agents wrote so far.
+// writes returns the writes of the agents and the controller so far.
 func (c *cluster) writes() []write {
 	c.t.Helper()
 	f, err := os.Open(c.server.AuditLog)
@@ -249,7 +249,7 @@ func (c *cluster) writes() []write {
 			ObjectRef      struct{ Resource, Subresource, Name string }
 			ResponseStatus struct{ Code int }
 		}
-		if json.Unmarshal(s.Bytes(), &e) != nil || e.Stage != "ResponseComplete" || !strings.HasSuffix(e.User.Username, ":picot-agent") {
+		if json.Unmarshal(s.Bytes(), &e) != nil || e.Stage != "ResponseComplete" || !strings.HasPrefix(e.User.Username, "system:serviceaccount:picot-system:picot-") {
 			continue
 		}
 		out = append(out, write{e.User.Username, e.Verb, e.ObjectRef.Resource, e.ObjectRef.Subresource, e.ObjectRef.Name, e.ResponseStatus.Code})
@@ -279,7 +279,7 @@ func countWrites(all []write, object string) map[string]int {
 }
 
 // wantWrites compares counted writes. Conflicts change nothing and are not
-// compared, nor is what the elected agent reports about networks and nodes.
+// compared, nor is what the controller reports about networks and nodes.
 func wantWrites(t *testing.T, what string, got, want map[string]int) {
 	t.Helper()
 	maps.DeleteFunc(got, func(k string, n int) bool {

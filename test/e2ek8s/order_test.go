@@ -98,7 +98,7 @@ func (c *cluster) clear(pods []*lab.Pod) {
 		c.wantGone(p.Name)
 	}
 	for _, m := range []string{"network-red", "node-node1", "node-node2", "node-node3"} {
-		// The Network counts as in use until the elected agent has seen its last endpoint go.
+		// The Network counts as in use until the controller has seen its last endpoint go.
 		c.eventually(20*time.Second, m+" to be deleted", func() error { return c.RemoveManifest(m) })
 	}
 	testnet.Must(c.t, c.uproot(remoteMAC, remoteIPs...))

@@ -336,7 +336,7 @@ func TestFullNodeAndGC(t *testing.T) {
 	}
 	c.lists()
 	before := lists()
-	const rounds = 10 // the elected agent lists once
+	const rounds = 10 // the controller lists once
 	for range rounds {
 		testnet.Must(t, c.runtime(c.n2).gc(c.runtime(c.n2).list("1.1.0", `"network": "red"`)))
 	}

@@ -12,16 +12,18 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 
 	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/controller/active"
 )
 
 // TestFullPoolIsAProblem: the Network's status, a problem and a metric show a pool that endpoints
 // have filled, until it has room again. A learned address does not count.
 func TestFullPoolIsAProblem(t *testing.T) {
 	t.Parallel()
-	l := newLearnLab(t, slices.Concat(patient, []string{"--metrics-addr", metricsAddr})...)
+	l := newLearnLab(t, patient...)
 	want := func(allocated, free int64) {
 		t.Helper()
 		l.eventually(time.Minute, fmt.Sprintf("%d allocated and %d free addresses", allocated, free), func() error {
@@ -32,13 +34,12 @@ func TestFullPoolIsAProblem(t *testing.T) {
 				!meta.IsStatusConditionTrue(n.Status.Conditions, v1alpha1.ConditionReady) {
 				return fmt.Errorf("status %+v", n.Status)
 			}
-			var problems string
+			findings, err := active.ReadFindings(t.Context(), l.api)
+			testnet.Must(t, err)
+			problems := strings.Join(findings.WithCode(finding.PoolFull).Strings(), "\n")
 			var reported []float64
-			for _, node := range l.Nodes() {
-				s, err := node.Status(testnet.Within(t, 10*time.Second))
-				testnet.Must(t, err)
-				problems += strings.Join(s.Findings.Only(finding.Problem).Strings(), "\n")
-				metrics, err := l.metrics(node)
+			for _, node := range l.Controllers() {
+				metrics, err := metricsAt(node, lab.ControllerMetrics)
 				testnet.Must(t, err)
 				if v, ok := metrics[`picot_pool_addresses{family="IPv4",network="red",state="free"}`]; ok {
 					reported = append(reported, v)
@@ -48,7 +49,7 @@ func TestFullPoolIsAProblem(t *testing.T) {
 				return fmt.Errorf("problems %q", problems)
 			}
 			if !slices.Equal(reported, []float64{float64(free)}) {
-				return fmt.Errorf("the nodes' metrics have %v free addresses, want them from one node", reported)
+				return fmt.Errorf("the replicas' metrics have %v free addresses, want them from one replica", reported)
 			}
 			return nil
 		})

@@ -244,9 +244,9 @@ func TestReservationFollowsChangesOfVMAndNetwork(t *testing.T) {
 		return nil
 	})
 
-	t.Log("the elected agent releases former addresses, and recreates deleted bindings")
+	t.Log("the controller releases former addresses, and recreates deleted bindings")
 	testnet.Must(t, c.uproot(now.mac, now.v4, now.v6))
-	// Deleting one reservation makes the elected agent check all of them at once.
+	// Deleting one reservation makes the controller check all of them at once.
 	c.server.Delete(t, endpointsPath+"vm.db.blue")
 	c.wantReserved("vm.db.blue", identity{})
 	c.wantReserved(reservation, now)

@@ -139,14 +139,16 @@ func memory(pid int, field string) int64 {
 }
 
 // metrics are an agent's metrics that have no labels.
-func (c *cluster) metrics(n *lab.Node) (map[string]float64, error) {
+func (c *cluster) metrics(n *lab.Node) (map[string]float64, error) { return metricsAt(n, metricsAddr) }
+
+func metricsAt(n *lab.Node, address string) (map[string]float64, error) {
 	dial := func(ctx context.Context, network, addr string) (conn net.Conn, err error) {
 		err = n.Do(func() error { conn, err = new(net.Dialer).DialContext(ctx, network, addr); return err })
 		return conn, err
 	}
 	transport := &http.Transport{DialContext: dial, DisableKeepAlives: true}
 	defer transport.CloseIdleConnections()
-	r, err := (&http.Client{Transport: transport, Timeout: time.Minute}).Get("http://" + metricsAddr + "/metrics")
+	r, err := (&http.Client{Transport: transport, Timeout: time.Minute}).Get("http://" + address + "/metrics")
 	if err != nil {
 		return nil, err
 	}

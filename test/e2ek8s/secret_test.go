@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 
 	"picot.dev/picot/internal/lab"
@@ -53,9 +52,9 @@ func (c *cluster) wantHidden(secrets ...string) {
 		testnet.Must(c.t, err)
 		text, err := json.Marshal(s)
 		testnet.Must(c.t, err)
-		texts["the status of "+n.Name], texts["the log of "+n.Name] = string(text), n.Log()
+		texts["the status of "+n.Name], texts["the log of "+n.Name] = string(text), n.Log()+n.Controller.Log()
 	}
-	for _, path := range []string{"/api/v1/events", "/apis/" + v1alpha1.APIVersion + "/srv6nodes"} {
+	for _, path := range []string{"/api/v1/events", "/apis/coordination.k8s.io/v1/leases", "/apis/" + v1alpha1.APIVersion + "/srv6nodes"} {
 		_, texts[path] = c.request(c.server.Config(), http.MethodGet, path, "")
 	}
 	for _, secret := range secrets {
@@ -71,7 +70,7 @@ func (c *cluster) wantHidden(secrets ...string) {
 	}
 }
 
-// The elected agent is cut off from the API server, so the other agent begins the rotation and has to wait.
+// The active replica's node loses the API server, so the other replica begins the rotation and has to wait.
 // No ping is lost. Later an agent restarts while the API server is down, and has the new secret.
 func TestSecretIsRotatedWithoutLoss(t *testing.T) {
 	t.Parallel()
@@ -81,19 +80,11 @@ func TestSecretIsRotatedWithoutLoss(t *testing.T) {
 	old := c.wantRotation("")
 	floods := c.floods(pods[0], pods[2])
 
-	var election coordinationv1.Lease
-	c.eventually(time.Minute, "an elected agent", func() error {
-		c.read("/apis/coordination.k8s.io/v1/namespaces/picot-system/leases/picot-reclaimer", &election)
-		if holder := election.Spec.HolderIdentity; holder == nil || *holder == "" {
-			return fmt.Errorf("the Lease is %+v", election.Spec)
-		}
-		return nil
-	})
-	elected := *election.Spec.HolderIdentity
-	way := c.way[1+slices.IndexFunc(c.Nodes(), func(n *lab.Node) bool { return n.Name == elected })]
+	active := c.activeReplica()
+	way := c.way[1+slices.Index(c.Nodes(), active)]
 	way.Cut()
 	c.server.Patch(t, secretPath, `{"metadata":{"annotations":{"picot.dev/rotation":"start"}}}`)
-	if c.wantRotation("step 1 of 3: waiting for "+elected) != old {
+	if c.wantRotation("step 1 of 3: waiting for "+active.Name) != old {
 		t.Error("the nodes send the new secret before all of them accept it")
 	}
 	way.Restore()

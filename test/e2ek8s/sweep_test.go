@@ -85,8 +85,8 @@ func (d *deletes) ran(object string) bool {
 }
 
 // TestRefreshedAgainstSweep: what is refreshed, or taken over, between the list of
-// a sweep and its delete survives, whether its own node sweeps or the elected
-// agent does.
+// a sweep and its delete survives, whether its own node sweeps or the controller
+// does.
 func TestRefreshedAgainstSweep(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, mortal...)
@@ -100,7 +100,7 @@ func TestRefreshedAgainstSweep(t *testing.T) {
 		// meanwhile makes the change, and is what the delete waits for.
 		meanwhile func(s host)
 	}{
-		{"the elected agent, a refresh", l.w2, "node2", func(s host) func() {
+		{"the controller, a refresh", l.w2, "node2", func(s host) func() {
 			stop := l.w2.repeat(50*time.Millisecond, s.garp(t))
 			l.server.Patch(t, "/api/v1/nodes/node2", `{"spec":{"taints":[{"key":"node.kubernetes.io/out-of-service","effect":"NoExecute"}]}}`)
 			return stop

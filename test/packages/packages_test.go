@@ -63,7 +63,7 @@ func TestPackages(t *testing.T) {
 				mount --bind /dev /mnt/root/dev
 				cp $BIN/*.`+format+` /mnt/root/package.`+format+`
 				chroot /mnt/root bash -euo pipefail -c "`+do.install+` /package.`+format+` >&2
-					systemd-analyze verify /usr/lib/systemd/system/picot.service /usr/lib/systemd/system/picot-gateway.service
+					systemd-analyze verify /usr/lib/systemd/system/picot.service /usr/lib/systemd/system/picot-controller.service /usr/lib/systemd/system/picot-gateway.service
 					. /etc/default/picot
 					picot version
 					picot agent \$PICOT_FLAGS --help >/dev/null
@@ -79,7 +79,8 @@ func TestPackages(t *testing.T) {
 }
 
 // withMetrics prints the install file with the flag that deploy/monitoring adds.
-const withMetrics = `sed 's/^        - --node-name=.*/&\n        - --metrics-addr=:9415/' deploy/install.yaml`
+const withMetrics = `sed '/^kind: DaemonSet/,/^---/s/^        - --node-name=.*/&\n        - --metrics-addr=:9415/
+	/^kind: Deployment/,/^---/s/^        - --config=.*/&\n        - --metrics-addr=:9417/' deploy/install.yaml`
 
 // The overlay of a distribution and its cleanup use that distribution's CNI directories. On OpenShift both may use the
 // SecurityContextConstraints that their pods need.
@@ -113,10 +114,14 @@ func TestChart(t *testing.T) {
 		{"--set image.repository=example.com/p,image.tag=1,image.pullPolicy=Always",
 			`sed -E 's|^( *)image: .*|\1image: example.com/p:1\n\1imagePullPolicy: Always|' deploy/install.yaml`},
 		{"--set imagePullSecrets[0].name=registry,nodeSelector.pool=l2,tolerations[0].key=l2,tolerations[0].operator=Exists",
-			`sed 's/^      tolerations:/      imagePullSecrets: [{name: registry}]\n      nodeSelector: {pool: l2}\n&/
+			`sed 's/^      tolerations:/      imagePullSecrets: [{name: registry}]\n&/
+				s/^      serviceAccountName: picot-agent/      nodeSelector: {pool: l2}\n&/
 				s/^      - operator: Exists/&\n        key: l2/' deploy/install.yaml`},
 		{"--set resources.requests.cpu=2,resources.limits.memory=1Gi",
 			`sed 's/cpu: 500m/cpu: 2/; s/^            memory: 450Mi/&\n          limits: {memory: 1Gi}/' deploy/install.yaml`},
+		{"--set controller.replicas=1,controller.nodeSelector.pool=safe,controller.tolerations[0].key=safe,controller.resources.requests.cpu=1",
+			`sed 's/replicas: 2/replicas: 1/; s/cpu: 20m/cpu: 1/; s/^        kubernetes.io.os: linux/&\n        pool: safe/
+				s/^      topologySpreadConstraints:/      - key: safe\n&/' deploy/install.yaml`},
 		{"--set metrics.enabled=true", withMetrics},
 		{"--set metrics.podMonitor=true,metrics.alerts=true,metrics.labels.release=p", withMetrics + `
 			for file in podmonitor rules; do echo ---; sed 's/^metadata: {/&labels: {release: p}, /' deploy/monitoring/$file.yaml; done`},

@@ -11,6 +11,22 @@ it, and this template applies the values to them.
     {{- $_ := set $object.data "agent.yaml" (printf "%s\n" (toYaml $v.settings)) }}
   {{- end }}
 
+  {{- if eq $object.kind "Deployment" }}
+    {{- $_ := set $object.spec "replicas" $v.controller.replicas }}
+    {{- $pod := $object.spec.template.spec }}
+    {{- with $v.imagePullSecrets }}{{ $_ := set $pod "imagePullSecrets" . }}{{ end }}
+    {{- with $v.controller.nodeSelector }}{{ $_ := merge $pod.nodeSelector . }}{{ end }}
+    {{- with $v.controller.tolerations }}{{ $_ := set $pod "tolerations" (concat $pod.tolerations .) }}{{ end }}
+
+    {{- $controller := first $pod.containers }}
+    {{- $_ := set $controller "image" (print $v.image.repository ":" (toString $v.image.tag)) }}
+    {{- with $v.image.pullPolicy }}{{ $_ := set $controller "imagePullPolicy" . }}{{ end }}
+    {{- $_ := set $controller "resources" $v.controller.resources }}
+    {{- if or $v.metrics.enabled $v.metrics.podMonitor }}
+      {{- $_ := set $controller "args" (append $controller.args "--metrics-addr=:9417") }}
+    {{- end }}
+  {{- end }}
+
   {{- if eq $object.kind "DaemonSet" }}
     {{- $pod := $object.spec.template.spec }}
     {{- range $field := list "imagePullSecrets" "nodeSelector" "tolerations" }}

@@ -11,16 +11,6 @@ type API struct {
 	// static, learned and refresh.
 	Queued map[string]int `json:"queued"`
 	Writes []APIWrites    `json:"writes,omitempty"`
-	// Pools has the address pools of all networks. Only the elected agent reports them.
-	Pools []Pool `json:"pools,omitempty"`
-}
-
-// Pool counts the allocated and free addresses of one IP family in a network.
-type Pool struct {
-	Network   string `json:"network"`
-	Family    string `json:"family"`
-	Allocated uint64 `json:"allocated"`
-	Free      uint64 `json:"free"`
 }
 
 // APIWrites counts the write requests with the same resource, verb and result.

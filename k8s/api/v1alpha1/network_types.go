@@ -29,7 +29,7 @@ type Network struct {
 	// spec is the configuration of the network.
 	// +required
 	Spec NetworkSpec `json:"spec"`
-	// status is the state of the network. The elected agent writes it.
+	// status is the state of the network. The controller writes it.
 	// +optional
 	Status NetworkStatus `json:"status,omitempty"`
 }
@@ -327,7 +327,7 @@ const (
 // is in use, or remove a prefix or a gateway address from it.
 const AllowDisruptionAnnotation = Group + "/allow-disruption"
 
-// NetworkStatus is the state of a Network. The elected agent writes it.
+// NetworkStatus is the state of a Network. The controller writes it.
 type NetworkStatus struct {
 	// id is the network's ID: spec.id, or the one that picot allocated. It never
 	// changes, and no other network can take it.

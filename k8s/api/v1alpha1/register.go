@@ -39,8 +39,17 @@ const (
 // they host by this label.
 const NetworkLabel = Group + "/network"
 
-// These annotations on a Kubernetes Node configure the SRv6Node that the elected
-// agent creates for it.
+// deploy/rbac creates these namespaces.
+const (
+	// SystemNamespace contains picot's pods, the Secret of the UDP transport, and the Leases of the controller
+	// and of the external ports.
+	SystemNamespace = "picot-system"
+	// NodesNamespace contains only the Leases of the nodes.
+	NodesNamespace = "picot-nodes"
+)
+
+// These annotations on a Kubernetes Node configure the SRv6Node that the controller
+// creates for it.
 const (
 	// LocatorAnnotation is the node's locator, such as 2001:db8:1:5::/64.
 	LocatorAnnotation = Group + "/locator"
@@ -56,11 +65,11 @@ const (
 )
 
 // RotationAnnotation on the Secret picot-udp starts a rotation of the secret of
-// the UDP transport. The elected agent replaces its value with the progress.
+// the UDP transport. The controller replaces its value with the progress.
 const RotationAnnotation = Group + "/rotation"
 
-// ManagedByLabel with the value ManagedByPicot marks an SRv6Node that the elected
-// agent created. The elected agent changes the spec of, and deletes, only
+// ManagedByLabel with the value ManagedByPicot marks an SRv6Node that the controller
+// created. The controller changes the spec of, and deletes, only
 // SRv6Nodes with this label.
 const (
 	ManagedByLabel = "app.kubernetes.io/managed-by"

@@ -85,7 +85,7 @@ const ConditionAlive = "Alive"
 type SRv6NodeStatus struct {
 	// conditions describe the node's state. Accepted is false if the spec or an annotation of
 	// the Node is invalid, or if the locator overlaps addresses that are in use. Alive is
-	// false if the node's agent has stopped renewing its Lease. The elected agent writes them.
+	// false if the node's agent has stopped renewing its Lease. The controller writes them.
 	// +kubebuilder:validation:MaxItems=16
 	// +listType=map
 	// +listMapKey=type
@@ -93,7 +93,7 @@ type SRv6NodeStatus struct {
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 
 	// locator is the locator in use: the last spec.locator that covered no address
-	// of a node, pod or Service. The elected agent writes it.
+	// of a node, pod or Service. The controller writes it.
 	// +kubebuilder:validation:MaxLength=43
 	// +optional
 	Locator string `json:"locator,omitempty"`

@@ -88,7 +88,7 @@ func hasAddressIn(a *cniapi.Attachment, ip netip.Addr) bool {
 }
 
 // checkPrimary refuses a network whose prefixes contain an address of the pod's eth0, because the network's
-// routes would capture the pod's traffic to the cluster's other pods. The elected agent also looks for such
+// routes would capture the pod's traffic to the cluster's other pods. The controller also looks for such
 // overlaps, but misses them if the cluster's CNI plugin assigns addresses outside the Nodes' pod ranges. Call
 // checkPrimary in the pod's network namespace.
 func checkPrimary(a *cniapi.Attachment) error {

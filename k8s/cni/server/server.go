@@ -41,7 +41,7 @@ type Options struct {
 	Client *client.Client
 	Source *source.Source
 	Node   string
-	// MTU returns the MTU for pods in a Network that sets none, until the elected agent has chosen the
+	// MTU returns the MTU for pods in a Network that sets none, until the controller has chosen the
 	// Network's default.
 	MTU func() int
 	// Exists reports whether the node has a device with the given name.

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package reclaim decides which nodes are dead and which of their objects the elected agent deletes. It does
+// Package reclaim decides which nodes are dead and which of their objects the controller deletes. It does
 // no I/O and takes the time as an argument.
 //
 //	node's Lease                     Alive      learned bindings  SRv6Node and Lease
@@ -39,8 +39,8 @@ type Options struct {
 	// MinStaleNodes is an exception to MaxStaleShare for small clusters. This many nodes may always be
 	// declared dead at once, even if they are a large part of the cluster.
 	MinStaleNodes int
-	// MayForward reports whether a node with a stale Lease may still be forwarding, judging by probes over
-	// the data path. If it is nil, only the Lease decides.
+	// MayForward reports whether a node with a stale Lease may still be forwarding; see [Witnesses].
+	// If it is nil, only the Lease decides.
 	MayForward func(node string) bool
 }
 
@@ -87,7 +87,7 @@ type Node struct {
 	// Lease is a value that changes with each renewal of the node's Lease, such as its resourceVersion. It is
 	// empty if the node has no Lease.
 	Lease string
-	// HadLease is true if an elected agent has ever seen a Lease of the node.
+	// HadLease is true if the controller has ever seen a Lease of the node.
 	HadLease bool
 }
 

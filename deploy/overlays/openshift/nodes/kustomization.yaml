@@ -16,8 +16,8 @@ patches:
           - {name: cni-bin, hostPath: {path: /var/lib/cni/bin}}
           - {name: cni-conf, hostPath: {path: /etc/kubernetes/cni/net.d}}
 # Only the SecurityContextConstraints "privileged" admit these capabilities together with the node's network and
-# directories. The containers still do not run privileged.
-- target: {kind: ClusterRole, name: picot-agent|picot-cleanup}
+# directories. The controller needs them for the node's network with a fixed user. No container runs privileged.
+- target: {kind: ClusterRole, name: picot-agent|picot-reclaimer|picot-cleanup}
   patch: |
     - op: add
       path: /rules/-

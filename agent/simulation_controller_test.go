@@ -1,0 +1,70 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package agent
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/k8s/apisim"
+	"picot.dev/picot/k8s/controller"
+)
+
+// simReplica runs a replica of the controller with its own connection to the simulated API server.
+type simReplica struct {
+	*simCluster
+	name string
+	link *apisim.Link
+	stop func()
+}
+
+func (c *simCluster) addReplica() {
+	r := &simReplica{simCluster: c, name: fmt.Sprint("replica", len(c.replicas)), link: c.server.Link()}
+	c.replicas = append(c.replicas, r)
+	r.start()
+}
+
+func (r *simReplica) start() {
+	replica, err := controller.New(controller.Options{
+		Config: r.link.Config(), Node: r.name, Settings: controller.DefaultSettings(), Log: slog.New(slog.NewTextHandler(r, nil)),
+	})
+	testnet.Must(r.t, err)
+	ctx, cancel := context.WithCancel(context.Background())
+	var group sync.WaitGroup
+	r.stop = func() { cancel(); group.Wait() }
+	group.Go(func() {
+		if err := replica.Run(ctx); err != nil {
+			r.t.Error(err)
+		}
+	})
+}
+
+// kill ends the replica without a last request.
+func (r *simReplica) kill() {
+	r.link.Set(apisim.Faults{Cut: true})
+	r.stop()
+	r.link.Set(apisim.Faults{})
+}
+
+// Write reads a line of the replica's log, and checks that only one replica is active.
+func (r *simReplica) Write(line []byte) (int, error) {
+	elected := bytes.Contains(line, []byte("msg=elected "))
+	if elected || bytes.Contains(line, []byte("no longer elected")) {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		// A restore can give the Lease back to an earlier holder.
+		if elected && len(r.leaders) > 0 && time.Since(r.restored) > controller.DefaultSettings().Election {
+			r.t.Errorf("%v: %s is elected while %s leads", time.Since(r.began), r.name, r.leaders[0].name)
+		}
+		if r.leaders = slices.DeleteFunc(r.leaders, func(x *simReplica) bool { return x == r }); elected {
+			r.leaders = append(r.leaders, r)
+		}
+	}
+	return len(line), nil
+}

@@ -1,0 +1,172 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"golang.org/x/sync/errgroup"
+
+	"picot.dev/picot/agent/routes"
+	"picot.dev/picot/agent/settings"
+	"picot.dev/picot/internal/cli"
+	"picot.dev/picot/internal/control"
+	"picot.dev/picot/internal/finding/publish"
+	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/controller"
+)
+
+// sharedSettings returns the names of the settings that the controller reads from the agents' configuration file.
+func sharedSettings() []string {
+	return []string{"locator-pool", "lease-stale", "lease-forget", "election-lease", "route-protocol", "log-level", "log-format"}
+}
+
+// controllerFlags holds the command line of "picot controller".
+type controllerFlags struct {
+	all                                         *pflag.FlagSet
+	kubeconfig, node, file, runDir, metricsAddr string
+	inCluster                                   bool
+}
+
+func controllerCommand() *cobra.Command {
+	var c controllerFlags
+	cmd := &cobra.Command{
+		Use:   "controller",
+		Short: "Run a replica of the cluster's controller until SIGTERM",
+		Long: `Run a replica of the controller, until SIGTERM or SIGINT. One replica is active, and the others stand by.
+
+The controller allocates network IDs and locators, writes the status of Networks, fills and rotates the
+secret of the UDP transport, and cleans up after dead nodes. Existing Networks, their new pods and live
+migrations work without it. It needs the service account picot-controller, and no privileges on its node.`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return c.run(cmd.Context()) },
+	}
+	c.all = cmd.Flags()
+	c.all.StringVar(&c.kubeconfig, "kubeconfig", "", "kubeconfig `FILE` of the API server")
+	c.all.BoolVar(&c.inCluster, "in-cluster", false, "use the API server of the cluster that this pod runs in")
+	c.all.StringVar(&c.node, "node-name", "", "name of the node that this replica runs on (default: the host's name)")
+	c.all.StringVar(&c.file, "config", "", "the agents' configuration `FILE`, of which the controller reads "+strings.Join(sharedSettings(), ", ")+"; flags override it")
+	c.all.StringVar(&c.metricsAddr, "metrics-addr", "", "`ADDR:PORT` to serve Prometheus metrics on (default: none)")
+	shared := agentFlags(settings.Default())
+	for _, name := range sharedSettings() {
+		flag := shared.Lookup(name)
+		flag.Hidden = false
+		c.all.AddFlag(flag)
+	}
+	cmd.PersistentFlags().StringVar(&c.runDir, "run-dir", "/run/picot-controller", "`DIR` for the socket that picot controller check uses")
+	cmd.AddCommand(&cobra.Command{
+		Use:   "check",
+		Short: "Print the findings of this replica, and exit with 0 if it is ready",
+		Args:  cobra.NoArgs,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return checkController(cmd, c.runDir) },
+	})
+	return cmd
+}
+
+// load returns the shared settings from the command line and the current configuration file.
+func (c *controllerFlags) load() (*settings.Settings, error) {
+	s := settings.Default()
+	flags := agentFlags(s)
+	for _, name := range sharedSettings() {
+		if given := c.all.Lookup(name); given.Changed {
+			if err := flags.Set(name, given.Value.String()); err != nil {
+				return s, err
+			}
+		}
+	}
+	if c.file == "" {
+		return s, nil
+	}
+	return s, settings.ReadShared(c.file, flags, sharedSettings()...)
+}
+
+func (c *controllerFlags) options() (o controller.Options, err error) {
+	if c.inCluster == (c.kubeconfig != "") {
+		return o, errors.New("the controller needs an API server: set either --kubeconfig or --in-cluster")
+	}
+	s, err := c.load()
+	if err := cmp.Or(err, s.ControllerSettings().Validate()); err != nil {
+		return o, err
+	}
+	var level slog.Level
+	if level.UnmarshalText([]byte(s.LogLevel)) != nil {
+		return o, fmt.Errorf("invalid --log-level %q: want debug, info, warn or error", s.LogLevel)
+	}
+	if o.Log, err = cli.NewLog(s.LogFormat, level); err != nil {
+		return o, err
+	}
+	if o.Node, err = control.NodeName(c.node); err != nil {
+		return o, err
+	}
+	o.Settings = s.ControllerSettings()
+	o.Covers = (&routes.OwnAddresses{Node: o.Node, Protocol: s.Owner.Protocol}).Covers
+	o.Reread = func() (controller.Settings, error) {
+		s, err := c.load()
+		return s.ControllerSettings(), err
+	}
+	o.Config, err = client.Config(c.kubeconfig)
+	return o, err
+}
+
+func (c *controllerFlags) run(ctx context.Context) error {
+	o, err := c.options()
+	if err != nil {
+		return err
+	}
+	replica, err := controller.New(o)
+	if err != nil {
+		return err
+	}
+	o.Log.Info("controller started", "node", o.Node, "version", readVersion().String())
+	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() error { return replica.Run(ctx) })
+	group.Go(func() error { return serveReadiness(ctx, c.runDir, publish.Readiness(replica.Findings)) })
+	if c.metricsAddr != "" {
+		group.Go(func() error { return replica.ServeMetrics(ctx, c.metricsAddr) })
+	}
+	return group.Wait()
+}
+
+// serveReadiness answers "picot controller check" until ctx ends. It uses a Unix socket, because the replicas on
+// one node share its TCP ports.
+func serveReadiness(ctx context.Context, runDir string, handler http.Handler) error {
+	socket := control.ControllerSocket(runDir)
+	if err := cmp.Or(os.MkdirAll(runDir, 0o700), os.RemoveAll(socket)); err != nil {
+		return fmt.Errorf("prepare --run-dir: %w", err)
+	}
+	listener, err := net.Listen("unix", socket)
+	if err != nil {
+		return fmt.Errorf("listen in --run-dir: %w", err)
+	}
+	server := &http.Server{Handler: handler, ReadHeaderTimeout: 5 * time.Second}
+	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
+	if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
+		return fmt.Errorf("serve %s: %w", socket, err)
+	}
+	return nil
+}
+
+func checkController(cmd *cobra.Command, runDir string) error {
+	report, err := control.ControllerReport(cmd.Context(), runDir)
+	if err != nil {
+		return err
+	}
+	for _, f := range report.Findings {
+		fmt.Fprintln(cmd.OutOrStdout(), f)
+	}
+	if !report.Ready {
+		return errors.New("the controller is not ready")
+	}
+	return nil
+}

@@ -1,0 +1,74 @@
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: picot-controller
+  namespace: picot-system
+spec:
+  replicas: 2
+  selector:
+    matchLabels: {app.kubernetes.io/name: picot-controller}
+  strategy:
+    rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: picot-controller}
+    spec:
+      serviceAccountName: picot-controller
+      # The agents of a new cluster wait for the controller, so it must start without any CNI plugin. It needs no port,
+      # so several replicas can share a node.
+      hostNetwork: true
+      priorityClassName: system-cluster-critical
+      nodeSelector: {kubernetes.io/os: linux}
+      # Unlike an agent, a replica must leave a node that is drained or dead, so it does not tolerate every taint.
+      tolerations:
+      - {key: picot.dev/agent-not-ready, operator: Exists}
+      - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoSchedule}
+      - {key: node.kubernetes.io/network-unavailable, operator: Exists}
+      - {key: node-role.kubernetes.io/control-plane, operator: Exists}
+      - {key: node-role.kubernetes.io/master, operator: Exists}
+      - {key: CriticalAddonsOnly, operator: Exists}
+      # The replicas of one version share a node only if the cluster has no other usable node.
+      topologySpreadConstraints:
+      - topologyKey: kubernetes.io/hostname
+        maxSkew: 1
+        whenUnsatisfiable: DoNotSchedule
+        nodeTaintsPolicy: Honor
+        labelSelector:
+          matchLabels: {app.kubernetes.io/name: picot-controller}
+        matchLabelKeys: [pod-template-hash]
+      # Root on a replica's node can read the controller's token, so prefer the nodes that are trusted anyway.
+      affinity:
+        nodeAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - weight: 100
+            preference:
+              matchExpressions:
+              - {key: node-role.kubernetes.io/control-plane, operator: Exists}
+      containers:
+      - name: controller
+        image: picot.dev/picot:dev
+        # The socket for the probe is in the pod's /dev/shm, because an emptyDir would make kubectl drain refuse.
+        args: [controller, --run-dir=/dev/shm, --node-name=$(NODE_NAME), --in-cluster, --config=/etc/picot/agent.yaml]
+        env:
+        - name: NODE_NAME
+          valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+        securityContext:
+          runAsNonRoot: true
+          runAsUser: 65532
+          runAsGroup: 65532
+          allowPrivilegeEscalation: false
+          readOnlyRootFilesystem: true
+          seccompProfile: {type: RuntimeDefault}
+          capabilities: {drop: [ALL]}
+        readinessProbe:
+          exec: {command: [/picot, controller, check, --run-dir=/dev/shm]}
+          periodSeconds: 10
+          timeoutSeconds: 10
+        terminationMessagePolicy: FallbackToLogsOnError
+        resources:
+          requests: {cpu: 20m, memory: 64Mi}
+        volumeMounts:
+        - {name: config, mountPath: /etc/picot, readOnly: true}
+      volumes:
+      - name: config # required, because the default locator pool may be wrong for this cluster
+        configMap: {name: picot}

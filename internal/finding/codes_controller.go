@@ -1,0 +1,25 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package finding
+
+// These are the codes of the controller.
+const (
+	// NoController means that no replica of the controller is active. Existing Networks and their new pods work,
+	// but new Networks and nodes wait, and dead nodes go unnoticed.
+	NoController Code = "NoController"
+	// ControllerWithoutLease means that a replica of the controller cannot read or write its Lease.
+	ControllerWithoutLease Code = "ControllerWithoutLease"
+	// ControllerWatchFailed means that the controller cannot list or watch a kind of object.
+	ControllerWatchFailed Code = "ControllerWatchFailed"
+	// ControllerRestartNeeded means that the controller's settings in the configuration file have changed since
+	// it started.
+	ControllerRestartNeeded Code = "ControllerRestartNeeded"
+	// NoLocator means that the controller has no locator for a Node, which therefore gets no SRv6Node.
+	NoLocator Code = "NoLocator"
+	// PoolFull means that a Network has no free address of one family, so that its new pods do not start.
+	PoolFull Code = "PoolFull"
+	// NoExternalHolder means that no running node holds the external port of a Network, or is selected to hold it.
+	NoExternalHolder Code = "NoExternalHolder"
+	// SecretNotWritten means that the controller cannot fill or rotate the Secret of the UDP transport.
+	SecretNotWritten Code = "SecretNotWritten"
+)

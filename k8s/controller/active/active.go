@@ -1,0 +1,105 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package active tells other programs whether a replica of the controller is active, and which findings it has.
+//
+// The active replica stores its findings on its Lease with each renewal, so one request answers both questions.
+// The package builds on every platform of kubectl picot. Any goroutine may call its functions.
+package active
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/retry"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/lease"
+)
+
+const (
+	// LeaseName is the Lease that the active replica holds. deploy/rbac/controller.yaml explains the name.
+	LeaseName = "picot-reclaimer"
+	// findingsAnnotation holds the findings of the active replica, as JSON, on the controller's Lease.
+	findingsAnnotation = "picot.dev/findings"
+	// maxStoredBytes limits that annotation, which each renewal writes.
+	maxStoredBytes = 32 << 10
+)
+
+// Deployment returns the object of the findings about the controller itself.
+func Deployment() model.Ref {
+	return model.Ref{Kind: "Deployment", Namespace: v1alpha1.SystemNamespace, Name: "picot-controller"}
+}
+
+// StoreFindings writes the findings into the controller's Lease. If they do not fit, it keeps the first ones.
+func StoreFindings(m *metav1.ObjectMeta, list finding.List) {
+	delete(m.Annotations, findingsAnnotation)
+	for ; len(list) > 0; list = list[:len(list)/2] {
+		if text, err := json.Marshal(list); err == nil && len(text) <= maxStoredBytes {
+			metav1.SetMetaDataAnnotation(m, findingsAnnotation, string(text))
+			return
+		}
+	}
+}
+
+// ReadFindings returns the findings of the active replica from its Lease, or the finding NoController.
+//
+// The caller's clock may be wrong. So if the Lease seems expired, ReadFindings waits a few seconds for a renewal.
+func ReadFindings(ctx context.Context, api *client.Client) (finding.List, error) {
+	first, err := readLease(ctx, api)
+	if err != nil {
+		return nil, err
+	}
+	duration := lease.DefaultTimes().Duration
+	if seconds := first.Spec.LeaseDurationSeconds; seconds != nil {
+		duration = time.Duration(*seconds) * time.Second
+	}
+	l, deadline := first, time.Now().Add(2*lease.TimesOf(duration).Retry)
+	for !isHeld(l) || l.ResourceVersion == first.ResourceVersion && time.Since(l.Spec.RenewTime.Time).Abs() > duration {
+		if time.Now().After(deadline) {
+			return finding.List{noController()}, nil
+		}
+		retry.Sleep(ctx, 250*time.Millisecond)
+		if l, err = readLease(ctx, api); err != nil {
+			return nil, err
+		}
+	}
+	var list finding.List
+	if err := json.Unmarshal([]byte(cmp.Or(l.Annotations[findingsAnnotation], "null")), &list); err != nil {
+		return nil, fmt.Errorf("decode the findings in the Lease %s: %w", LeaseName, err)
+	}
+	return list, nil
+}
+
+// readLease returns the controller's Lease, or an empty one if it does not exist.
+func readLease(ctx context.Context, api *client.Client) (*coordinationv1.Lease, error) {
+	l, err := api.Leases(v1alpha1.SystemNamespace).Get(ctx, LeaseName, metav1.GetOptions{})
+	switch {
+	case apierrors.IsNotFound(err):
+		return &coordinationv1.Lease{}, nil
+	case err != nil:
+		return nil, fmt.Errorf("read the controller's Lease: %w", err)
+	}
+	return l, nil
+}
+
+func isHeld(l *coordinationv1.Lease) bool {
+	return l.Spec.HolderIdentity != nil && *l.Spec.HolderIdentity != "" && l.Spec.RenewTime != nil
+}
+
+func noController() finding.Finding {
+	return finding.Finding{
+		Code: finding.NoController, Object: Deployment(), Severity: finding.Problem,
+		Cause: "no replica of the controller is active, so new Networks and nodes wait, and dead nodes go unnoticed",
+		Remedy: "run kubectl -n picot-system scale deployment/picot-controller --replicas=2; if it has pods already, " +
+			"fix the error in kubectl -n picot-system describe pods -l app.kubernetes.io/name=picot-controller",
+	}
+}

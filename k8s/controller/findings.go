@@ -1,0 +1,90 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package controller
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/controller/active"
+)
+
+func networkRef(name string) model.Ref { return model.Ref{Kind: v1alpha1.KindNetwork, Name: name} }
+
+// Findings returns the findings of this replica. Only the active replica has findings about other objects.
+func (r *Replica) Findings() finding.List {
+	if _, err := r.elector.Holder(); err != nil {
+		return finding.List{{
+			Code: finding.ControllerWithoutLease, Object: active.Deployment(), Severity: finding.Unready,
+			Cause: fmt.Sprintf("the replica on node %s cannot use the Lease %s: %v", r.o.Node, active.LeaseName, err), Remedy: requestRemedy(err),
+		}}
+	}
+	return r.termFindings()
+}
+
+// termFindings returns the findings of the active replica, or nil if this replica stands by.
+func (r *Replica) termFindings() finding.List {
+	t := r.term.Load()
+	if t == nil {
+		return nil
+	}
+	list := slices.Concat(r.settingsFindings(), t.networks.findings(), t.networks.pools.findings(), t.nodes.findings(), t.secret.failure.Get())
+	if err := cmp.Or(t.nodes.watchError(), t.networks.users.endpoints.Err(), r.secret.Err()); err != nil {
+		list = append(list, finding.Finding{
+			Code: finding.ControllerWatchFailed, Object: active.Deployment(), Severity: finding.Problem,
+			Cause: fmt.Sprintf("a watch fails: %v", err), Remedy: requestRemedy(err),
+		})
+	}
+	return list.Sorted()
+}
+
+// findingsOf converts the problems of an object. The agents report the same findings, but record no Events for
+// them.
+func findingsOf(problems []model.Problem) (list finding.List) {
+	for _, p := range problems {
+		list = append(list, finding.Of(p))
+	}
+	return list
+}
+
+// requestRemedy returns the remedy for a failed request to the API server.
+func requestRemedy(err error) string {
+	if apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err) || apierrors.IsNotFound(err) {
+		return "apply picot's install file or chart again, and run the controller with the service account " + Name
+	}
+	return "check the API server and the controller's connection to it"
+}
+
+// settingsFindings reports changed settings. It ignores an invalid file, which the agents report.
+func (r *Replica) settingsFindings() finding.List {
+	if r.o.Reread == nil {
+		return nil
+	}
+	if now, err := r.o.Reread(); err != nil || now == r.o.Settings || now.Validate() != nil {
+		return nil
+	}
+	return finding.List{{
+		Code: finding.ControllerRestartNeeded, Object: active.Deployment(), Severity: finding.Problem,
+		Cause:  "locator-pool, lease-stale, lease-forget or election-lease has changed since the controller started",
+		Remedy: "run kubectl -n picot-system rollout restart deployment/" + Name,
+	}}
+}
+
+func (r *Replica) recordEvent(f finding.Finding) {
+	uid := ""
+	switch t := r.term.Load(); {
+	case t == nil:
+	case f.Object.Kind == v1alpha1.KindNetwork:
+		x, _ := t.networks.view.Get(f.Object.Name)
+		uid = x.Version.UID
+	case f.Object.Kind == v1alpha1.KindSRv6Node:
+		uid = t.nodes.uid(f.Object.Name)
+	}
+	r.events.Finding(f, uid)
+}

@@ -1,0 +1,51 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package controller
+
+import (
+	coordinationv1 "k8s.io/api/coordination/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/k8s/lease"
+	"picot.dev/picot/k8s/writer"
+)
+
+// This file reads the nodes' Leases: their renewals, and the agents' notes about stale nodes.
+
+// trimLease keeps the annotations of a node's Lease, which hold the notes.
+func trimLease(o *coordinationv1.Lease) *coordinationv1.Lease {
+	return &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Annotations: o.Annotations}}
+}
+
+func (n *nodes) setLease(o *coordinationv1.Lease, gone bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.dirty[o.Name] = true
+	switch old := n.lease[o.Name]; {
+	case gone:
+		delete(n.lease, o.Name)
+		n.witnesses.Forget(o.Name)
+	case old != o.ResourceVersion:
+		n.lease[o.Name], n.lastRenewal = o.ResourceVersion, n.mono()
+		notes := lease.NotesOf(o.Annotations)
+		n.witnesses.Renewed(o.Name, notes.Silent, notes.Answering, n.lastRenewal)
+		if old == "" {
+			// The node has got a Lease, so queue its SRv6Node for a write of the Alive condition.
+			n.writer.Enqueue(o.Name, writer.Static)
+		}
+	}
+}
+
+// mayForward reports whether a node may still be forwarding. A node without an SRv6Node does not count as
+// forwarding, because other nodes cannot send to it. Hold n.mu.
+func (n *nodes) mayForward(name string) bool {
+	x, exists := n.stored[name]
+	return exists && (!n.down[name] || !x.parsed.Dead)
+}
+
+// isDown reports whether a node's Lease is stale and the agents find it silent.
+func (n *nodes) isDown(name string) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.down[name] && !n.mayForward(name)
+}

@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package controller
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"log/slog"
+	"net/netip"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/rest"
+
+	"picot.dev/picot/internal/finding/publish"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/controller/active"
+	"picot.dev/picot/k8s/events"
+	"picot.dev/picot/k8s/ipam"
+	"picot.dev/picot/k8s/lease"
+)
+
+// Name is the name of the controller's Deployment and of its service account.
+const Name = "picot-controller"
+
+// Options configures a [Replica]. Config, Node and Settings are required.
+type Options struct {
+	Config *rest.Config
+	Node   string // the name of the node on which the replica runs
+	Settings
+	// Reread returns the settings with which the replica would start now. Any goroutine may call it.
+	Reread func() (Settings, error)
+	// Covers describes an address within a locator that this node must be able to reach, or returns "".
+	Covers func(locator netip.Prefix) string
+	Rate   float64 // maximum number of writes of one kind per second; 0 means 20
+	// Reservation is how long an address stays reserved for an endpoint that has not been created. 0 means
+	// [ipam.Unclaimed].
+	Reservation time.Duration
+	Log         *slog.Logger
+}
+
+// Replica is one process of the controller. It stands by until it holds the controller's Lease.
+type Replica struct {
+	o         Options
+	identity  string // names the replica as the Lease's holder
+	client    *client.Client
+	elector   *lease.Elector
+	secret    *secretCache
+	events    *events.Recorder
+	publisher *publish.Publisher
+	term      atomic.Pointer[term] // nil while the replica stands by
+}
+
+// New returns a Replica that sends no request until Run is called.
+func New(o Options) (*Replica, error) {
+	if err := o.Validate(); err != nil {
+		return nil, err
+	}
+	o.Rate, o.Reservation = cmp.Or(o.Rate, 20), cmp.Or(o.Reservation, ipam.Unclaimed)
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
+	api, err := client.New(o.Config)
+	if err != nil {
+		return nil, err
+	}
+	r := &Replica{
+		o: o, identity: o.Node + "/" + rand.Text(), client: api,
+		secret: newSecretCache(api, o.Log), events: events.New(api, Name, o.Node, o.Log),
+	}
+	r.publisher = publish.New(publish.Options{Log: o.Log, Event: r.recordEvent})
+	r.elector, err = lease.New(lease.Options{
+		Config: o.Config, Namespace: v1alpha1.SystemNamespace, Name: active.LeaseName, Identity: r.identity,
+		Times: lease.TimesOf(o.Election), Log: o.Log,
+		Annotate: func(m *metav1.ObjectMeta, _ bool) { active.StoreFindings(m, r.termFindings()) },
+	})
+	return r, err
+}
+
+// Run runs the replica until ctx ends, and then releases the Lease. Call it once.
+func (r *Replica) Run(ctx context.Context) error {
+	ctx, stop := context.WithCancel(ctx)
+	var group sync.WaitGroup
+	defer group.Wait()
+	defer stop()
+	group.Go(func() { r.secret.Run(ctx) })
+	group.Go(func() { r.events.Run(ctx) })
+	group.Go(func() { r.publisher.Run(ctx, r.Findings) })
+	var err error
+	r.elector.Run(ctx, func(ctx context.Context) {
+		if err = r.lead(ctx); err != nil {
+			stop()
+		}
+	})
+	return err
+}
+
+// lead does the controller's work until ctx ends.
+func (r *Replica) lead(ctx context.Context) error {
+	t, err := newTerm(r.o, r.client, r.secret)
+	if err != nil {
+		return err
+	}
+	r.term.Store(t)
+	defer r.term.Store(nil)
+	t.run(ctx)
+	return nil
+}
+
+// Active reports whether the replica does the controller's work now.
+func (r *Replica) Active() bool { return r.term.Load() != nil }
+
+// besideActive reports whether another replica on the same node holds the Lease.
+func (r *Replica) besideActive() bool {
+	holder, _ := r.elector.Holder()
+	return holder != r.identity && strings.HasPrefix(holder, r.o.Node+"/")
+}

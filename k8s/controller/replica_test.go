@@ -1,0 +1,96 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package controller
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/apisim"
+	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/controller/active"
+)
+
+func testOptions() Options {
+	return Options{Node: "n1", Settings: DefaultSettings(), Log: slog.New(slog.DiscardHandler)}
+}
+
+// startReplica runs a replica on a simulated API server until stop is called.
+func startReplica(t *testing.T, link *apisim.Link, o Options) (r *Replica, stop func()) {
+	t.Helper()
+	o.Config = link.Config()
+	r, err := New(o)
+	testnet.Must(t, err)
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan error)
+	go func() { done <- r.Run(ctx) }()
+	return r, func() {
+		cancel()
+		testnet.Must(t, <-done)
+	}
+}
+
+func TestEachFaultIsOneFindingUntilItIsFixed(t *testing.T) {
+	apisim.Test(t, func(t *testing.T) {
+		server, o := apisim.New(), testOptions()
+		link := server.Link()
+		api, err := client.New(server.Link().Config())
+		testnet.Must(t, err)
+		o.LocatorPool = "none"
+		var file atomic.Value
+		file.Store(o.Settings)
+		o.Reread = func() (Settings, error) { return file.Load().(Settings), nil }
+		r, stop := startReplica(t, link, o)
+		defer stop()
+
+		red := func(external *v1alpha1.External) {
+			server.Put(&v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red"}, Spec: v1alpha1.NetworkSpec{
+				NamespaceSelector: &v1alpha1.NamespaceSelector{}, Prefixes: []v1alpha1.Prefix{"10.0.0.0/24"},
+				Allocation: &v1alpha1.Allocation{Ranges: []v1alpha1.Prefix{"10.0.0.5/32"}}, External: external}})
+		}
+		node := func(locator string, podCIDRs ...string) {
+			server.Put(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1", Annotations: map[string]string{v1alpha1.LocatorAnnotation: locator}},
+				Spec: corev1.NodeSpec{PodCIDRs: podCIDRs}})
+		}
+		taken := &v1alpha1.Neighbor{ObjectMeta: metav1.ObjectMeta{Name: "red.10.0.0.5"},
+			Spec: v1alpha1.NeighborSpec{Network: "red", IP: "10.0.0.5", Source: v1alpha1.SourceStatic}}
+		after := func(change func()) finding.List {
+			change()
+			time.Sleep(2 * time.Minute) // the time is simulated
+			list, err := active.ReadFindings(t.Context(), api)
+			testnet.Must(t, err)
+			return list
+		}
+		red(nil)
+		for _, c := range []struct {
+			code       finding.Code
+			plant, fix func()
+		}{
+			{finding.PoolFull, func() { server.Put(taken) }, func() { server.Delete(taken) }},
+			{finding.NoLocator, func() { node("typo") }, func() { node("2001:db8::/64") }},
+			{finding.PrefixOverlapsCluster, func() { node("", "10.0.0.0/16") }, func() { node("") }},
+			{finding.NoExternalHolder, func() { red(&v1alpha1.External{ExternalLink: v1alpha1.ExternalLink{Device: "eth1"}}) }, func() { red(nil) }},
+			{finding.ControllerRestartNeeded, func() { file.Store(DefaultSettings()) }, func() { file.Store(o.Settings) }},
+			{finding.NoController, func() { link.Set(apisim.Faults{Cut: true}) }, func() { link.Set(apisim.Faults{}) }},
+		} {
+			if list := after(c.plant); len(list) != 1 || list[0].Code != c.code {
+				t.Errorf("want only %s, got %v", c.code, list)
+			}
+			if cut := c.code == finding.NoController; r.Active() == cut || r.Findings().Ready() == cut {
+				t.Errorf("%s: active is %t, with the findings %v", c.code, r.Active(), r.Findings())
+			}
+			if list := after(c.fix); len(list) > 0 {
+				t.Errorf("%s is fixed, but the findings are %v", c.code, list)
+			}
+		}
+	})
+}

@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package controller
+
+import (
+	"context"
+	"log/slog"
+	"net/netip"
+	"sync"
+
+	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/external"
+	"picot.dev/picot/k8s/source"
+	"picot.dev/picot/k8s/writer"
+)
+
+// term holds the parts that run while a replica is active. Each kind of object is cached by one part, and the
+// other parts ask that one.
+type term struct {
+	client       *client.Client
+	log          *slog.Logger
+	networks     *networks
+	writer       *writer.Writer[string] // the only writer of the status of Networks
+	nodes        *nodes
+	reservations *reservations
+	secret       *secretKeeper
+}
+
+func newTerm(o Options, api *client.Client, secret *secretCache) (*term, error) {
+	nodes, err := newNodes(o, api)
+	if err != nil {
+		return nil, err
+	}
+	n := &networks{offered: map[int32]string{}}
+	t := &term{client: api, log: o.Log, networks: n, nodes: nodes}
+	t.writer = writer.New[string](writer.Options{API: api, Rate: o.Rate, Burst: 100, Workers: 4, Log: o.Log})
+	enqueueAll := func() { t.enqueue(n.view.Names()) }
+
+	n.view = source.NewNetworks(source.NetworksOptions{Client: api, Log: o.Log, Changed: func(names []string) {
+		n.pools.changed(names)
+		t.enqueue(names)
+	}})
+	n.pools = newPools(n.view.Object)
+	n.users = newUsers(api, o.Log, func(name string) { t.writer.Enqueue(name, writer.Static) }, enqueueAll)
+	n.ranges = &clusterRanges{nodes: map[string][]clusterRange{}, changed: func(list []netip.Prefix) { t.enqueue(n.view.Overlapping(list)) }}
+	n.mtus = &mtus{changed: enqueueAll}
+	n.external = &externalPorts{leases: external.New(external.Options{Client: api, Log: o.Log}), isDown: nodes.isDown}
+	nodes.ranges, nodes.mtus = n.ranges, n.mtus
+
+	t.reservations = &reservations{client: api, users: n.users, networks: n.view, node: o.Node, after: o.Reservation, log: o.Log}
+	t.secret = &secretKeeper{cache: secret, behind: nodes.behind, client: api, log: o.Log}
+	return t, nil
+}
+
+// enqueue queues the named Networks for a check of their status.
+func (t *term) enqueue(names []string) {
+	for _, name := range names {
+		t.writer.Enqueue(name, writer.Static)
+	}
+}
+
+// run returns when ctx has ended and all parts have stopped.
+func (t *term) run(ctx context.Context) {
+	n := t.networks
+	var group sync.WaitGroup
+	group.Go(func() { t.nodes.run(ctx) })
+	group.Go(func() { t.secret.run(ctx) })
+	group.Go(func() { t.reservations.run(ctx) })
+	group.Go(func() { n.view.Run(ctx) })
+	group.Go(func() { n.users.endpoints.Run(ctx) })
+	group.Go(func() { n.ranges.followServices(ctx, t.client, t.log) })
+	group.Go(func() { n.pools.followNeighbors(ctx, t.client, t.log) })
+	group.Go(func() { n.pools.run(ctx, t.enqueue) })
+	group.Go(func() { n.external.leases.Run(ctx) })
+	group.Go(func() { n.external.run(ctx, t.enqueue) })
+	group.Go(func() { n.external.forgetRemoved(ctx, t.client, t.log) })
+	group.Go(func() { t.writer.Run(ctx, n) })
+	group.Wait()
+}

@@ -1,0 +1,170 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package integration
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/optiontest"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/apitest"
+	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/controller"
+	"picot.dev/picot/k8s/lease"
+)
+
+// replica is a running replica of the controller, with only the rights of its service account.
+type replica struct {
+	*controller.Replica
+	end func()
+}
+
+// startController runs a replica until the test ends. Settings that are not set get short times.
+func startController(t *testing.T, s *apitest.Server, o controller.Options) *replica {
+	t.Helper()
+	o.Config, o.Node, o.Rate, o.Log = s.TokenConfig(t, controller.Name, ""), "control", 1000, testLog(t)
+	o.Settings = optiontest.Override(controller.Settings{Stale: stale, Forget: time.Hour, Election: 5 * time.Second}, o.Settings)
+	r, err := controller.New(o)
+	testnet.Must(t, err)
+	run, stop := context.WithCancel(ctx())
+	done := make(chan error)
+	go func() { done <- r.Run(run) }()
+	end := sync.OnceFunc(func() {
+		stop()
+		testnet.Must(t, <-done)
+	})
+	t.Cleanup(end)
+	return &replica{r, end}
+}
+
+func controllerClient(t *testing.T, s *apitest.Server) *client.Client {
+	t.Helper()
+	c, err := client.New(s.TokenConfig(t, controller.Name, ""))
+	testnet.Must(t, err)
+	return c
+}
+
+// untilActive waits until one of two replicas is active, and returns it.
+func untilActive(t *testing.T, a, b *replica) (active *replica) {
+	t.Helper()
+	testnet.Until(t, "an active replica", func() bool {
+		if a.Active() && b.Active() && a.Active() {
+			t.Error("two replicas are active")
+		}
+		if active = a; b.Active() {
+			active = b
+		}
+		return active.Active()
+	})
+	return active
+}
+
+// The active replica writes the conditions of Networks. When it ends, the other one continues.
+func TestControllerChecksNetworks(t *testing.T) {
+	t.Parallel()
+	s := server(t)
+	c := s.Client(t)
+	a, b := startController(t, s, controller.Options{}), startController(t, s, controller.Options{})
+
+	old := network(unique("net"), 5, "10.0.0.0/24")
+	testnet.Must(t, create(c, old))
+	time.Sleep(1100 * time.Millisecond) // creation times are whole seconds
+	young := network(unique("net"), 5, "10.1.0.0/24")
+	testnet.Must(t, create(c, young))
+	condition := func(name, kind string, status metav1.ConditionStatus, reason string) {
+		t.Helper()
+		testnet.Eventually(t, 0, fmt.Sprintf("%s of %s to be %s", kind, name, status), func() error {
+			var n v1alpha1.Network
+			testnet.Must(t, c.Get(ctx(), client.Resource{Name: v1alpha1.ResourceNetworks}, name, &n))
+			x := meta.FindStatusCondition(n.Status.Conditions, kind)
+			if x == nil || x.Status != status || x.Reason != reason || x.ObservedGeneration != n.Generation || x.Message == "" {
+				return fmt.Errorf("conditions %+v", n.Status.Conditions)
+			}
+			return nil
+		})
+	}
+	condition(old.Name, v1alpha1.ConditionReady, metav1.ConditionTrue, "Valid")
+	condition(young.Name, v1alpha1.ConditionReady, metav1.ConditionFalse, "DuplicateID")
+
+	untilActive(t, a, b).end()
+	handed := time.Now()
+	untilActive(t, a, b)
+	t.Logf("handed over in %v", time.Since(handed).Round(time.Millisecond))
+	// The older one goes: the younger gets the id, and its conditions report it.
+	testnet.Must(t, c.Delete(ctx(), client.Resource{Name: v1alpha1.ResourceNetworks}, old.Name, "", ""))
+	condition(young.Name, v1alpha1.ConditionReady, metav1.ConditionTrue, "Valid")
+}
+
+// The active replica stops its work when the API server dies, and one is active again after a restart.
+func TestElectionSurvivesTheServer(t *testing.T) {
+	t.Parallel()
+	s := server(t)
+	a, b := startController(t, s, controller.Options{}), startController(t, s, controller.Options{})
+	untilActive(t, a, b)
+	s.Kill(t)
+	testnet.Until(t, "no active replica", func() bool { return !a.Active() && !b.Active() })
+	s.Restart(t)
+	untilActive(t, a, b)
+}
+
+// In earlier versions one of the agents did the controller's work. Applying deploy/rbac over such an installation
+// deletes no object. It must still take the rights from the agents, and pass the Lease to the controller.
+func TestUpgradeTakesRightsAndLeaseFromTheAgents(t *testing.T) {
+	t.Parallel()
+	s := server(t)
+	s.Overwrite(t, "testdata/rights-before-controller.yaml")
+	s.Delete(t, "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings/picot-lease")
+	agent := agentClient(t, s, "node-a")
+	// RBAC is checked first, so a request that it allows fails only because its object does not exist.
+	allowed := func() (count int) {
+		_, secret := agent.Core().Secrets(v1alpha1.SystemNamespace).Update(ctx(),
+			&corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: "picot-udp"}}, metav1.UpdateOptions{DryRun: []string{metav1.DryRunAll}})
+		for _, err := range []error{
+			secret, agent.SRv6Nodes().Delete(ctx(), "none", metav1.DeleteOptions{}),
+			agent.Leases(v1alpha1.NodesNamespace).Delete(ctx(), "none", metav1.DeleteOptions{}),
+			agent.Patch(ctx(), resource(&v1alpha1.Network{}), "none", "status", []byte("{}"), &v1alpha1.Network{}),
+		} {
+			if !apierrors.IsForbidden(err) {
+				count++
+			}
+		}
+		return count
+	}
+	testnet.Until(t, "the agent to have its former rights", func() bool { return allowed() == 4 })
+
+	former, err := lease.New(lease.Options{Config: s.AgentConfig(t, "node-a"), Namespace: "picot-system", Name: "picot-reclaimer",
+		Identity: "node-a", Times: lease.TimesOf(9 * time.Second)})
+	testnet.Must(t, err)
+	var acting atomic.Bool
+	var group sync.WaitGroup
+	t.Cleanup(group.Wait)
+	group.Go(func() {
+		former.Run(t.Context(), func(term context.Context) {
+			acting.Store(true)
+			<-term.Done()
+			acting.Store(false)
+		})
+	})
+	testnet.Until(t, "the agent to hold the Lease", acting.Load)
+
+	r := startController(t, s, controller.Options{})
+	for _, file := range []string{"agent.yaml", "controller.yaml", "policy.yaml"} {
+		s.Overwrite(t, filepath.Join(apitest.Root(), "deploy", "rbac", file))
+	}
+	testnet.Until(t, "the controller to be active", r.Active)
+	if acting.Load() || allowed() != 0 {
+		t.Errorf("the agent still acts: %t; it has %d of its former rights", acting.Load(), allowed())
+	}
+}

@@ -1,0 +1,52 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package integration
+
+import (
+	"testing"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/k8s/controller"
+	"picot.dev/picot/k8s/lease"
+)
+
+// A controller that sees no renewal at all may have a stalled watch. It deletes nothing, not even the bindings of
+// a node whose Node object is deleted.
+func TestControllerThatSeesNoRenewalDeletesNothing(t *testing.T) {
+	t.Parallel()
+	s := server(t)
+	f := startFleet(t, s, "deaf", 2, true)
+	b := f.settle(f.names[1], "red")
+	f.lead(controller.Settings{})
+	f.alive(metav1.ConditionTrue, f.names...)
+	f.silence(f.names...)
+	s.Delete(t, "/api/v1/nodes/"+b.node)
+	f.still(b, "lnshfL", metav1.ConditionTrue)
+	f.silence(b.node)
+	f.untilHas(b, "shfL")
+}
+
+// A node has lost the API server and its Node object. The first agent claims throughout that it is silent.
+func TestOneAgentsNotesDeleteNoBindings(t *testing.T) {
+	t.Parallel()
+	s := server(t)
+	f := startFleet(t, s, "notes", 4, true)
+	b := f.settle(f.names[3], "red")
+	others := func(second, third string) {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.notes = map[string]string{f.names[1]: second, f.names[2]: third}
+	}
+	others("no-note", "no-note")
+	f.lead(controller.Settings{})
+	f.alive(metav1.ConditionTrue, f.names...)
+	f.silence(b.node)
+	s.Delete(t, "/api/v1/nodes/"+b.node)
+	f.alive(metav1.ConditionFalse, b.node)
+	f.still(b, "lnshfL", metav1.ConditionFalse)
+	others(lease.SilentAnnotation, lease.AnsweringAnnotation)
+	f.still(b, "lnshfL", metav1.ConditionFalse)
+	others(lease.SilentAnnotation, "no-note")
+	f.untilHas(b, "shfL")
+}

@@ -1,0 +1,176 @@
+# The rights of the agents in the last version without a controller.
+apiVersion: v1
+kind: Namespace
+metadata:
+  name: picot-system
+  labels: # The pods use the node's network and directories, which only this Pod Security level allows.
+    pod-security.kubernetes.io/enforce: privileged
+    pod-security.kubernetes.io/audit: privileged
+    pod-security.kubernetes.io/warn: privileged
+---
+apiVersion: v1
+kind: Namespace
+metadata:
+  name: picot-nodes
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: picot-agent
+  namespace: picot-system
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: picot-agent
+rules:
+- apiGroups: [picot.dev]
+  resources: [srv6nodes]
+  verbs: [list, watch]
+- apiGroups: [picot.dev]
+  resources: [networks]
+  verbs: [get, list, watch]
+- apiGroups: [picot.dev]
+  resources: [networkendpoints]
+  verbs: [get, list, watch, patch]
+- apiGroups: [picot.dev]
+  resources: [networkendpoints/status]
+  verbs: [patch]
+- apiGroups: [picot.dev]
+  resources: [fdbentries, neighbors]
+  verbs: [get, list, watch, create, patch, delete]
+- apiGroups: [""]
+  resources: [namespaces, nodes]
+  verbs: [list, watch]
+- apiGroups: [""]
+  resources: [events]
+  verbs: [create, patch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: picot-reclaimer
+rules:
+- apiGroups: [picot.dev]
+  resources: [networks/status, srv6nodes/status]
+  verbs: [patch]
+- apiGroups: [picot.dev]
+  resources: [srv6nodes]
+  verbs: [create, patch, delete]
+- apiGroups: [networking.k8s.io]
+  resources: [servicecidrs]
+  verbs: [list]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: picot-agent
+  namespace: picot-system
+rules:
+- apiGroups: [coordination.k8s.io]
+  resources: [leases] # picot-reclaimer, and one for each external port
+  verbs: [get, list, watch, create, update]
+- apiGroups: [""]
+  resources: [secrets]
+  resourceNames: [picot-udp]
+  verbs: [list, watch, update]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: picot-agent
+  namespace: picot-system
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: picot-agent
+subjects:
+- kind: ServiceAccount
+  name: picot-agent
+  namespace: picot-system
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: picot-agent
+  namespace: picot-nodes
+rules:
+- apiGroups: [coordination.k8s.io]
+  resources: [leases]
+  verbs: [get, create, update]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: picot-reclaimer
+  namespace: picot-nodes
+rules:
+- apiGroups: [coordination.k8s.io]
+  resources: [leases]
+  verbs: [list, watch, delete]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: picot-agent
+  namespace: picot-nodes
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: picot-agent
+subjects:
+- kind: ServiceAccount
+  name: picot-agent
+  namespace: picot-system
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: picot-reclaimer
+  namespace: picot-nodes
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: picot-reclaimer
+subjects:
+- kind: ServiceAccount
+  name: picot-agent
+  namespace: picot-system
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: picot-agent
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: picot-agent
+subjects:
+- kind: ServiceAccount
+  name: picot-agent
+  namespace: picot-system
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: picot-reclaimer
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: picot-reclaimer
+subjects:
+- kind: ServiceAccount
+  name: picot-agent
+  namespace: picot-system
+---
+apiVersion: coordination.k8s.io/v1
+kind: Lease
+metadata:
+  name: picot-reclaimer
+  namespace: picot-system
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: picot-udp
+  namespace: picot-system

@@ -1,0 +1,141 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/apitest"
+	"picot.dev/picot/k8s/controller/active"
+)
+
+// activeReplica waits until a running replica holds the controller's Lease, and returns its node.
+func (c *cluster) activeReplica() (n *lab.Node) {
+	c.t.Helper()
+	c.eventually(time.Minute, "an active replica", func() error {
+		l, err := c.api.Leases(v1alpha1.SystemNamespace).Get(c.t.Context(), active.LeaseName, metav1.GetOptions{})
+		if err != nil {
+			return err
+		}
+		for _, n = range c.Controllers() {
+			if holder := l.Spec.HolderIdentity; holder != nil && strings.HasPrefix(*holder, n.Name+"/") {
+				return nil
+			}
+		}
+		return fmt.Errorf("the Lease is %v", &l.Spec)
+	})
+	return n
+}
+
+// wantControllerFindings waits until the controller's findings have exactly the given codes.
+func (c *cluster) wantControllerFindings(want ...finding.Code) {
+	c.t.Helper()
+	c.eventually(time.Minute, fmt.Sprint("the controller to report ", want), func() error {
+		list, err := active.ReadFindings(c.t.Context(), c.api)
+		if err == nil && !slices.EqualFunc(list, want, func(f finding.Finding, code finding.Code) bool { return f.Code == code }) {
+			err = fmt.Errorf("it reports %v", list)
+		}
+		return err
+	})
+}
+
+// wantNote waits until an annotation of an agent's Lease names exactly the given nodes.
+func (c *cluster) wantNote(agent *lab.Node, annotation, nodes string) {
+	c.t.Helper()
+	c.eventually(time.Minute, fmt.Sprintf("%s of %s to be %q", annotation, agent.Name, nodes), func() error {
+		l, err := c.api.Leases(v1alpha1.NodesNamespace).Get(c.t.Context(), agent.Name, metav1.GetOptions{})
+		if err == nil && l.Annotations[annotation] != nodes {
+			err = fmt.Errorf("the annotations are %v", l.Annotations)
+		}
+		return err
+	})
+}
+
+// Without the controller an agent restarts, new pods get their addresses, and a VM migrates. Only a new Network
+// waits for its ID.
+func TestExistingNetworksWorkWithoutTheController(t *testing.T) {
+	t.Parallel()
+	c := newClusterWith(t, apitest.Options{}, mortal...)
+	addNetwork := func(name, prefixes string) {
+		c.server.Apply(t, "{apiVersion: picot.dev/v1alpha1, kind: Network, metadata: {name: "+name+"}, spec: {namespaceSelector: {}, prefixes: "+prefixes+"}}")
+	}
+	addNetwork("red", `[10.0.0.0/24, "fd00:10::/64"]`)
+	vm, peer := c.addPod(c.n1, "a"), c.addPod(c.n1, "b")
+	c.start(0)
+	c.reaches(peer, vm)
+	for _, n := range c.Controllers() {
+		testnet.Must(t, n.Controller.Kill())
+	}
+	c.wantControllerFindings(finding.NoController)
+	addNetwork("blue", "[10.1.0.0/24]")
+	testnet.Must(t, c.n2.Kill(), c.n2.Start(testnet.Within(t, time.Minute)), c.n2.WaitReady(testnet.Within(t, time.Minute), 0))
+
+	runtime := c.runtime(c.n2)
+	pod, config := runtime.sandbox("new", ""), runtime.list("1.1.0", `"network": "red"`)
+	_, err := runtime.add(config, pod)
+	testnet.Must(t, err)
+	c.pings(pod, vm.IP4().String())
+
+	target := c.migrateTo(vm, "e", c.n2)
+	stop := c.newWire(target).repeat(200*time.Millisecond, hostOf(t, vm).garp(t))
+	c.wantReason(vm.Name, "Migrated")
+	stop()
+	testnet.Must(t, c.DeletePod(testnet.Within(t, time.Minute), vm))
+	c.wantGone(vm.Name)
+	c.reaches(peer, target)
+	testnet.Must(t, runtime.del(config, pod))
+
+	if id := c.network("blue").Status.ID; id != 0 {
+		t.Errorf("a new Network got the ID %d without a controller", id)
+	}
+	testnet.Must(t, c.n2.Controller.Launch(t.Context()))
+	c.wantControllerFindings()
+	testnet.Until(t, "the new Network to get an ID", func() bool { return c.network("blue").Status.ID != 0 })
+}
+
+// The active replica and the agent of its node die together, without a last request. The other replica takes over,
+// and treats that node like any other dead node.
+func TestNodeOfTheActiveReplicaDies(t *testing.T) {
+	t.Parallel()
+	l := newLearnLab(t, slices.Concat(patient, mortal, []string{"--lease-forget=4s"})...)
+	l.wantAlive(l.n1, l.n2, true)
+	l.wantAlive(l.n2, l.n1, true)
+	for _, n := range l.Controllers() { // a replica that stands by is ready too
+		l.eventually(time.Minute, "a ready replica on "+n.Name, func() error {
+			_, err := n.Run(t.Context(), picot, "controller", "check", "--run-dir", n.Controller.RunDir())
+			return err
+		})
+	}
+	dying, other, wire := l.activeReplica(), l.n2, l.w1
+	if dying == l.n2 {
+		other, wire = l.n1, l.w2
+	}
+	pod, learned := l.addPod(dying, "d"), hostN(31)
+	l.wantReady(pod)
+	stop := wire.repeat(200*time.Millisecond, learned.garp(t), learned.na(t, 0x20))
+	l.wantHolder(learned, dying.Name, learned.v4, learned.v6)
+
+	l.cutOff(dying)
+	testnet.Must(t, dying.Controller.Kill(), dying.Kill())
+	stop()
+	began := time.Now()
+	t.Logf("%s took over after %v", l.activeReplica().Name, time.Since(began).Round(10*time.Millisecond))
+	l.wantAlive(dying, other, false)
+	l.wantNobody(time.Minute, learned)
+	if got := l.holder(hostOf(t, pod).mac); got != dying.Name {
+		t.Errorf("the MAC of an existing endpoint belongs to %q", got)
+	}
+	testnet.Must(t, pod.RemoveEndpoint())
+	l.wantGone(pod.Name)
+	l.wantControllerFindings()
+}
