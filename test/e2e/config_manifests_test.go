@@ -244,7 +244,7 @@ func TestForeignProgramOnWorkloadDevice(t *testing.T) {
 	s := newSite(t)
 	plantForeign(t, s, "theirs")
 	s.must(s.WriteManifest("theirs", manifest("NetworkEndpoint", "x", `{nodeName: node1, network: red, mac: "02:00:00:00:00:99", interface: theirs}`)))
-	s.told(s.n1, "NetworkEndpoint default/x", "theirs.yaml:1: interface theirs: ", "foreign XDP program", "xdp off")
+	s.told(s.n1, "NetworkEndpoint default/x", "theirs.yaml:1: interface theirs: ", "foreign XDP program", "remove the pin of its link")
 	if out := s.ip(s.n1.Netns(), "link show theirs"); !strings.Contains(out, "prog/xdp") {
 		t.Errorf("its program is gone: %s", out)
 	}
