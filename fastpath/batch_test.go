@@ -48,7 +48,7 @@ func TestFramesOfABatchKeepApart(t *testing.T) {
 		w.FromPort(s, port, frames)
 		for i, c := range order {
 			got, want := &frames[i], &alone[c]
-			if got.Verdict != want.Verdict || got.Reason != want.Reason || got.Reply != want.Reply || got.Port != want.Port ||
+			if got.Verdict != want.Verdict || got.Reason != want.Reason || got.Next != want.Next || got.Port != want.Port ||
 				got.Uplink != want.Uplink || got.Hash != want.Hash || !bytes.Equal(got.Bytes(), want.Bytes()) {
 				t.Fatalf("%s, number %d of %d: %v %v, alone %v %v", cases[c].Name, i, len(order), got.Verdict, got.Reason, want.Verdict, want.Reason)
 			}

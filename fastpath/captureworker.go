@@ -75,7 +75,7 @@ func (w *worker) processCaptured(k *sock, frames []walk.Frame) {
 		if slot != 0 && w.handoffCount != handed {
 			continue // the frame was passed to another worker, which will complete its capture record
 		}
-		r.Verdict, r.Reason, r.Reply = f.Verdict, f.Reason, f.Reply && !f.Asks
+		r.Verdict, r.Reason, r.Reply = f.Verdict, f.Reason, f.SendsError()
 		c.pending = append(c.pending, pendingRecord{slot, r, lastStaged(w.egressSocket(k, f))})
 	}
 	w.flushAll()
@@ -120,7 +120,7 @@ func (r *Captured) describe(w *worker, k *sock, i int, f *walk.Frame) {
 		// generation 0, which no real port ID has.
 		r.From = PortDevice(table.NewPortID(k.port, 0))
 	}
-	r.Verdict, r.Reason, r.Reply = f.Verdict, f.Reason, f.Reply && !f.Asks
+	r.Verdict, r.Reason, r.Reply = f.Verdict, f.Reason, f.SendsError()
 	switch f.Verdict {
 	case walk.Local:
 		r.To = PortDevice(w.snap.Ports[f.Port].ID)
@@ -142,18 +142,16 @@ func finalSID(b []byte) packet.IP {
 
 // egressSocket returns the socket of this worker that sends f, or nil if there is none.
 func (w *worker) egressSocket(k *sock, f *walk.Frame) *sock {
-	switch {
-	case f.Verdict == walk.Local:
+	switch f.Next {
+	case walk.Port:
 		return w.byPort[f.Port]
-	case f.Verdict == walk.Dropped && !f.Reply, f.ToAgent:
-		return nil
-	case f.Verdict == walk.Remote || f.Detour:
+	case walk.Uplink:
 		q, _ := w.eng.uplinkQueue(int(f.Uplink), f.Hash, w.id)
 		return w.uplinkSock(int(f.Uplink), q)
-	case f.Asks:
-		return w.byPort[f.Port]
+	case walk.Back:
+		return w.replySocket(k)
 	}
-	return w.replySocket(k)
+	return nil
 }
 
 func lastStaged(t *sock) xsk.Addr {

@@ -10,10 +10,17 @@ import (
 	"picot.dev/picot/fastpath/walk"
 )
 
-// DHCPRequests returns the reader for the DHCP requests, DHCPv6 requests and Router Solicitations that picot
-// answers. The workers have applied port security and a rate limit for each port. The reader may run on a
-// goroutine of its own, and answer with [Engine.Reply].
-func (e *Engine) DHCPRequests() *outbox.Reader[walk.DHCPRequest] { return e.dhcpRequests }
+// Punts returns the reader for one kind of frames that the workers pass to the agent. The workers have applied
+// port security and a rate limit for each port. The reader may run on a goroutine of its own, and answer with
+// [Engine.Reply].
+func (e *Engine) Punts(kind walk.Punt) *outbox.Reader[walk.Punted] { return e.punts[kind] }
+
+func newPuntReaders() (readers [walk.NumPunts]*outbox.Reader[walk.Punted]) {
+	for kind := range readers {
+		readers[kind] = outbox.NewReader[walk.Punted]()
+	}
+	return readers
+}
 
 // maxReplies is the maximum number of frames from Reply that may wait for one worker.
 const maxReplies = 4096

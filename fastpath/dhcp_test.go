@@ -24,8 +24,8 @@ func TestTheAgentAnswersARequestOnItsPort(t *testing.T) {
 	if c := r.accounted(r.PortB, 1); c.Verdicts[walk.Answered] != 1 || c.TX != 0 {
 		t.Fatalf("counted %v, and sent %d frames", c.Verdicts, c.TX)
 	}
-	<-r.DHCPRequests().Wait()
-	r.DHCPRequests().Drain(outbox.All, func(q walk.DHCPRequest) {
+	<-r.Punts(walk.DHCPv4).Wait()
+	r.Punts(walk.DHCPv4).Drain(outbox.All, func(q walk.Punted) {
 		if !bytes.Equal(q.Frame(), request) {
 			t.Errorf("the agent got %x", q.Frame())
 		}

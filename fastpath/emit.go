@@ -8,50 +8,45 @@ import (
 	"picot.dev/picot/xsk"
 )
 
-// emit sends or drops one frame according to its verdict. src is the descriptor with which the frame was
+// emit counts one frame, and sends or frees its buffer. src is the descriptor with which the frame was
 // received; if the frame is in w.linear instead, src.Options is linearSource.
 func (w *worker) emit(k *sock, f *walk.Frame, src xsk.Desc) {
 	cell := cellVerdict + uint16(f.Verdict)
-	if f.Verdict == walk.Dropped {
-		cell = cellErrors
+	if f.Reason != walk.ReasonNone {
 		w.tally.drop(f.Reason)
-		if !f.Reply {
-			if src.Options != linearSource {
-				w.release(src.Addr.Chunk())
-			}
-			return
+		cell = cellErrors // the buffer may now hold an ICMP error or a request
+	}
+	if f.Next == walk.Free {
+		if f.ToAgent() {
+			w.tally.add(int(cell), 1)
 		}
+		if src.Options != linearSource {
+			w.release(src.Addr.Chunk())
+		}
+		return
 	}
 	// A frame's buffer cannot be used for receiving until the kernel has sent the frame. So if too few free
 	// buffers remain to refill the ports' fill rings, drop the frame, which frees its buffer at once.
-	if k.shard.spare() < 0 && !f.ToAgent {
+	if k.shard.spare() < 0 {
 		w.dropUnsent(f, src, walk.ReasonNoFreeFrame)
 		return
 	}
 	var t *sock
-	switch {
-	case f.Verdict == walk.Local:
+	switch f.Next {
+	case walk.Port:
 		t = w.byPort[f.Port]
 		if to := &w.snap.Ports[f.Port]; to.Worker != w.id && (t == nil || t.xs != nil) {
 			w.emitHandoff(k, f, src, to.Worker, handoffDesc{to: to.ID, cell: cell})
 			return
 		}
-	case f.Verdict == walk.Remote || f.Detour:
+	case walk.Uplink:
 		q, owner := w.eng.uplinkQueue(int(f.Uplink), f.Hash, w.id)
 		if owner != w.id {
 			w.emitHandoff(k, f, src, owner, handoffDesc{remote: true, uplink: f.Uplink, queue: uint8(q), cell: cell})
 			return
 		}
 		t = w.uplinkSock(int(f.Uplink), q)
-	case f.ToAgent:
-		w.tally.add(int(cell), 1)
-		if src.Options != linearSource {
-			w.release(src.Addr.Chunk())
-		}
-		return
-	case f.Asks:
-		t = w.byPort[f.Port] // every worker can send on an external port, which uses the driver af_packet
-	default:
+	case walk.Back:
 		if t = w.replySocket(k); t == nil && k.uplink >= 0 && w.eng.owners[k.uplink][0] != w.id {
 			w.emitHandoff(k, f, src, w.eng.owners[k.uplink][0], handoffDesc{remote: true, uplink: uint8(k.uplink), cell: cell})
 			return
@@ -103,11 +98,11 @@ func (w *worker) replySocket(k *sock) *sock {
 // dropUnsent drops a frame that the worker cannot send, and frees its buffer. If the frame is an ICMP error
 // about a frame that was already dropped, the original drop reason stays and nothing is counted again.
 func (w *worker) dropUnsent(f *walk.Frame, src xsk.Desc, r walk.DropReason) {
-	if f.Verdict != walk.Dropped {
+	if f.Reason == walk.ReasonNone {
 		w.tally.drop(r)
 		f.Drop(r)
 	}
-	f.Reply = false
+	f.Next = walk.Free
 	if src.Options != linearSource {
 		w.release(src.Addr.Chunk())
 	}

@@ -78,7 +78,7 @@ type Engine struct {
 	pathMTUs     *outbox.Reader[walk.PathMTU]
 	echoes       *outbox.Reader[walk.EchoAnswer]
 	observations *outbox.Reader[observe.Observation]
-	dhcpRequests *outbox.Reader[walk.DHCPRequest]
+	punts        [walk.NumPunts]*outbox.Reader[walk.Punted]
 
 	observed map[table.PortID]observe.SuppressorOptions // the options that Observe last set for each port
 
@@ -182,8 +182,8 @@ func build(c Config, mem *xsk.Memory) (*Engine, error) {
 		places: make([]place, (workload+c.uplinkShards())*c.ChunksPerShard),
 		events: outbox.NewReader[SocketEvent](), pathMTUs: outbox.NewReader[walk.PathMTU](),
 		echoes: outbox.NewReader[walk.EchoAnswer](), observations: outbox.NewReader[observe.Observation](),
-		dhcpRequests: outbox.NewReader[walk.DHCPRequest](),
-		fallbacks:    make(chan error, 4), observed: map[table.PortID]observe.SuppressorOptions{},
+		punts:     newPuntReaders(),
+		fallbacks: make(chan error, 4), observed: map[table.PortID]observe.SuppressorOptions{},
 	}
 	for i := range workload {
 		e.shards = append(e.shards, newShard(mem, i, i%c.Workers))
@@ -235,7 +235,9 @@ func (e *Engine) newWorker(id int) (*worker, error) {
 	}
 	e.events.Add(w.socketEvents)
 	e.pathMTUs.Add(w.walk.PathMTUs)
-	e.dhcpRequests.Add(w.walk.DHCPRequests)
+	for kind, queue := range w.walk.Punts {
+		e.punts[kind].Add(queue)
+	}
 	e.echoes.Add(w.walk.Echoes)
 	e.observations.Add(w.walk.Observations)
 	if c.CPUs != nil {

@@ -35,7 +35,7 @@ func (w *worker) processWhole(k *sock, p *offload.Packet) {
 	w.decide(k, frames)
 	w.tally.add(cellRX, int32(first.More))
 	f := &frames[0]
-	if f.Verdict != walk.Local && f.Verdict != walk.Remote {
+	if !f.Verdict.Forwards() {
 		reason := f.Reason
 		if f.Verdict == walk.Answered {
 			reason = walk.ReasonOffload

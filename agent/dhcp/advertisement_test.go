@@ -101,13 +101,13 @@ func TestLongAdvertisementIsSplit(t *testing.T) {
 
 // path is a data path that collects the server's frames.
 type path struct {
-	requests *outbox.Reader[walk.DHCPRequest]
+	requests *outbox.Reader[walk.Punted]
 	tables   atomic.Pointer[table.Snapshot]
 	frames   chan []byte
 }
 
-func (p *path) DHCPRequests() *outbox.Reader[walk.DHCPRequest] { return p.requests }
-func (p *path) Published() *table.Snapshot                     { return p.tables.Load() }
+func (p *path) Punts(walk.Punt) *outbox.Reader[walk.Punted] { return p.requests }
+func (p *path) Published() *table.Snapshot                  { return p.tables.Load() }
 func (p *path) Reply(_ table.PortID, frame []byte) error {
 	p.frames <- frame
 	return nil
@@ -116,7 +116,7 @@ func (p *path) Reply(_ table.PortID, frame []byte) error {
 func TestUnsolicitedAdvertisementsFollowThePortAndItsNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(func(f *fixture) { f.port.Standby = true })
-		p := &path{requests: outbox.NewReader[walk.DHCPRequest](), frames: make(chan []byte, 100)}
+		p := &path{requests: outbox.NewReader[walk.Punted](), frames: make(chan []byte, 100)}
 		p.tables.Store(f.tables(t))
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()

@@ -16,7 +16,7 @@ import (
 
 // DataPath is the part of fastpath.Engine that a Server uses.
 type DataPath interface {
-	DHCPRequests() *outbox.Reader[walk.DHCPRequest]
+	Punts(kind walk.Punt) *outbox.Reader[walk.Punted]
 	Published() *table.Snapshot
 	Reply(port table.PortID, frame []byte) error
 }
@@ -56,6 +56,8 @@ func (s *Server) Run(ctx context.Context, path DataPath) {
 			_ = path.Reply(port, frame)
 		}
 	}
+	answer := func(r walk.Punted) { send(r.Port, s.answer(path.Published(), r.Port, r.Kind, r.Frame())) }
+	v4, v6, solicitations := path.Punts(walk.DHCPv4), path.Punts(walk.DHCPv6), path.Punts(walk.RouterSolicitation)
 	var adverts schedule
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -63,10 +65,14 @@ func (s *Server) Run(ctx context.Context, path DataPath) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-path.DHCPRequests().Wait():
-			path.DHCPRequests().Drain(outbox.All, func(r walk.DHCPRequest) {
-				send(r.Port, s.answer(path.Published(), r.Port, r.Kind, r.Frame()))
-			})
+		case <-v4.Wait():
+			v4.Drain(outbox.All, answer)
+			continue
+		case <-v6.Wait():
+			v6.Drain(outbox.All, answer)
+			continue
+		case <-solicitations.Wait():
+			solicitations.Drain(outbox.All, answer)
 			continue
 		case <-s.changed:
 			if adverts.isFor(path.Published()) {
@@ -90,7 +96,7 @@ type request struct {
 }
 
 // answer returns the frames that answer a request from the given port. There may be none.
-func (s *Server) answer(tables *table.Snapshot, port table.PortID, kind walk.RequestKind, frame []byte) [][]byte {
+func (s *Server) answer(tables *table.Snapshot, port table.PortID, kind walk.Punt, frame []byte) [][]byte {
 	c, ok := clientAt(tables, tables.PortByID(port))
 	var l packet.Layout
 	if !ok || !packet.Parse(frame, &l) || l.L4 == 0 {

@@ -80,7 +80,7 @@ func fromGuest(from, to string) envelope {
 }
 
 // ask returns the only answer to a frame as gopacket decodes it, or nil.
-func (f *fixture) ask(t testing.TB, kind walk.RequestKind, frame []byte) gopacket.Packet {
+func (f *fixture) ask(t testing.TB, kind walk.Punt, frame []byte) gopacket.Packet {
 	t.Helper()
 	frames := f.server.answer(f.tables(t), f.port.ID, kind, frame)
 	if len(frames) == 0 {

@@ -14,9 +14,9 @@ const (
 	wireOverhead = 24 // the bytes of preamble, frame check sequence and interframe gap
 )
 
-// exceeds charges a frame to a port's rate limit. If the frame exceeds the limit, exceeds drops it for reason
-// r and returns true. Callers skip the call if the port has no limit.
-func (w *Walk) exceeds(limit *table.Policer, f *Frame, r DropReason) bool {
+// exceeds charges a frame to a port's rate limit, and reports whether the frame exceeds that limit.
+// Callers skip the call if the port has no limit.
+func (w *Walk) exceeds(limit *table.Policer, f *Frame) bool {
 	if w.tracing {
 		return false
 	}
@@ -30,6 +30,5 @@ func (w *Walk) exceeds(limit *table.Policer, f *Frame, r DropReason) bool {
 	if b := f.Bytes(); packet.Parse(b, &l) && isARPOrND(b, &l) && limit.Take(w.Now, n, true) {
 		return false
 	}
-	f.Drop(r)
 	return true
 }

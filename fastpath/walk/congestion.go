@@ -14,7 +14,7 @@ import (
 // It returns false and changes nothing if the frame is ARP or ND, or is not being forwarded. Probes between
 // nodes are never forwarded. The caller should then try the next frame.
 func (f *Frame) SignalCongestion() bool {
-	if f.Verdict != Local && f.Verdict != Remote {
+	if !f.Verdict.Forwards() {
 		return false
 	}
 	var l packet.Layout

@@ -11,48 +11,6 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-func (w *Walk) deliverLocal(s *table.Snapshot, p *table.Port, f *Frame, b []byte, in *ingress, target table.Target) {
-	l := &in.layout
-	to := s.Port(target)
-	if to == nil || to.Down {
-		f.Drop(ReasonPortDown)
-		return
-	}
-	if to.ID == p.ID {
-		f.Drop(ReasonSamePort)
-		if p.External {
-			// Not even the gateway sends a frame back to the outside, because two holders would both do so.
-			f.Drop(ReasonExternalForeign)
-		}
-		return
-	}
-	if !in.network.Allows(p.Segment, target.Segment()) {
-		f.Drop(ReasonSegment)
-		return
-	}
-	if target.External() {
-		if r := w.checkLeaving(in.network, to, b); r != ReasonNone {
-			f.Drop(r)
-			return
-		}
-	}
-	if mtu := portMTU(to, b); tooLong(f, l, mtu) {
-		w.tooBig(s, p, f, l, deviceLimit(l, mtu))
-		return
-	}
-	if p.Egress != nil && w.exceeds(p.Egress, f, ReasonEgressLimit) {
-		return
-	}
-	if to.Ingress != nil && w.exceeds(to.Ingress, f, ReasonIngressLimit) {
-		return
-	}
-	packet.CompleteChecksum(b, l)
-	if to.ClampMSS {
-		clampMSS(b, to.MTU)
-	}
-	f.Verdict, f.Port = Local, uint16(target.Index())
-}
-
 // deliver sets the verdict of the unicast frame b, which arrived on port p. The argument target is the FDB
 // entry of the destination MAC. Most frames go to other nodes, so that case is handled inline to save a
 // function call.
@@ -61,7 +19,11 @@ func (w *Walk) deliver(s *table.Snapshot, p *table.Port, f *Frame, b []byte, in 
 	switch target.Kind() {
 	case table.KindRemote: // the code below the switch statement encapsulates frames for other nodes
 	case table.KindLocal:
-		w.deliverLocal(s, p, f, b, in, target)
+		if r := w.admit(s, p, f, b, in, target); r == ReasonTooBig {
+			w.tooBig(s, p, f, l, portLimit(s.Port(target), f, l))
+		} else if r != ReasonNone {
+			f.Drop(r)
+		}
 		return
 	case table.KindGateway:
 		w.route(s, p, f, in)
@@ -99,7 +61,8 @@ func (w *Walk) deliver(s *table.Snapshot, p *table.Port, f *Frame, b []byte, in 
 		f.Drop(ReasonTooBig)
 		return
 	}
-	if p.Egress != nil && w.exceeds(p.Egress, f, ReasonEgressLimit) {
+	if p.Egress != nil && w.exceeds(p.Egress, f) {
+		f.Drop(ReasonEgressLimit)
 		return
 	}
 	if !complete {
@@ -109,7 +72,7 @@ func (w *Walk) deliver(s *table.Snapshot, p *table.Port, f *Frame, b []byte, in 
 	f.Off -= before
 	f.Len += before
 	e.Push(f.Buf[f.Off:], n, uint32(p.Network), uint32(p.Segment), hash, tos)
-	f.Verdict, f.Uplink, f.Hash = Remote, hop.Uplink, hash
+	f.Verdict, f.Next, f.Uplink, f.Hash = Remote, Uplink, hop.Uplink, hash
 }
 
 // deliverUnknown sets the verdict of a unicast frame whose destination MAC has no FDB entry. That MAC may belong to

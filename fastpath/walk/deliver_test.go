@@ -62,7 +62,7 @@ func TestRatesArePerPort(t *testing.T) {
 			}
 			c.Frame = viaGateway(t, IPD, 1)
 			copy(c.Frame[6:], p.MAC[:])
-			if Run(t, s, p, w, c).Reply {
+			if f := Run(t, s, p, w, c); f.SendsError() {
 				errors++
 			}
 		}
@@ -160,8 +160,8 @@ func TestTagsAtTheMTUOfTheUnderlay(t *testing.T) {
 						}
 						continue
 					}
-					if f.Reason != walk.ReasonTooBig || !f.Reply {
-						t.Errorf("%s: %v %v reply=%t", name, f.Verdict, f.Reason, f.Reply)
+					if f.Reason != walk.ReasonTooBig || !f.SendsError() {
+						t.Errorf("%s: %v %v reply=%t", name, f.Verdict, f.Reason, f.SendsError())
 						continue
 					}
 					icmp := f.Bytes()[14+4*tags+header-8:]

@@ -12,44 +12,6 @@ import (
 // The walk passes DHCP requests, DHCPv6 requests and Router Solicitations to the agent, which answers them. It
 // looks for them only among the frames that it would otherwise drop, so other frames pay nothing.
 
-// RequestKind is the protocol in which a host asks for its configuration.
-type RequestKind uint8
-
-// These are the kinds of requests.
-const (
-	noRequest RequestKind = iota
-	DHCPv4
-	DHCPv6
-	RouterSolicitation
-	numRequestKinds
-)
-
-// MaxDHCPLen is the length in bytes of the longest frame that the walk passes to the agent or relays.
-const MaxDHCPLen = 1536
-
-// DHCPRequest is a DHCP request, a DHCPv6 request or a Router Solicitation for the agent to answer.
-type DHCPRequest struct {
-	Port table.PortID
-	Kind RequestKind
-	n    uint16
-	data [MaxDHCPLen]byte
-}
-
-// Frame returns the request's Ethernet frame with its VLAN tags. The IP packet is not a fragment, and a Router
-// Solicitation is valid. The walk has not checked the UDP checksum or the DHCP options.
-func (r *DHCPRequest) Frame() []byte { return r.data[:r.n] }
-
-const (
-	// Each port may send requestRate requests per second. A host needs about ten to boot.
-	requestRate  = 20
-	requestBurst = 50
-	// Once the agent is behind by requestBacklog requests, each port may have only one request of each kind
-	// waiting. So ports that flood can neither fill the queue nor put more than that before another port's request.
-	requestBacklog = 32
-	// maxWaitingRequests limits the queue's memory on nodes with very many ports.
-	maxWaitingRequests = 4096
-)
-
 // These are the UDP ports of DHCP (RFC 2131 section 4.1) and DHCPv6 (RFC 8415 section 7.2).
 const (
 	dhcpServer  = 67
@@ -80,10 +42,13 @@ func bootpOf(b []byte, l *packet.Layout, op byte) bootp {
 // client returns the client's MAC (chaddr).
 func (m bootp) client() packet.MAC { return packet.MAC(m[28:34]) }
 
+// noRequest is the result of requestKind for a frame that is no request.
+const noRequest = NumPunts
+
 // requestKind returns the kind of request in frame b, or noRequest.
-func requestKind(b []byte, l *packet.Layout) RequestKind {
+func requestKind(b []byte, l *packet.Layout) Punt {
 	switch {
-	case l.Fragment || l.L4 == 0 || l.L4+udpLen > l.End() || len(b) > MaxDHCPLen:
+	case l.Fragment || l.L4 == 0 || l.L4+udpLen > l.End() || len(b) > MaxPuntLen:
 	case l.Proto == packet.ProtoICMPv6 && l.IsIPv6() && b[l.L4] == packet.ICMPv6RouterSolicit:
 		return RouterSolicitation
 	case l.Proto != packet.ProtoUDP:
@@ -96,7 +61,7 @@ func requestKind(b []byte, l *packet.Layout) RequestKind {
 }
 
 // answers reports whether picot itself answers this kind of request from port p.
-func answers(n *table.NetworkView, p *table.Port, kind RequestKind) bool {
+func answers(n *table.NetworkView, p *table.Port, kind Punt) bool {
 	switch kind {
 	case DHCPv4:
 		return !n.DHCP.ServerInNetwork && slices.ContainsFunc(p.IPs, packet.IP.Is4)
@@ -126,20 +91,6 @@ func (w *Walk) passToAgent(p *table.Port, f *Frame, in *ingress) bool {
 	if !answers(in.network, p, kind) || !forServer(in.network, b, l) {
 		return false
 	}
-	limits := w.limitsOf(p)
-	accepted, waiting := w.DHCPRequests.Backlog()
-	if waiting >= requestBacklog && limits.lastRequest[kind] > accepted-waiting || !limits.requests.Take(w.Now) {
-		f.Drop(ReasonRequestRate)
-		return true
-	}
-	packet.CompleteChecksum(b, l)
-	r := DHCPRequest{Port: p.ID, Kind: kind, n: uint16(len(b))}
-	copy(r.data[:], b)
-	if !w.DHCPRequests.Put(r) {
-		f.Drop(ReasonRequestRate)
-		return true
-	}
-	limits.lastRequest[kind] = accepted + 1
-	f.Verdict, f.ToAgent = Answered, true
+	w.punt(kind, p, f)
 	return true
 }

@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"testing"
 
-	"picot.dev/picot/fastpath/outbox"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
@@ -58,7 +57,7 @@ func TestRequestsForPicotReachTheAgent(t *testing.T) {
 		renewal := func(from, to netip.Addr) []byte { return DHCPFrame(t, n.ServerMAC(), MACA, MACA, from, to, 67) }
 		for name, c := range map[string]struct {
 			frame []byte
-			kind  walk.RequestKind
+			kind  walk.Punt
 		}{
 			"discover":                          {discover(t), walk.DHCPv4},
 			"discover with a VLAN tag":          {Tagged(discover(t), 5), walk.DHCPv4},
@@ -70,8 +69,8 @@ func TestRequestsForPicotReachTheAgent(t *testing.T) {
 			"solicitation":                      {toAllRouters(t), walk.RouterSolicitation},
 			"solicitation by unicast":           {routerSolicitation(t, n.ServerMAC(), n.ServerLinkLocal6()), walk.RouterSolicitation},
 		} {
-			f, got := x.fromPort(c.frame), x.w.DHCPRequests.Take()
-			if f.Verdict != walk.Answered || !f.ToAgent || len(got) != 1 {
+			f, got := x.fromPort(c.frame), x.w.Punts[c.kind].Take()
+			if f.Verdict != walk.Answered || !f.ToAgent() || len(got) != 1 {
 				t.Errorf("%s: %v %v, and the agent got %d requests", name, f.Verdict, f.Reason, len(got))
 			} else if r := &got[0]; r.Port != x.PortA || r.Kind != c.kind || !bytes.Equal(r.Frame(), c.frame) {
 				t.Errorf("%s: the agent got kind %d from port %d: %x", name, r.Kind, r.Port, r.Frame())
@@ -90,13 +89,13 @@ func TestOtherRequestsDoNotReachTheAgent(t *testing.T) {
 			{Name: "solicitation of a pod", Frame: toAllRouters(t), Change: pod, Reason: walk.ReasonGroupND},
 			{Name: "no IPv4 address", Frame: discover(t), Change: func(p *table.Port) { p.IPs = p.IPs[1:] }, Reason: walk.ReasonGroupDHCP},
 			{Name: "fragment", Frame: fragment, Reason: walk.ReasonGroupDHCP},
-			{Name: "too long", Frame: append(discover(t), make([]byte, walk.MaxDHCPLen)...), Reason: walk.ReasonGroupDHCP},
+			{Name: "too long", Frame: append(discover(t), make([]byte, walk.MaxPuntLen)...), Reason: walk.ReasonGroupDHCP},
 			{Name: "foreign MAC", Frame: DHCPFrame(t, packet.Broadcast, MACVM, MACVM, noAddress, AllHosts, 67), Reason: walk.ReasonSpoofedMAC},
 			{Name: "to a host", Frame: DHCPFrame(t, MACB, MACA, MACA, IPA, IPB, 67), Verdict: walk.Local},
 			{Name: "to a host from a wrong address", Frame: DHCPFrame(t, MACB, MACA, MACA, IPD, IPB, 67), Reason: walk.ReasonSpoofedIP},
 			{Name: "to an unknown host", Frame: DHCPFrame(t, MACUnknown, MACA, MACA, IPA, AllHosts, 67), Reason: walk.ReasonUnknownUnicast},
 		} {
-			if f := x.run(c); f.Verdict != c.Verdict || f.Reason != c.Reason || len(x.w.DHCPRequests.Take()) != 0 {
+			if f := x.run(c); f.Verdict != c.Verdict || f.Reason != c.Reason || len(punted(x.w)) != 0 {
 				t.Errorf("%s: got %v %v, want %v %v and nothing for the agent", c.Name, f.Verdict, f.Reason, c.Verdict, c.Reason)
 			}
 		}
@@ -126,24 +125,23 @@ func TestA9N11_TheServersAddressesResolve(t *testing.T) {
 	})
 }
 
-// However many ports flood, and even if the agent reads nothing, the queue takes another port's requests. At most
-// one request of each kind and port waits before them, besides the first 32.
+// However many ports flood, and even if the agent reads nothing, each queue takes another port's requests. At most
+// one request of each port waits before them, besides the first 32.
 func TestAFloodOfRequestsDelaysNoOtherPort(t *testing.T) {
 	const ports, burst, backlog = 256, 50, 32
 	requests := [][]byte{discover(t), solicit(t), toAllRouters(t)}
 	s := NewNode(t).Snapshot()
 	for _, flooding := range []int{1, ports - 1} {
 		t.Run(fmt.Sprint(flooding), func(t *testing.T) {
-			w, agent := walk.New(ports+1, walk.DefaultLimits()), outbox.NewReader[walk.DHCPRequest]()
-			agent.Add(w.DHCPRequests)
+			w := walk.New(ports+1, walk.DefaultLimits())
 			send := func(port int, frame []byte) bool {
 				p := s.Ports[1]
 				p.ID, p.Guest.AutoconfigureIPv6 = table.NewPortID(port, 1), true
 				f := Run(t, s, p, w, Case{Frame: frame})
-				if !f.ToAgent && f.Reason != walk.ReasonRequestRate {
+				if !f.ToAgent() && f.Reason != walk.ReasonRequestRate {
 					t.Fatalf("port %d: %v %v", port, f.Verdict, f.Reason)
 				}
-				return f.ToAgent
+				return f.ToAgent()
 			}
 			for round := range 2 {
 				w.Now += 10e9
@@ -155,8 +153,10 @@ func TestAFloodOfRequestsDelaysNoOtherPort(t *testing.T) {
 						t.Fatalf("round %d: request %d of the quiet port was dropped", round, i)
 					}
 				}
-				if n := agent.Drain(outbox.All, func(walk.DHCPRequest) {}); n > backlog+(flooding+1)*len(requests) {
-					t.Errorf("round %d: %d requests were waiting", round, n)
+				for kind, queue := range w.Punts {
+					if n := len(queue.Take()); n > backlog+flooding+1 {
+						t.Errorf("round %d: %d requests of kind %d were waiting", round, n, kind)
+					}
 				}
 			}
 			// An agent that keeps up gets a port's burst, and then its rate.
@@ -168,7 +168,7 @@ func TestAFloodOfRequestsDelaysNoOtherPort(t *testing.T) {
 				got := 0
 				for range 2 * burst {
 					send(1, requests[0])
-					got += agent.Drain(outbox.All, func(walk.DHCPRequest) {})
+					got += len(punted(w))
 				}
 				if got != c.want {
 					t.Errorf("the agent got %d requests, want %d", got, c.want)
@@ -176,4 +176,12 @@ func TestAFloodOfRequestsDelaysNoOtherPort(t *testing.T) {
 			}
 		})
 	}
+}
+
+// punted removes and returns the frames of all kinds that wait for the agent.
+func punted(w *walk.Walk) (all []walk.Punted) {
+	for _, queue := range w.Punts {
+		all = append(all, queue.Take()...)
+	}
+	return all
 }

@@ -14,6 +14,9 @@
 //	external port ─ inbound.go ───────────────────────────────────────── Answered, as unicast, Dropped
 //	uplink ──────── uplink.go ─ decapsulation ────────────────────────── Local, Dropped
 //
+// A feature attaches at three places. [Frame.Next] tells the worker where a buffer goes. Every frame for a local
+// port passes admit.go, from wherever it came. Every frame for the agent passes punt.go.
+//
 // loops.go stops forwarding loops, pathmtu.go and echo.go read ICMPv6 messages and probes, icmp.go and
 // errorback.go send ICMP errors, and observe.go reports source addresses to learning. bandwidth.go applies
 // the ports' rate limits to frames that have passed all other checks. outbound.go decides which frames leave

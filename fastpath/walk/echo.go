@@ -56,8 +56,7 @@ func (w *Walk) answerProbe(s *table.Snapshot, f *Frame, o *srv6.Outer) {
 		}
 	}
 	if ok {
-		f.Len = n
-		f.Verdict, f.Reason = Answered, ReasonNone
+		f.reply(n)
 	}
 }
 

@@ -47,7 +47,10 @@ func (w *Walk) replyTooBigToNode(s *table.Snapshot, uplink int, f *Frame, l *pac
 	f.Off -= hop.Encap.Overhead()
 	f.Len = hop.Encap.Overhead() + n
 	hop.Encap.Push(f.Buf[f.Off:], n, o.Network, uint32(from), hash, 0)
-	f.Reply, f.Detour, f.Uplink, f.Hash = true, int(hop.Uplink) != uplink, hop.Uplink, hash
+	f.Next, f.Uplink, f.Hash = Uplink, hop.Uplink, hash
+	if int(hop.Uplink) == uplink {
+		f.Next = Back
+	}
 }
 
 // hopOver returns the node's next hop that uses the given uplink, or else its first next hop. It returns nil

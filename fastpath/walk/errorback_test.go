@@ -39,8 +39,8 @@ func TestSenderOnAnotherNodeLearnsThePortsMTU(t *testing.T) {
 				from, to, icmp, kind = IP6D, IP6A, 54, 2
 			}
 			f := Run(t, s, table.Port{}, walk.New(16, walk.DefaultLimits()), Case{Uplink: true, Frame: tooLongFrom(t, src, from, to)})
-			if f.Verdict != walk.Dropped || f.Reason != walk.ReasonTooBig || !f.Reply {
-				t.Fatalf("v6=%t from %v: %v %v reply=%t", v6, src, f.Verdict, f.Reason, f.Reply)
+			if f.Verdict != walk.Dropped || f.Reason != walk.ReasonTooBig || !f.SendsError() {
+				t.Fatalf("v6=%t from %v: %v %v reply=%t", v6, src, f.Verdict, f.Reason, f.SendsError())
 			}
 			var o srv6.Outer
 			if r := srv6.Decap(f.Bytes(), OtherLocator, srv6.DefaultFunction, &o); r != srv6.OK {
@@ -60,12 +60,12 @@ func TestSenderOnAnotherNodeLearnsThePortsMTU(t *testing.T) {
 // The two directions between two nodes may use different transports.
 func TestErrorToANodeLeavesByItsNextHop(t *testing.T) {
 	s := FullNode(t).Snapshot()
-	for ingress, detour := range []bool{false, true} {
+	for ingress, next := range []walk.Next{walk.Back, walk.Uplink} {
 		frame := tooLongFrom(t, MACD, IPD, IPA)
 		f := []walk.Frame{{Buf: append(make([]byte, walk.Headroom), frame...), Off: walk.Headroom, Len: len(frame)}}
 		walk.New(16, walk.DefaultLimits()).FromUplink(s, ingress, f)
-		if !f[0].Reply || f[0].Detour != detour || f[0].Uplink != 0 {
-			t.Errorf("from uplink %d: reply=%t, detour=%t, uplink %d", ingress, f[0].Reply, f[0].Detour, f[0].Uplink)
+		if !f[0].SendsError() || f[0].Next != next || f[0].Uplink != 0 {
+			t.Errorf("from uplink %d: reply=%t, next=%d, uplink %d", ingress, f[0].SendsError(), f[0].Next, f[0].Uplink)
 		}
 	}
 }
@@ -77,8 +77,8 @@ func TestNoErrorBelowTheLeastMTU(t *testing.T) {
 	p.MTU = 1000
 	n.Must(n.SetPort(p))
 	f := Run(t, n.Snapshot(), table.Port{}, walk.New(16, walk.DefaultLimits()), Case{Uplink: true, Frame: tooLongFrom(t, MACD, IP6D, IP6A)})
-	if f.Reason != walk.ReasonTooBig || f.Reply {
-		t.Errorf("%v %v reply=%t", f.Verdict, f.Reason, f.Reply)
+	if f.Reason != walk.ReasonTooBig || f.SendsError() {
+		t.Errorf("%v %v reply=%t", f.Verdict, f.Reason, f.SendsError())
 	}
 }
 
@@ -89,14 +89,14 @@ func TestErrorsToOtherNodesAreBounded(t *testing.T) {
 	w := walk.New(16, optiontest.Override(walk.DefaultLimits(), walk.Limits{ErrorRate: 1, ErrorBurst: 3}))
 	for i := range 5 {
 		f := Run(t, s, table.Port{}, w, Case{Uplink: true, Frame: tooLongFrom(t, MACD, IPD, IPA)})
-		if f.Reply != (i < 3) {
-			t.Errorf("frame %d: reply=%t", i, f.Reply)
+		if f.SendsError() != (i < 3) {
+			t.Errorf("frame %d: reply=%t", i, f.SendsError())
 		}
 	}
 	for _, src := range []packet.MAC{MACB, MACUnknown, MACUnresolved} {
 		f := Run(t, s, table.Port{}, walk.New(16, walk.DefaultLimits()), Case{Uplink: true, Frame: tooLongFrom(t, src, IPD, IPA)})
-		if f.Reason != walk.ReasonTooBig || f.Reply {
-			t.Errorf("from %v: %v reply=%t", src, f.Reason, f.Reply)
+		if f.Reason != walk.ReasonTooBig || f.SendsError() {
+			t.Errorf("from %v: %v reply=%t", src, f.Reason, f.SendsError())
 		}
 	}
 }
@@ -113,8 +113,8 @@ func TestAnswersOfASIDAreBounded(t *testing.T) {
 		w := walk.New(16, optiontest.Override(walk.DefaultLimits(), walk.Limits{ErrorRate: 1, ErrorBurst: 3}))
 		for i := range 5 {
 			f := Run(t, s, table.Port{}, w, c)
-			if answered := f.Verdict == walk.Answered || f.Reply; answered != (i < 3) {
-				t.Errorf("%s, frame %d: %v %v reply=%t", c.Name, i, f.Verdict, f.Reason, f.Reply)
+			if answered := f.Verdict == walk.Answered || f.SendsError(); answered != (i < 3) {
+				t.Errorf("%s, frame %d: %v %v reply=%t", c.Name, i, f.Verdict, f.Reason, f.SendsError())
 			}
 		}
 	}
@@ -138,8 +138,8 @@ func TestWhatNoErrorIsSentAbout(t *testing.T) {
 	} {
 		for _, c := range []Case{{Frame: frame(MACB, MACA)}, {Frame: Outer(t, frame(MACA, MACD), nil, uint32(Red), 7), Uplink: true}} {
 			f := Run(t, s, s.Ports[n.PortA.Index()], walk.New(16, walk.DefaultLimits()), c)
-			if f.Reason != walk.ReasonTooBig || f.Reply {
-				t.Errorf("%s, from an uplink: %t: %v %v reply=%t", name, c.Uplink, f.Verdict, f.Reason, f.Reply)
+			if f.Reason != walk.ReasonTooBig || f.SendsError() {
+				t.Errorf("%s, from an uplink: %t: %v %v reply=%t", name, c.Uplink, f.Verdict, f.Reason, f.SendsError())
 			}
 		}
 	}

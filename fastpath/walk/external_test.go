@@ -74,9 +74,9 @@ func (x wire) where(f walk.Frame) string {
 		to = x.Snapshot().Ports[f.Port].Name
 	}
 	switch {
-	case f.Asks:
+	case f.SendsRequest():
 		return f.Reason.String() + ", asks " + to
-	case f.Reply:
+	case f.SendsError():
 		return f.Reason.String() + ", ICMP"
 	case f.Verdict == walk.Dropped:
 		return f.Reason.String()
@@ -201,7 +201,7 @@ func TestFramesFromOutside(t *testing.T) {
 			if got := x.where(x.fromOutside(c.frame)); got != c.want {
 				t.Errorf("%s: got %q, want %q", name, got, c.want)
 			}
-			if got := x.learned(); len(got) > 0 || len(x.w.DHCPRequests.Take()) > 0 {
+			if got := x.learned(); len(got) > 0 || len(punted(x.w)) > 0 {
 				t.Errorf("%s: the frame reached the agent, and claims %v", name, got)
 			}
 		}
@@ -311,7 +311,7 @@ func TestOnlyAnAnswerCreatesOrChangesAnOutsideBinding(t *testing.T) {
 		ask := x.fromOutside(announcement(t, macY, f.x))
 		var l packet.Layout
 		var m arpnd.Message
-		if !ask.Asks || !packet.Parse(ask.Bytes(), &l) || arpnd.Parse(ask.Bytes(), &l, &m) != arpnd.OK ||
+		if !ask.SendsRequest() || !packet.Parse(ask.Bytes(), &l) || arpnd.Parse(ask.Bytes(), &l, &m) != arpnd.OK ||
 			m.EtherDst != macY || m.Target != ipOf(f.x) || m.Sender != ipOf(f.gateway) {
 			t.Fatalf("%s with %+v, want a request to Y alone", x.where(ask), m)
 		}
@@ -344,10 +344,10 @@ func TestAStormOutsideTeachesNothingAndSparesLearnedHosts(t *testing.T) {
 		mac, ip := packet.MACFromUint64(0x020100000000+uint64(i)), netip.AddrFrom4([4]byte{10, 0, 0, byte(100 + i%100)})
 		for _, frame := range [][]byte{announcement(t, mac, ip), request(t, mac, ip, IPD), datagram(t, packet.Broadcast, mac, ip, IPA)} {
 			f := x.fromOutside(frame)
-			if f.Verdict == walk.Local || f.Verdict == walk.Remote || f.Asks && f.Bytes()[0]&1 != 0 {
+			if f.Verdict == walk.Local || f.Verdict == walk.Remote || f.SendsRequest() && f.Bytes()[0]&1 != 0 {
 				t.Fatalf("%x: %s", frame, x.where(f))
 			}
-			if f.Asks {
+			if f.SendsRequest() {
 				asks++
 			}
 		}

@@ -62,7 +62,7 @@ func FuzzWalk(f *testing.F) {
 					}
 					walkOne(t, w, s, from, c)
 				}
-				for _, r := range w.DHCPRequests.Take() {
+				for _, r := range punted(w) {
 					if len(r.Frame()) != len(b) || r.Port != n.PortA {
 						t.Fatalf("for %x the agent got %x from port %d", b, r.Frame(), r.Port)
 					}

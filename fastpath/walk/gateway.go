@@ -59,7 +59,7 @@ func (w *Walk) forward(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 	// unchanged frame. The later rewrite cannot invalidate that call's work. The target is passed as an
 	// argument, and neither the flow hash nor the transport checksum covers the rewritten fields.
 	w.deliver(s, p, f, b, in, target)
-	if f.Verdict != Dropped {
+	if f.Verdict.Forwards() {
 		*(*packet.MAC)(b[0:6]) = to
 		*(*packet.MAC)(b[6:12]) = in.network.Gateway.MAC
 		decrement(b, &in.layout)
@@ -131,7 +131,7 @@ func gatewayEcho(f *Frame, l *packet.Layout) {
 	old := binary.BigEndian.Uint16(b[l.L4+2:])
 	sum := uint64(^old) + uint64(^(uint16(request) << 8)) + uint64(reply)<<8
 	binary.BigEndian.PutUint16(b[l.L4+2:], ^packet.Fold(sum))
-	f.Verdict = Answered
+	f.reply(f.Len)
 }
 
 func swap(a, b []byte) {

@@ -43,8 +43,8 @@ func TestGatewayTakesOneHop(t *testing.T) {
 				frame := viaGateway(t, to, hops)
 				f := Run(t, s, s.Ports[n.PortA.Index()], walk.New(16, walk.DefaultLimits()), Case{Frame: frame})
 				if hops < 2 {
-					if f.Reason != walk.ReasonGatewayTTL || !f.Reply {
-						t.Errorf("%v with %d hops: %v %v reply=%t", to, hops, f.Verdict, f.Reason, f.Reply)
+					if f.Reason != walk.ReasonGatewayTTL || !f.SendsError() {
+						t.Errorf("%v with %d hops: %v %v reply=%t", to, hops, f.Verdict, f.Reason, f.SendsError())
 					}
 					continue
 				}

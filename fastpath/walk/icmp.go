@@ -20,8 +20,7 @@ func (w *Walk) replyWithError(s *table.Snapshot, p *table.Port, f *Frame, l *pac
 		return
 	}
 	if n := write(f.Buf[f.Off:], f.Len, src); n > 0 {
-		f.Len = n
-		f.Reply = true
+		f.Len, f.Next = n, Back
 	}
 }
 

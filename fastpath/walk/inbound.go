@@ -157,7 +157,7 @@ func (w *Walk) resolveOutside(s *table.Snapshot, p *table.Port, f *Frame, in *in
 	verify := w.observeOutside(s, p, b, in, toWorkload)
 	switch {
 	case verify == nil && w.noteNextHop(s, p, in.network, m):
-		f.Verdict, f.ToAgent = Answered, true
+		f.Verdict, f.Next = Answered, Free
 	case m.Op == arpnd.RARP:
 		f.Drop(ReasonRARP)
 	case toWorkload && m.Op == arpnd.RA && !in.network.DHCP.RouterInNetwork:
@@ -258,7 +258,7 @@ func outsideFlags(m *arpnd.Message) (flags observe.Flags) {
 func (w *Walk) verifyClaim(p *table.Port, f *Frame, in *ingress) {
 	ip := claimed(&in.message)
 	if n := arpnd.BuildRequest(f.Buf[f.Off:], &in.network.Network, ip, in.message.SenderMAC); n != 0 {
-		f.Len, f.Reply, f.Asks, f.Port = n, true, true, uint16(p.ID.Index())
+		f.Len, f.Next, f.Port = n, Port, uint16(p.ID.Index())
 		if !w.tracing {
 			p.Questions.Note(ip, 0, w.Now)
 		}
@@ -317,7 +317,7 @@ func reaches(s *table.Snapshot, p *table.Port, v *arpnd.View) bool {
 // For any other frame it returns false and sets no verdict.
 func (w *Walk) relayMessage(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) bool {
 	m := &in.message
-	if m.Op == arpnd.RA && in.network.DHCP.RouterInNetwork && f.Len <= MaxDHCPLen {
+	if m.Op == arpnd.RA && in.network.DHCP.RouterInNetwork && f.Len <= MaxPuntLen {
 		if !w.limitsOf(p).inbound.advertisements.Take(w.Now) {
 			f.Drop(ReasonExternalRate)
 			return true

@@ -78,7 +78,7 @@ func TestDefaultRatesAndBursts(t *testing.T) {
 			for ; n <= c.burst; n++ {
 				binary.BigEndian.PutUint16(count, binary.BigEndian.Uint16(count)+1)
 				f := Run(t, s, s.Ports[x.PortA.Index()], w, c.Case)
-				ok := f.Verdict != walk.Dropped || f.Reply
+				ok := f.Verdict != walk.Dropped || f.SendsError()
 				if len(w.Echoes.Take()) == 0 && !ok {
 					break
 				}
@@ -102,7 +102,7 @@ func TestNewLimitsApplyToPortsInUse(t *testing.T) {
 	x.fromPort(request)
 	x.w.SetLimits(walk.Limits{AnswerRate: 1, AnswerBurst: 1, ErrorRate: 1, ErrorBurst: 1})
 	for _, want := range []bool{true, false} {
-		if a, e := x.fromPort(request).Verdict == walk.Answered, x.fromPort(expired).Reply; a != want || e != want {
+		if a, e := x.fromPort(request).Verdict == walk.Answered, x.fromPort(expired).Next == walk.Back; a != want || e != want {
 			t.Errorf("answer %t, ICMP error %t, want %t", a, e, want)
 		}
 	}

@@ -98,15 +98,16 @@ func incoherent(s *table.Snapshot, f *walk.Frame, uplink bool) string {
 		return "a drop has a reason, and only a drop"
 	case f.Off < 0 || f.Len < 0 || f.Off+f.Len > len(f.Buf):
 		return "frame outside its chunk"
-	case f.Reply && f.Verdict != walk.Dropped:
-		return "an error alongside another verdict"
-	case f.ToAgent && (f.Verdict != walk.Answered || uplink):
-		return "to the agent alongside another verdict, or from an uplink"
+	case f.Verdict == walk.Local && f.Next != walk.Port, f.Verdict == walk.Remote && f.Next != walk.Uplink,
+		f.Verdict == walk.Answered && f.Next != walk.Back && f.Next != walk.Free:
+		return "the buffer does not follow the verdict"
+	case f.ToAgent() && uplink:
+		return "to the agent from an uplink"
 	case f.Verdict == walk.Remote && uplink:
 		return "from an uplink out of an uplink"
 	case f.Verdict == walk.Local && s.Ports[f.Port].ID == 0:
 		return "to no port"
-	case f.Verdict != walk.Dropped && f.Len < 14:
+	case f.Next != walk.Free && f.Len < 14:
 		return "a runt goes out"
 	}
 	return ""

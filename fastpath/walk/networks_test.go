@@ -117,7 +117,7 @@ func TestFramesFromTheUnderlayStayInTheirNetworkAndSegment(t *testing.T) {
 	tooLong := UDPFrame(MACA, MACD, true, 5, 1500)
 	for _, x := range twins {
 		w.Now += int64(time.Second)
-		if f := Run(t, s, table.Port{}, w, Case{Uplink: true, Frame: Outer(t, tooLong, nil, x.id, x.segment)}); !f.Reply || !x.isFor(f) {
+		if f := Run(t, s, table.Port{}, w, Case{Uplink: true, Frame: Outer(t, tooLong, nil, x.id, x.segment)}); !f.SendsError() || !x.isFor(f) {
 			t.Fatalf("%+v, error about a frame that is too long: %v %v: %x", x, f.Verdict, f.Reason, f.Bytes()[:srv6.BaseOverhead])
 		}
 	}

@@ -84,7 +84,7 @@ func TestOnlyItsOwnPortKeepsANextHopAlive(t *testing.T) {
 		"an answer for a remote one":   {ARPFrame(t, GatewayMAC, MACA, 2, IPD, GatewayIP), false},
 		"an answer with another's MAC": {ARPFrame(t, GatewayMAC, MACB, 2, IPB, GatewayIP), false},
 	} {
-		if f := x.fromPort(c.frame); heard.Swap(false) != c.heard || f.ToAgent != c.heard {
+		if f := x.fromPort(c.frame); heard.Swap(false) != c.heard || f.ToAgent() != c.heard {
 			t.Errorf("%s: the next hop is heard: %t, want %t", name, !c.heard, c.heard)
 		}
 	}

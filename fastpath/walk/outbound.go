@@ -100,13 +100,13 @@ func (w *Walk) resolveForGateway(s *table.Snapshot, p *table.Port, f *Frame, in 
 	}
 	request := Frame{Buf: f.Buf, Off: f.Off, Len: arpnd.BuildRequest(f.Buf[f.Off:], &in.network.Network, ip, packet.MAC{})}
 	packet.Parse(request.Bytes(), &in.layout)
-	if w.sendOutside(s, p, &request, in); request.Verdict == Dropped {
+	if w.sendOutside(s, p, &request, in); !request.Verdict.Forwards() {
 		f.Drop(request.Reason)
 		return true
 	}
 	f.Drop(ReasonExternalResolving)
 	f.Off, f.Len, f.Port, f.Uplink, f.Hash = request.Off, request.Len, request.Port, request.Uplink, request.Hash
-	f.Reply, f.Asks, f.Detour = true, true, request.Verdict == Remote
+	f.Next = request.Next
 	return true
 }
 
@@ -163,10 +163,7 @@ func (w *Walk) innerTarget(s *table.Snapshot, b []byte, o *srv6.Outer, target ta
 		}
 	case n.Outside.Kind() == table.KindLocal && !isInside(target):
 		w.outside = target == 0
-		if !n.Allows(table.Segment(o.Arg), n.Outside.Segment()) {
-			return 0, ReasonSegment
-		}
-		return n.Outside, w.checkLeaving(n, s.Port(n.Outside), b)
+		return n.Outside, ReasonNone
 	}
 	if b[0]&1 != 0 {
 		return 0, ReasonInnerGroup

@@ -30,7 +30,7 @@ func (w *Walk) FromPort(s *table.Snapshot, p *table.Port, frames []Frame) {
 	}
 	s.FDBBatch(&w.keys, n, &w.targets)
 	in := &w.ingress
-	in.network, in.portMAC = nil, p.MAC.Uint64()
+	in.network, in.segment, in.portMAC = nil, p.Segment, p.MAC.Uint64()
 	if int(p.Net) < len(s.Networks) && s.Networks[p.Net].Known {
 		in.network = &s.Networks[p.Net]
 	}

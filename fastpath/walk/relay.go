@@ -36,7 +36,7 @@ type copied struct {
 	port table.PortID
 	to   []packet.MAC // the recipients that have no copy yet
 	n    int
-	data [MaxDHCPLen]byte
+	data [MaxPuntLen]byte
 }
 
 // group sets the verdict of a broadcast or multicast frame that is not an ARP request or Neighbor Solicitation.
@@ -56,7 +56,7 @@ func (w *Walk) group(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) {
 		w.relayRequest(s, p, f, in, n.Recipients.DHCPServers)
 	case routers && kind == RouterSolicitation && p.Guest.AutoconfigureIPv6:
 		w.relayRequest(s, p, f, in, n.Recipients.Routers)
-	case routers && p.Roles&model.RoleRouter != 0 && isARPOrND(b, l) && in.message.Op == arpnd.RA && len(b) <= MaxDHCPLen:
+	case routers && p.Roles&model.RoleRouter != 0 && isARPOrND(b, l) && in.message.Op == arpnd.RA && len(b) <= MaxPuntLen:
 		w.relayToEach(s, p, f, n.Recipients.Autoconfigured, ReasonGroupND)
 	case servers && p.Roles&model.RoleDHCPServer != 0:
 		if m := bootpTo(b, l, dhcpClient, bootReply); m != nil && !m.client().IsGroup() {
@@ -94,7 +94,7 @@ func (m bootp) requestedAddress() (packet.IP, bool) {
 
 // bootpTo is like bootpOf, but also requires a whole UDP packet to the given port.
 func bootpTo(b []byte, l *packet.Layout, port int, op byte) bootp {
-	if l.Proto != packet.ProtoUDP || l.Fragment || len(b) > MaxDHCPLen || udpDestination(b, l) != port {
+	if l.Proto != packet.ProtoUDP || l.Fragment || len(b) > MaxPuntLen || udpDestination(b, l) != port {
 		return nil
 	}
 	return bootpOf(b, l, op)

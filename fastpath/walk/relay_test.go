@@ -152,7 +152,7 @@ func TestRelayedFramesReachOnlyTheirRecipients(t *testing.T) {
 			if reason, to := x.recipients(c.frame); reason != c.reason || !slices.Equal(to, c.to) {
 				t.Errorf("got %v %v, want %v %v", reason, to, c.reason, c.to)
 			}
-			if len(x.w.DHCPRequests.Take()) != 0 {
+			if len(punted(x.w)) != 0 {
 				t.Error("the agent got the frame, and could answer it")
 			}
 		})

@@ -63,7 +63,7 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 		return
 	}
 	if w.noteNextHop(s, p, in.network, m) {
-		f.Verdict, f.ToAgent = Answered, true
+		f.Verdict, f.Next = Answered, Free
 		return
 	}
 	*v = arpnd.View{GatewayMAC: in.network.ServerMAC()}
@@ -116,8 +116,7 @@ func (w *Walk) answer(limit *arpnd.Bucket, f *Frame, l *packet.Layout, m *arpnd.
 		f.Drop(ReasonMalformed)
 		return
 	}
-	f.Len = n
-	f.Verdict = Answered
+	f.reply(n)
 }
 
 // lookUp fills v with the neighbour and FDB entries for the address that m asks for. For a broadcast or

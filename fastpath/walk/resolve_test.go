@@ -107,7 +107,7 @@ func TestVerdictsDoNotDependOnOtherFrames(t *testing.T) {
 			x.w.FromPort(s, &p, frames)
 		}
 		for i, c := range batch {
-			if f := frames[i]; f.Verdict != c.Verdict || f.Reason != c.Reason || f.Reply != c.Reply {
+			if f := frames[i]; f.Verdict != c.Verdict || f.Reason != c.Reason || f.SendsError() != c.Reply {
 				t.Fatalf("%s as frame %d: %v %v, want %v %v", c.Name, i, f.Verdict, f.Reason, c.Verdict, c.Reason)
 			}
 		}

@@ -155,12 +155,12 @@ func TestGatewayReportsWhatItCannotRoute(t *testing.T) {
 		{"a later fragment", fragment(t, IPA, Addr("192.0.2.1"), 1, false), walk.ReasonGatewayNoRoute, nil},
 	} {
 		f := fromA(t, n, walk.New(16, walk.DefaultLimits()), c.frame)
-		if f.Verdict != walk.Dropped || f.Reason != c.reason || f.Reply != (c.icmp != nil) {
-			t.Errorf("%s: %v %v reply=%t", c.name, f.Verdict, f.Reason, f.Reply)
+		if f.Verdict != walk.Dropped || f.Reason != c.reason || f.SendsError() != (c.icmp != nil) {
+			t.Errorf("%s: %v %v reply=%t", c.name, f.Verdict, f.Reason, f.SendsError())
 			continue
 		}
 		var l packet.Layout
-		if b := f.Bytes(); f.Reply && (!packet.Parse(b, &l) || !bytes.HasPrefix(b[l.L4:], c.icmp) || !bytes.HasPrefix(b[l.L4+8:], c.frame[14:14+28]) ||
+		if b := f.Bytes(); f.SendsError() && (!packet.Parse(b, &l) || !bytes.HasPrefix(b[l.L4:], c.icmp) || !bytes.HasPrefix(b[l.L4+8:], c.frame[14:14+28]) ||
 			l.Source.Addr() != GatewayIP && l.Source.Addr() != GatewayIP6) {
 			t.Errorf("%s: want ICMP %v from the gateway with the unchanged packet, got %x", c.name, c.icmp, b)
 		}
@@ -289,8 +289,8 @@ func TestSenderBehindANextHopLearnsThePortsMTU(t *testing.T) {
 		f := Run(t, n.Snapshot(), table.Port{}, walk.New(16, walk.DefaultLimits()), Case{Uplink: true, Frame: tooLongFrom(t, GatewayMAC, outsideOf(to), to)})
 		var l packet.Layout
 		b := f.Bytes()[srv6.BaseOverhead:]
-		if !f.Reply || !packet.Parse(b, &l) || packet.MAC(b) != MACD || l.Source.Addr() != gateway || packet.Destination(b, &l).Addr() != outsideOf(to) {
-			t.Errorf("to %s: %v reply=%t: %x", to, f.Reason, f.Reply, b[:64])
+		if !f.SendsError() || !packet.Parse(b, &l) || packet.MAC(b) != MACD || l.Source.Addr() != gateway || packet.Destination(b, &l).Addr() != outsideOf(to) {
+			t.Errorf("to %s: %v reply=%t: %x", to, f.Reason, f.SendsError(), b[:64])
 		}
 	}
 }

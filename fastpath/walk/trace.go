@@ -101,19 +101,19 @@ func newTraceWalk(ports int, l Limits, frame []byte) (*Walk, []Frame, error) {
 // Walk must have just processed f, and no other frame with it.
 func (w *Walk) trace(f *Frame) Trace {
 	t := Trace{
-		Verdict: f.Verdict, Reason: f.Reason, ToAgent: f.ToAgent, Router: w.router,
-		Outside: w.outside, Asks: f.Asks,
+		Verdict: f.Verdict, Reason: f.Reason, ToAgent: f.ToAgent(), Router: w.router,
+		Outside: w.outside, Asks: f.SendsRequest(),
 		Outer: w.outers[0], PathMTUs: w.PathMTUs.Take(), Claims: w.Observations.Take(),
 		Message: w.ingress.message,
 		MAC:     packet.MACFromUint64(w.keys[0]), FDB: w.targets[0], Net: table.NetIndex(w.keys[0] >> 48),
 	}
-	switch {
-	case f.Verdict == Local || f.Asks && !f.Detour:
+	switch f.Next {
+	case Port:
 		t.Port = int(f.Port)
-	case f.Verdict == Remote || f.Detour:
+	case Uplink:
 		t.Uplink = int(f.Uplink)
 	}
-	if f.Verdict != Dropped && !f.ToAgent || f.Reply {
+	if f.Next != Free {
 		t.Out = f.Bytes()
 	}
 	return t

@@ -84,7 +84,7 @@ func TestTraceReportsWhatTheWalkDoes(t *testing.T) {
 		}
 		x.Must(err)
 		var out []byte
-		if c.Verdict != walk.Dropped && !f.ToAgent || f.Reply {
+		if f.Next != walk.Free {
 			out = f.Bytes()
 		}
 		if got.Verdict != f.Verdict || got.Reason != f.Reason || got.Port != int(f.Port) || got.Uplink != int(f.Uplink) || !bytes.Equal(got.Out, out) {

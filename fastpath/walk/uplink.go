@@ -96,39 +96,14 @@ func (w *Walk) deliverInner(s *table.Snapshot, uplink int, f *Frame, o *srv6.Out
 			return
 		}
 	}
-	to := s.Port(target)
-	if to == nil || to.Down {
-		f.Drop(ReasonPortDown)
-		return
-	}
-	if !s.Allowed(net, table.Segment(o.Arg), target.Segment()) {
-		f.Drop(ReasonSegment)
-		return
-	}
-	mtu := portMTU(to, b)
-	if o.TOS&3 != 0 || f.Len-packet.EthernetLen > mtu {
-		l := &packet.Layout{}
-		if !packet.Parse(b, l) {
-			f.Drop(ReasonInner)
-			return
-		}
-		if tooLong(f, l, mtu) {
-			f.Drop(ReasonTooBig)
-			w.replyTooBigToNode(s, uplink, f, l, o, net, target.Segment(), deviceLimit(l, mtu))
-			return
-		}
-		if srv6.DecapECN(b, l, o.TOS) {
-			f.Drop(ReasonOuterECN)
-			return
+	in := &w.ingress
+	in.network, in.segment, in.outerTOS = &s.Networks[net], table.Segment(o.Arg), o.TOS
+	if r := w.admit(s, nil, f, b, in, target); r != ReasonNone {
+		f.Drop(r)
+		if r == ReasonTooBig {
+			w.replyTooBigToNode(s, uplink, f, &in.layout, o, net, target.Segment(), portLimit(s.Port(target), f, &in.layout))
 		}
 	}
-	if to.Ingress != nil && w.exceeds(to.Ingress, f, ReasonIngressLimit) {
-		return
-	}
-	if to.ClampMSS {
-		clampMSS(b, to.MTU)
-	}
-	f.Verdict, f.Port = Local, uint16(target.Index())
 }
 
 // answerOuter handles packets that are addressed to the SID itself. It answers probes and echo requests (RFC
@@ -151,8 +126,7 @@ func (w *Walk) answerOuter(s *table.Snapshot, f *Frame, o *srv6.Outer) {
 			return
 		}
 		if n, ok := srv6.EchoReply(b); ok {
-			f.Len = n
-			f.Verdict, f.Reason = Answered, ReasonNone
+			f.reply(n)
 		}
 	case ReasonOuterSegments, ReasonOuterUpper, ReasonOuterOption:
 		code := byte(srv6.CodeErroneousHeader)
@@ -168,8 +142,7 @@ func (w *Walk) answerOuter(s *table.Snapshot, f *Frame, o *srv6.Outer) {
 			return
 		}
 		if n, ok := srv6.ParameterProblem(b, code, o.Pointer, s.Self, len(f.Buf)-f.Off); ok {
-			f.Len = n
-			f.Reply = true
+			f.Len, f.Next = n, Back
 		}
 	}
 }

@@ -2,7 +2,7 @@
 
 package walk
 
-// Verdict is the decision about a frame: where it is sent, or that it is dropped.
+// Verdict is the decision about a frame, and determines how the frame is counted.
 type Verdict uint8
 
 // Verdicts. The zero value is Dropped, so a frame without a decision is never sent.
@@ -14,7 +14,7 @@ const (
 	// Remote means that the frame is encapsulated and sent to another node through an uplink.
 	Remote
 	// Answered means that the frame was rewritten into a reply, which is sent back through the ingress port.
-	// A DHCP request or Router Solicitation has this verdict once it is passed to the agent (see Frame.ToAgent).
+	// A DHCP request or Router Solicitation has this verdict once it is passed to the agent.
 	Answered
 
 	// NumVerdicts is the number of verdicts.
@@ -30,3 +30,18 @@ func (v Verdict) String() string {
 	}
 	return "invalid"
 }
+
+// Forwards reports whether the frame itself is sent on, to a port or to another node.
+func (v Verdict) Forwards() bool { return v == Local || v == Remote }
+
+// Next tells the worker where a frame's buffer goes. It is separate from the verdict, because the walk may
+// have replaced a dropped frame with an ICMP error, or left the answer to the agent.
+type Next uint8
+
+// These are the places to which a buffer can go.
+const (
+	Free   Next = iota // the worker sends nothing, and frees the buffer
+	Port               // the worker sends the buffer to the port in Frame.Port
+	Uplink             // the worker sends the buffer to the uplink in Frame.Uplink
+	Back               // the worker sends the buffer to the port or uplink that received it
+)

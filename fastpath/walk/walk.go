@@ -38,19 +38,10 @@ type Frame struct {
 
 	Verdict Verdict
 	Reason  DropReason // why the frame was dropped, if its verdict is Dropped
-	// Reply is true if a dropped frame was rewritten into an ICMP error, which the worker must send back
-	// through the ingress port.
-	Reply bool
-	// Detour is true if that ICMP error must leave through the uplink in the field Uplink instead.
-	Detour bool
-	// Asks is true if the rewritten frame is not an ICMP error, but an ARP or ND request for the hosts behind an
-	// external port. Unless Detour is true, it must leave through the port in the field Port.
-	Asks bool
-	// ToAgent is true if the verdict is Answered, but the worker has nothing to send, because the agent answers.
-	ToAgent bool
-	Uplink  uint8  // the number of the egress uplink, set if the verdict is Remote
-	Port    uint16 // the egress port's index in Snapshot.Ports, set if the verdict is Local
-	Hash    uint64 // the hash of the inner flow, set if the verdict is Remote
+	Next    Next
+	Uplink  uint8  // the number of the egress uplink, set if Next is Uplink
+	Port    uint16 // the egress port's index in Snapshot.Ports, set if Next is Port
+	Hash    uint64 // the hash of the inner flow, set if Next is Uplink
 
 	// If the frame is the first segment of a long TCP or UDP packet, its verdict also holds for More further
 	// segments, which have MoreBytes bytes together. The caller sets both; they are 0 for any other frame.
@@ -68,7 +59,22 @@ func (f *Frame) WireLen() int { return f.Len + int(f.MoreBytes) }
 func (f *Frame) Bytes() []byte { return f.Buf[f.Off : f.Off+f.Len] }
 
 // Drop sets the frame's verdict to Dropped, with reason r.
-func (f *Frame) Drop(r DropReason) { f.Verdict, f.Reason = Dropped, r }
+func (f *Frame) Drop(r DropReason) { f.Verdict, f.Reason, f.Next = Dropped, r, Free }
+
+// reply records that the frame was rewritten into an answer of n bytes.
+func (f *Frame) reply(n int) { f.Len, f.Verdict, f.Reason, f.Next = n, Answered, ReasonNone, Back }
+
+// ToAgent reports whether the walk passed the frame to the agent, so that the worker has nothing to send.
+func (f *Frame) ToAgent() bool { return f.Verdict == Answered && f.Next == Free }
+
+// SendsRequest reports whether the walk replaced the frame with an ARP or ND request for the hosts behind an
+// external port.
+func (f *Frame) SendsRequest() bool {
+	return f.Next == Port && f.Verdict != Local || f.Next == Uplink && f.Reason == ReasonExternalResolving
+}
+
+// SendsError reports whether the walk replaced the frame with an ICMP error for its sender.
+func (f *Frame) SendsError() bool { return f.Verdict == Dropped && f.Next != Free && !f.SendsRequest() }
 
 // Limits are the token buckets that limit the frames a worker generates. Rates are per second.
 // A rate and burst of 0 allow no frames.
@@ -90,11 +96,11 @@ type Walk struct {
 	Now int64
 
 	// These queues carry events from the Walk to the agent: source addresses for learning, path MTUs,
-	// answers to probes, and the requests that the agent answers.
+	// answers to probes, and the frames of each kind that the agent handles.
 	Observations *outbox.Box[observe.Observation]
 	PathMTUs     *outbox.Box[PathMTU]
 	Echoes       *outbox.Box[EchoAnswer]
-	DHCPRequests *outbox.Box[DHCPRequest]
+	Punts        [NumPunts]*outbox.Box[Punted]
 
 	limits  Limits
 	ports   []portLimits // the rate limits of each port, indexed by PortID.Index
@@ -133,7 +139,7 @@ type Walk struct {
 	seed maphash.Seed // the hash seed with which loop detection recognises repeated copies of a frame
 }
 
-// ingress holds the parse and lookup results for the current frame from a workload port.
+// ingress holds the parse and lookup results for the current frame.
 type ingress struct {
 	// layout must be the first field. It then has the same address as the struct, so one CPU register can
 	// point to both.
@@ -141,9 +147,11 @@ type ingress struct {
 	message arpnd.Message // the frame's parsed ARP, RARP or ND message; not set for other frames
 	view    arpnd.View    // the table entries for the address that the ARP or ND message asks for
 
-	// The following fields describe the ingress port, so they are the same for all frames of a batch.
-	portMAC uint64
-	network *table.NetworkView // the port's network, or nil if that network is unknown
+	// The following fields describe the sender. They are the same for all frames of a batch from a port.
+	network  *table.NetworkView // the sender's network, or nil if that network is unknown
+	segment  table.Segment
+	portMAC  uint64 // set only for a frame from a port
+	outerTOS uint8  // the traffic class of the outer header, set only for a frame from an uplink
 }
 
 type portLimits struct {
@@ -155,11 +163,11 @@ type portLimits struct {
 	repeats        repeats
 	linkLocals     newLinkLocals
 	requests       arpnd.Bucket // limits the rate of requests for the agent, and of frames that are relayed to a list of endpoints
-	// lastRequest holds the position in Walk.DHCPRequests of the port's latest request of each kind, counted from 1.
-	lastRequest [numRequestKinds]uint64
-	fragments   fragments
-	inbound     inboundLimits // used only by an external port
-	outbound    outboundLimits
+	// lastPunt holds the position of the port's latest frame in each queue of Walk.Punts, counted from 1.
+	lastPunt  [NumPunts]uint64
+	fragments fragments
+	inbound   inboundLimits // used only by an external port
+	outbound  outboundLimits
 }
 
 // New returns a Walk. The argument "ports" is the maximum number of ports, and must be at least 1.
@@ -167,9 +175,11 @@ func New(ports int, l Limits) *Walk {
 	w := &Walk{
 		Observations: outbox.New[observe.Observation](maxObservations),
 		PathMTUs:     outbox.New[PathMTU](maxPathMTUs), Echoes: outbox.New[EchoAnswer](maxEchoes),
-		DHCPRequests: outbox.New[DHCPRequest](min(requestBacklog+ports*int(numRequestKinds-1), maxWaitingRequests)),
-		ports:        make([]portLimits, ports), learn: &learningState{ports: make([]observer, ports)},
+		ports: make([]portLimits, ports), learn: &learningState{ports: make([]observer, ports)},
 		copies: make([]copied, 0, maxCopied),
+	}
+	for kind := range w.Punts {
+		w.Punts[kind] = outbox.New[Punted](min(puntBacklog+ports, maxPunted))
 	}
 	w.seed = maphash.MakeSeed()
 	w.SetLimits(l)
@@ -216,5 +226,5 @@ func (l *portLimits) begin(id table.PortID, w *Walk) {
 	l.repeats, l.linkLocals, l.fragments = repeats{}, newLinkLocals{}, fragments{}
 	l.inbound.begin(w.limits, w.Now)
 	l.outbound = outboundLimits{asks: arpnd.NewBucket(askRate, askBurst, w.Now)}
-	l.requests, l.lastRequest = arpnd.NewBucket(requestRate, requestBurst, w.Now), [numRequestKinds]uint64{}
+	l.requests, l.lastPunt = arpnd.NewBucket(requestRate, requestBurst, w.Now), [NumPunts]uint64{}
 }

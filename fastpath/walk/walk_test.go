@@ -27,8 +27,8 @@ func TestWalk(t *testing.T) {
 	for _, c := range AllCases(t) {
 		t.Run(c.Name, func(t *testing.T) {
 			f := Run(t, s, s.Ports[n.PortA.Index()], w, c)
-			if f.Verdict != c.Verdict || f.Reason != c.Reason || f.Reply != c.Reply {
-				t.Fatalf("got %v %v reply=%t, want %v %v reply=%t", f.Verdict, f.Reason, f.Reply, c.Verdict, c.Reason, c.Reply)
+			if f.Verdict != c.Verdict || f.Reason != c.Reason || f.SendsError() != c.Reply {
+				t.Fatalf("got %v %v reply=%t, want %v %v reply=%t", f.Verdict, f.Reason, f.SendsError(), c.Verdict, c.Reason, c.Reply)
 			}
 		})
 	}
@@ -175,8 +175,8 @@ func TestGatewayErrorsGoToTheSender(t *testing.T) {
 	w := walk.New(16, walk.DefaultLimits())
 	long := Serialize(t, Ether(GatewayMAC, MACA, layers.EthernetTypeIPv4), IP4(IPA, IPD, layers.IPProtocolUDP), gopacket.Payload(make([]byte, 1460)))
 	f := Run(t, s, s.Ports[n.PortA.Index()], w, Case{Frame: long})
-	if f.Reason != walk.ReasonTooBig || !f.Reply {
-		t.Fatalf("%v %v reply=%t", f.Verdict, f.Reason, f.Reply)
+	if f.Reason != walk.ReasonTooBig || !f.SendsError() {
+		t.Fatalf("%v %v reply=%t", f.Verdict, f.Reason, f.SendsError())
 	}
 	b := f.Bytes()
 	if dst, src := packet.MAC(b[0:6]), packet.MAC(b[6:12]); dst != MACA || src != GatewayMAC {
@@ -244,10 +244,10 @@ func TestTagsAtTheMTUOfAPort(t *testing.T) {
 					want, reason = walk.Dropped, walk.ReasonTooBig
 				}
 				f := Run(t, s, s.Ports[n.PortA.Index()], walk.New(16, walk.DefaultLimits()), Case{Frame: Tagged(UDPFrame(MACB, MACA, v6, 1, payload), c.tags...)})
-				if f.Verdict != want || f.Reason != reason || f.Reply != (over != 0) {
-					t.Errorf("%s, from a port: %v %v reply=%t", name, f.Verdict, f.Reason, f.Reply)
+				if f.Verdict != want || f.Reason != reason || f.SendsError() != (over != 0) {
+					t.Errorf("%s, from a port: %v %v reply=%t", name, f.Verdict, f.Reason, f.SendsError())
 				}
-				if b := f.Bytes(); f.Reply {
+				if b := f.Bytes(); f.SendsError() {
 					icmp := b[14+4*len(c.tags)+header-8:]
 					if mtu := int(binary.BigEndian.Uint16(icmp[6:])); mtu != c.room {
 						t.Errorf("%s: the sender learns %d, want %d", name, mtu, c.room)
