@@ -71,7 +71,7 @@ type CaptureOptions struct {
 	Device  Device // if set, only frames that come from this device or go to it are captured
 	Network table.NetworkID
 	Dropped bool
-	Reasons []walk.DropReason // if not empty, only frames dropped for one of these reasons are captured
+	Reasons []walk.DropReason // if not empty, only frames dropped or consumed for one of these reasons are captured
 	// Sample, if above 1, makes the capture keep each matching frame with a probability of 1/Sample. The
 	// first frame that is dropped for each reason on each device is always kept (see Captured.First).
 	Sample uint32
@@ -85,7 +85,7 @@ type Captured struct {
 	From, To Device
 	Network  table.NetworkID
 	Verdict  walk.Verdict
-	Reason   walk.DropReason // why the frame was dropped, if its verdict is Dropped
+	Reason   walk.DropReason // set if the verdict is Dropped or Consumed
 	Reply    bool            // true if an ICMP error was sent to the frame's sender
 	// First is true if this is the first frame from its ingress device that a worker dropped for this reason.
 	// It is set only in captures that sample (CaptureOptions.Sample), which always keep such frames.
@@ -264,7 +264,7 @@ func (c *Capture) matches(r *Captured) bool {
 	case o.Device != Device{} && o.Device != r.From && o.Device != r.To,
 		o.Network != 0 && o.Network != r.Network,
 		o.Dropped && r.Verdict != walk.Dropped,
-		len(o.Reasons) > 0 && (r.Verdict != walk.Dropped || !c.reasons[r.Reason]):
+		len(o.Reasons) > 0 && !c.reasons[r.Reason]:
 		return false
 	}
 	return true

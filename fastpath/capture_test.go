@@ -115,7 +115,7 @@ func TestCaptureCountsAsTheCountersDo(t *testing.T) {
 				return c.Drain(func(r *Captured) {
 					got.RX++
 					got.Verdicts[r.Verdict]++
-					if r.Verdict == walk.Dropped {
+					if r.Reason != walk.ReasonNone {
 						got.Drops[r.Reason]++
 					}
 				})

@@ -185,7 +185,7 @@ func (c *workerCapture) flushed(descs []xsk.Desc, sent int, reason walk.DropReas
 // markDropped records that the worker could not send the captured frame.
 func (r *Captured) markDropped(reason walk.DropReason) {
 	r.Reply = false
-	if r.Verdict != walk.Dropped {
+	if r.Reason == walk.ReasonNone {
 		r.Verdict, r.Reason = walk.Dropped, reason
 	}
 }

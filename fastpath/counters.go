@@ -26,8 +26,8 @@ type Counters struct {
 	// Bogus counts the invalid descriptors that the kernel returned. An example is a descriptor for a buffer
 	// that the kernel was never given.
 	Bogus uint64
-	// Verdicts counts the received frames by verdict, and Drops counts the dropped ones by reason. So
-	// Verdicts[Dropped] is the sum of Drops.
+	// Verdicts counts the received frames by verdict, and Drops counts the dropped and the consumed ones by
+	// reason. So the sum of Drops is Verdicts[Dropped] + Verdicts[Consumed].
 	Verdicts [walk.NumVerdicts]uint64
 	Drops    [walk.NumReasons]uint64
 }
@@ -45,8 +45,9 @@ const (
 	cellBogus
 	// cellVerdict is the index at which the counters for the verdicts begin, one for each verdict. The
 	// counter for Dropped stays 0, because each dropped frame is counted under its drop reason instead.
+	// The same holds for the last verdict, Consumed, which has no counter.
 	cellVerdict
-	cellDrop = cellVerdict + int(walk.NumVerdicts)
+	cellDrop = cellVerdict + int(walk.Consumed)
 	numCells = cellDrop + int(walk.NumReasons)
 )
 
@@ -68,13 +69,13 @@ func (r *row) addTo(c *Counters) {
 	c.Errors += r[cellErrors].Load()
 	c.Marked += r[cellMarked].Load()
 	c.Bogus += r[cellBogus].Load()
-	for v := walk.Local; v < walk.NumVerdicts; v++ {
+	for v := walk.Local; v < walk.Consumed; v++ {
 		c.Verdicts[v] += r[cellVerdict+int(v)].Load()
 	}
 	for i := range c.Drops {
 		n := r[cellDrop+i].Load()
 		c.Drops[i] += n
-		c.Verdicts[walk.Dropped] += n
+		c.Verdicts[walk.DropReason(i).Verdict()] += n
 	}
 }
 

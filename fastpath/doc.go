@@ -13,10 +13,10 @@
 // The UDP transport is one more uplink, with sockets of the kernel instead of rings (udpworker.go). A port
 // with the driver af_packet has such a socket too (packet.go), and may send packets of 64 KiB (whole.go).
 //
-// Every received frame gets exactly one walk.Verdict, and every dropped frame exactly one walk.DropReason. So
-// for each port:
+// Every received frame gets exactly one walk.Verdict, and every dropped or consumed frame exactly one
+// walk.DropReason. So for each port:
 //
-//	received = Local + Remote + Answered + sum of drops
+//	received = Local + Remote + Answered + Consumed + Dropped
 //
 // Each chunk of frame memory is in exactly one place: the free list, a fill ring, a received batch, a tx
 // ring, or a ring between two workers (frames.go).

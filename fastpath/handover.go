@@ -34,7 +34,7 @@ type Handover struct {
 	UDP     []HandoverUDP
 	InUse   []int32 // the number of queues that each uplink sends on
 	// Cells is the number of counters per port. Counted lists the names of the drop reasons that have a
-	// counter. If the new process has a different value for either field, it starts its counters at 0.
+	// counter. If the new process lacks one of these counters, it starts all its counters at 0.
 	Cells   int
 	Counted string
 }

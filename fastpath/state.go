@@ -5,6 +5,7 @@ package fastpath
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"strings"
 
 	"picot.dev/picot/fastpath/walk"
@@ -97,10 +98,31 @@ func (e *Engine) writeCounters(b []byte, row int) []byte {
 // readCounters restores the counters of one port into the first worker only. That is enough, because readers
 // add up the counters of all workers. Each socket of a port was saved with the same totals, so it is harmless
 // to call this once per socket.
-func (e *Engine) readCounters(b []byte, row int) {
-	for i := range numCells {
-		e.workers[0].rows[row][i].Store(binary.LittleEndian.Uint64(b[8*i:]))
+func (e *Engine) readCounters(b []byte, row int, cells map[int]int) {
+	for old, cell := range cells {
+		e.workers[0].rows[row][cell].Store(binary.LittleEndian.Uint64(b[8*old:]))
 	}
+}
+
+// inheritedCells maps each counter of the old process to the counter of this one. Drop reasons are matched by
+// name. It returns nil if a counter has no match, because the others would then not add up.
+func inheritedCells(h *Handover) map[int]int {
+	old, own := strings.Fields(h.Counted), strings.Fields(counterNames())
+	if h.Cells != cellDrop+len(old) {
+		return nil
+	}
+	cells := map[int]int{}
+	for i := range cellDrop {
+		cells[i] = i
+	}
+	for i, name := range old {
+		reason := slices.Index(own, name)
+		if reason < 0 {
+			return nil
+		}
+		cells[cellDrop+i] = cellDrop + reason
+	}
+	return cells
 }
 
 // readState restores the state in b, which the old process wrote with writeState. It validates every index in
@@ -117,7 +139,7 @@ func (e *Engine) readState(h *Handover, b []byte) (since int64, err error) {
 	b = b[stateHead:]
 	places, b := b[:8*len(e.places)], b[8*len(e.places):]
 	partial := map[xsk.Addr]bool{}
-	same := h.Cells == numCells && h.Counted == counterNames()
+	cells := inheritedCells(h)
 	for _, s := range e.slots {
 		if s == nil {
 			continue
@@ -130,9 +152,7 @@ func (e *Engine) readState(h *Handover, b []byte) (since int64, err error) {
 		k.state = SocketState(b[0] & 3)
 		k.received, k.sent = binary.LittleEndian.Uint64(b[2:]), binary.LittleEndian.Uint64(b[10:])
 		b = b[stateFixed:]
-		if same {
-			e.readCounters(b, k.port)
-		}
+		e.readCounters(b, k.port, cells)
 		b = b[8*h.Cells:]
 		for range n {
 			d := xsk.Desc{
@@ -146,9 +166,7 @@ func (e *Engine) readState(h *Handover, b []byte) (since int64, err error) {
 			b = b[statePart:]
 		}
 	}
-	if same {
-		e.readCounters(b, e.firstUplinkRow()+e.UDPUplink())
-	}
+	e.readCounters(b, e.firstUplinkRow()+e.UDPUplink(), cells)
 	e.restorePlaces(places, partial)
 	for _, s := range e.slots {
 		if s != nil {

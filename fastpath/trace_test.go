@@ -83,7 +83,7 @@ func (r *rig) agree(c Case, s *table.Snapshot, full *Node) {
 	want.RX++
 	want.RXBytes += uint64(len(c.Frame))
 	want.Verdicts[got.Verdict]++
-	if got.Verdict == walk.Dropped {
+	if got.Reason != walk.ReasonNone {
 		want.Drops[got.Reason]++
 		if got.Out != nil {
 			want.Errors++

@@ -164,7 +164,7 @@ func (w *Writer) comment(c *fastpath.Captured, from *device) string {
 // the drop reason. It passes each pair to the callback "say". A value may be empty.
 func (w *Writer) explain(c *fastpath.Captured, from *device, say func(key, value string)) {
 	say("verdict", c.Verdict.String())
-	if c.Verdict == walk.Dropped {
+	if c.Reason != walk.ReasonNone {
 		say("reason", c.Reason.String())
 	}
 	say("port", from.name)

@@ -116,7 +116,7 @@ func (r reading) count(device fastpath.Device, c fastpath.Counters) {
 	r.add(device, forwarded, c.Verdicts[walk.Local]+c.Verdicts[walk.Remote])
 	r.add(device, delivered, c.TX-min(c.TX, c.Verdicts[walk.Answered]+c.Errors))
 	for reason, n := range c.Drops {
-		if walk.DropReason(reason).Info().Severity != walk.Expected {
+		if walk.DropReason(reason).Verdict() == walk.Dropped {
 			r.add(device, reason, n)
 		}
 	}

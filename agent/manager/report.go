@@ -14,12 +14,17 @@ func Traffic(c fastpath.Counters) status.Traffic {
 	t := status.Traffic{
 		RX: c.RX, RXBytes: c.RXBytes, TX: c.TX, TXBytes: c.TXBytes, TXBusy: c.TXBusy, TXMerged: c.TXMerged,
 		Local: c.Verdicts[walk.Local], Remote: c.Verdicts[walk.Remote],
-		Answered: c.Verdicts[walk.Answered], Dropped: c.Verdicts[walk.Dropped],
-		ICMPErrors: c.Errors, ECNMarked: c.Marked, Bogus: c.Bogus, Drops: map[string]uint64{},
+		Answered: c.Verdicts[walk.Answered], Consumed: c.Verdicts[walk.Consumed], Dropped: c.Verdicts[walk.Dropped],
+		ICMPErrors: c.Errors, ECNMarked: c.Marked, Bogus: c.Bogus,
+		Drops: map[string]uint64{}, ConsumedAs: map[string]uint64{},
 	}
-	for r, n := range c.Drops {
-		if n > 0 {
-			t.Drops[walk.DropReason(r).String()] = n
+	for i, n := range c.Drops {
+		switch r := walk.DropReason(i); {
+		case n == 0:
+		case r.Verdict() == walk.Consumed:
+			t.ConsumedAs[r.String()] = n
+		default:
+			t.Drops[r.String()] = n
 		}
 	}
 	return t

@@ -32,14 +32,14 @@ type collector struct {
 	read func(context.Context) (status.Status, error)
 	took Timings
 
-	frames, bytes, drops, kernel, xdp, icmp, marked *prometheus.Desc
-	up, ready, snapshot, rounds, handed             *prometheus.Desc
-	fdb, neighbors, nextHops, rtt, probes           *prometheus.Desc
-	fill, udp, routerAlive                          *prometheus.Desc
-	portsUsed, portsMax                             *prometheus.Desc
-	learning                                        learningMetrics
-	api                                             apiMetrics
-	findings                                        publish.Metrics
+	frames, bytes, drops, consumed, kernel, xdp, icmp, marked *prometheus.Desc
+	up, ready, snapshot, rounds, handed                       *prometheus.Desc
+	fdb, neighbors, nextHops, rtt, probes                     *prometheus.Desc
+	fill, udp, routerAlive                                    *prometheus.Desc
+	portsUsed, portsMax                                       *prometheus.Desc
+	learning                                                  learningMetrics
+	api                                                       apiMetrics
+	findings                                                  publish.Metrics
 }
 
 // describe creates the description of a metric, and adds the prefix picot_ to its name.
@@ -54,9 +54,10 @@ func newCollector(desc describe) *collector {
 		learning:  newLearningMetrics(desc),
 		api:       newAPIMetrics(desc),
 		findings:  publish.NewMetrics(desc),
-		frames:    desc("port_frames_total", "Frames by port and kind: rx and tx; each rx frame also counts as one of local, remote, answered or dropped.", "device", "network", "kind"),
+		frames:    desc("port_frames_total", "Frames by port and kind: rx and tx; each rx frame also counts as one of local, remote, answered, consumed or dropped.", "device", "network", "kind"),
 		bytes:     desc("port_bytes_total", "Bytes received and sent by port.", "device", "network", "kind"),
 		drops:     desc("drops_total", "Dropped frames by port and reason, see docs/drop-reasons.md. The sum over all reasons equals kind=dropped of picot_port_frames_total.", "device", "network", "reason"),
+		consumed:  desc("consumed_total", "Frames that end at picot by design and are no loss, by port and reason. The sum over all reasons equals kind=consumed of picot_port_frames_total.", "device", "network", "reason"),
 		kernel:    desc("socket_losses_total", "Frames lost at a port's sockets, by cause. For the driver af_packet, ring_full counts the packets that found the socket's receive buffer full.", "device", "network", "cause"),
 		xdp:       desc("xdp_frames_total", "Frames by action of the XDP program.", "device", "network", "action"),
 		marked:    desc("ecn_marked_total", "Frames from a port that got an ECN congestion mark because they waited too long for a worker.", "device", "network"),
@@ -116,12 +117,15 @@ func (m *collector) Collect(ch chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) { send(d, prometheus.GaugeValue, v, labels) }
 	port := func(device, network string, up bool, t status.Traffic) {
 		for kind, v := range map[string]uint64{
-			"rx": t.RX, "tx": t.TX, "local": t.Local, "remote": t.Remote, "answered": t.Answered, "dropped": t.Dropped,
+			"rx": t.RX, "tx": t.TX, "local": t.Local, "remote": t.Remote, "answered": t.Answered, "consumed": t.Consumed, "dropped": t.Dropped,
 		} {
 			counter(m.frames, v, device, network, kind)
 		}
 		counter(m.bytes, t.RXBytes, device, network, "rx")
 		counter(m.bytes, t.TXBytes, device, network, "tx")
+		for reason, v := range t.ConsumedAs {
+			counter(m.consumed, v, device, network, reason)
+		}
 		for reason, v := range t.Drops {
 			counter(m.drops, v, device, network, reason)
 		}

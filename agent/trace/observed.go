@@ -35,7 +35,7 @@ func (x *run) unanswered(w *frameSpec, st *host, p *table.Port, frame []byte) []
 	request := askFor(w.dst, st, src)
 	data, _ := walk.TracePort(x.snap, p, x.node.Limits, frame)
 	asked, _ := walk.TracePort(x.snap, p, x.node.Limits, request)
-	if data.Verdict != walk.Dropped && asked.Verdict == walk.Dropped {
+	if data.Reason == walk.ReasonNone && asked.Reason != walk.ReasonNone {
 		return request
 	}
 	return nil

@@ -11,10 +11,10 @@ type Result struct {
 	Snapshot uint64 `json:"snapshot"` // the version of the forwarding tables that the trace used
 	In       In     `json:"in"`
 	Frame    Frame  `json:"frame"`
-	// Verdict is "local", "remote", "answered" or "dropped", or "passed" if an uplink's XDP program leaves
-	// the frame to the kernel.
+	// Verdict is "local", "remote", "answered", "consumed" or "dropped", or "passed" if an uplink's XDP
+	// program leaves the frame to the kernel.
 	Verdict string `json:"verdict"`
-	Reason  string `json:"reason,omitempty"` // the drop reason, if the frame is dropped
+	Reason  string `json:"reason,omitempty"` // set if the frame is dropped or consumed
 	Meaning string `json:"meaning"`
 	Check   string `json:"check,omitempty"` // advice on what the user should check if the frame is dropped
 	// Steps are the lookups and decisions, in the order in which a worker makes them.

@@ -209,7 +209,7 @@ func (x *run) conclude() {
 	t, r := &x.trace, x.result
 	r.Verdict = t.Verdict.String()
 	switch t.Verdict {
-	case walk.Dropped:
+	case walk.Dropped, walk.Consumed:
 		info := t.Reason.Info()
 		r.Reason, r.Meaning, r.Check = info.Name, info.Meaning, info.Check
 		if t.Asks {

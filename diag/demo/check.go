@@ -167,19 +167,19 @@ func (c *Cluster) waitBindings(ctx context.Context) error {
 }
 
 // account checks the frame counters of a node's agent. Every frame since the agent's start must be
-// counted as delivered, answered or dropped.
+// counted as delivered, answered, consumed or dropped.
 func (c *Cluster) account(ctx context.Context, n *lab.Node) (string, error) {
 	sample, err := n.Account(ctx, lab.Sample{})
 	if err != nil {
 		return "", err
 	}
-	var rx, delivered, answered, dropped uint64
+	var rx, delivered, answered, consumed, dropped uint64
 	for _, p := range sample.Status.Ports {
 		rx, delivered = rx+p.RX, delivered+p.Local+p.Remote
-		answered, dropped = answered+p.Answered, dropped+p.Dropped
+		answered, consumed, dropped = answered+p.Answered, consumed+p.Consumed, dropped+p.Dropped
 	}
-	return fmt.Sprintf("%d frames from pods = %d delivered + %d answered + %d dropped, as the devices count; %d frames in the pool, none lost",
-		rx, delivered, answered, dropped, sample.Status.Frames.Total), nil
+	return fmt.Sprintf("%d frames from pods = %d delivered + %d answered + %d consumed + %d dropped, as the devices count; %d frames in the pool, none lost",
+		rx, delivered, answered, consumed, dropped, sample.Status.Frames.Total), nil
 }
 
 // checksums returns an error if the kernel has counted a bad checksum in any pod.

@@ -75,7 +75,7 @@ func (c *Cluster) notDelivered(ctx context.Context) (string, error) {
 		return "", err
 	}
 	defer all.close()
-	before, err := drops(ctx, from)
+	before, err := traffic(ctx, from)
 	if err != nil {
 		return "", err
 	}
@@ -90,9 +90,9 @@ func (c *Cluster) notDelivered(ctx context.Context) (string, error) {
 	var seen []string
 	_, err = from.Node.WaitStatus(ctx, func(st status.Status) error {
 		seen = nil
-		now := dropsOf(st, from)
+		now := trafficOf(st, from)
 		for _, k := range kinds() {
-			n := now[k.reason] - before[k.reason]
+			n := now.Ended(k.reason) - before.Ended(k.reason)
 			// The agent may count more drops than the demo sent frames, because the pod's own network stack
 			// sends frames of the same kinds.
 			if n < count {
@@ -115,7 +115,7 @@ func (c *Cluster) notDelivered(ctx context.Context) (string, error) {
 			}
 		}
 	}
-	return fmt.Sprintf("%d of each kind sent, dropped at the port: %s; seen by the 7 other pods and the underlay: 0",
+	return fmt.Sprintf("%d of each kind sent, ended at the port: %s; seen by the 7 other pods and the underlay: 0",
 		count, strings.Join(seen, ", ")), nil
 }
 
@@ -136,18 +136,18 @@ func (c *Cluster) watchAll(but *lab.Pod) (watchers, error) {
 	return all, err
 }
 
-func drops(ctx context.Context, p *lab.Pod) (map[string]uint64, error) {
+func traffic(ctx context.Context, p *lab.Pod) (status.Traffic, error) {
 	s, err := p.Node.Status(ctx)
-	return dropsOf(s, p), err
+	return trafficOf(s, p), err
 }
 
-func dropsOf(s status.Status, p *lab.Pod) map[string]uint64 {
+func trafficOf(s status.Status, p *lab.Pod) status.Traffic {
 	for _, x := range s.Ports {
 		if x.Device == p.Device {
-			return x.Drops
+			return x.Traffic
 		}
 	}
-	return nil
+	return status.Traffic{}
 }
 
 func mac(s string) []byte {

@@ -46,7 +46,7 @@ func (o *Options) table(out io.Writer, v *View, body []byte) error {
 // fit removes the least important columns of a table until the table is at most width characters wide. The
 // last column holds messages and may wrap.
 func fit(rows [][]string, width int) [][]string {
-	for _, title := range []string{"DRIVER", "WORKER", "ANSWERED", "REMOTE", "LOCAL", "MTU", "MAC", "LIMITS", "LOCATOR"} {
+	for _, title := range []string{"DRIVER", "WORKER", "CONSUMED", "ANSWERED", "REMOTE", "LOCAL", "MTU", "MAC", "LIMITS", "LOCATOR"} {
 		header := rows[0]
 		last := header[len(header)-1]
 		if width <= 0 || last != "ERROR" && last != "DETAILS" {

@@ -26,6 +26,7 @@ func Views() []View {
 		{"neigh", "neighbour table of the data path: MAC of each address", "/neighbors", decoded(printNeighbors), nil, ""},
 		{"routes", "routes of the networks' gateways, and which next hops are alive", "/routes", decoded(printRoutes), nil, ""},
 		{"drops", "dropped frames by port and reason", "/status", decoded(printDrops), dropRows, "FRAMES"},
+		{"consumed", "frames that end at picot by design and are no loss, by port and reason", "/status", decoded(printConsumed), consumedRows, "FRAMES"},
 		{"workers", "worker threads and frame memory", "/status", decoded(printWorkers), workerRows, ""},
 		{"nodes", "other nodes, their transports and next hops", "/status", decoded(printNodes), nodeRows, ""},
 		{"moves", "learned bindings that moved, newest first", "/moves", decoded(printMoves), nil, ""},
@@ -60,19 +61,19 @@ func nodeRows(s *status.Status) any { return map[string]any{"nodes": s.Nodes} }
 const uplinkRow = "uplink"
 
 func printPorts(w io.Writer, s status.Status) {
-	fmt.Fprintln(w, "PORT\tDEVICE\tENDPOINT\tNETWORK\tMAC\tUP\tMTU\tLIMITS\tWORKER\tDRIVER\tRX\tTX\tLOCAL\tREMOTE\tANSWERED\tDROPPED\tERROR")
+	fmt.Fprintln(w, "PORT\tDEVICE\tENDPOINT\tNETWORK\tMAC\tUP\tMTU\tLIMITS\tWORKER\tDRIVER\tRX\tTX\tLOCAL\tREMOTE\tANSWERED\tCONSUMED\tDROPPED\tERROR")
 	for _, p := range s.Ports {
 		t := p.Traffic
-		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%t\t%d\t%s\t%d\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%s\n", p.Port, p.Device, p.Endpoint, p.Network,
-			p.MAC, p.Up, p.MTU, limits(&p), p.Worker, driver(p.Driver, p.Sockets), t.RX, t.TX, t.Local, t.Remote, t.Answered, t.Dropped, cli.OneLine(p.Error))
+		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%t\t%d\t%s\t%d\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%s\n", p.Port, p.Device, p.Endpoint, p.Network,
+			p.MAC, p.Up, p.MTU, limits(&p), p.Worker, driver(p.Driver, p.Sockets), t.RX, t.TX, t.Local, t.Remote, t.Answered, t.Consumed, t.Dropped, cli.OneLine(p.Error))
 	}
 	for _, u := range s.AllUplinks() {
 		t, note := u.Traffic, u.Error
 		if u.Idle != "" {
 			note = "none; not attached: " + u.Idle
 		}
-		fmt.Fprintf(w, uplinkRow+"\t%s\t-\t-\t-\t%t\t%d\t-\t-\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%s\n", u.Device, u.Up, u.MTU, driver(status.DriverXDP, u.Sockets),
-			t.RX, t.TX, t.Local, t.Remote, t.Answered, t.Dropped, cli.OneLine(note))
+		fmt.Fprintf(w, uplinkRow+"\t%s\t-\t-\t-\t%t\t%d\t-\t-\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%s\n", u.Device, u.Up, u.MTU, driver(status.DriverXDP, u.Sockets),
+			t.RX, t.TX, t.Local, t.Remote, t.Answered, t.Consumed, t.Dropped, cli.OneLine(note))
 	}
 }
 
@@ -171,18 +172,40 @@ func drops(s *status.Status) []drop {
 			row("xdp: closed", t.XDP.DroppedEmpty+t.XDP.Errors)
 		}
 	}
-	for _, p := range s.Ports {
-		add(p.Device, p.Network, p.Endpoint, p.Traffic)
-	}
-	for _, u := range s.AllUplinks() {
-		add(u.Device, "", "", u.Traffic)
-	}
+	eachDevice(s, add)
 	return all
 }
 
-func printDrops(w io.Writer, s status.Status) {
+func consumedRows(s *status.Status) any { return map[string]any{"consumed": consumed(s)} }
+
+func consumed(s *status.Status) []drop {
+	all := []drop{}
+	add := func(device, network, endpoint string, t status.Traffic) {
+		for _, r := range slices.Sorted(maps.Keys(t.ConsumedAs)) {
+			all = append(all, drop{device, r, t.ConsumedAs[r], network, endpoint})
+		}
+	}
+	eachDevice(s, add)
+	return all
+}
+
+// eachDevice calls f with the counters of each port and uplink.
+func eachDevice(s *status.Status, f func(device, network, endpoint string, t status.Traffic)) {
+	for _, p := range s.Ports {
+		f(p.Device, p.Network, p.Endpoint, p.Traffic)
+	}
+	for _, u := range s.AllUplinks() {
+		f(u.Device, "", "", u.Traffic)
+	}
+}
+
+func printDrops(w io.Writer, s status.Status) { printReasons(w, drops(&s)) }
+
+func printConsumed(w io.Writer, s status.Status) { printReasons(w, consumed(&s)) }
+
+func printReasons(w io.Writer, rows []drop) {
 	fmt.Fprintln(w, "DEVICE\tENDPOINT\tNETWORK\tREASON\tFRAMES")
-	for _, d := range drops(&s) {
+	for _, d := range rows {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\n", d.Device, cmp.Or(d.Endpoint, "-"), cmp.Or(d.Network, "-"), d.Reason, d.Frames)
 	}
 }

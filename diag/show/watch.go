@@ -90,6 +90,15 @@ func trafficRate(t, old status.Traffic, took time.Duration) status.Traffic {
 		old = status.Traffic{}
 	}
 	rate := func(n, old uint64) uint64 { return uint64(float64(n-min(n, old))/took.Seconds() + 0.5) }
+	byReason := func(counts, old map[string]uint64) map[string]uint64 {
+		rates := map[string]uint64{}
+		for reason, n := range counts {
+			if now := rate(n, old[reason]); now > 0 {
+				rates[reason] = now
+			}
+		}
+		return rates
+	}
 	r := status.Traffic{
 		RX: rate(t.RX, old.RX), TX: rate(t.TX, old.TX), Local: rate(t.Local, old.Local), Remote: rate(t.Remote, old.Remote),
 		Answered: rate(t.Answered, old.Answered), Dropped: rate(t.Dropped, old.Dropped), TXBusy: rate(t.TXBusy, old.TXBusy),
@@ -97,12 +106,8 @@ func trafficRate(t, old status.Traffic, took time.Duration) status.Traffic {
 			RXDropped: rate(t.Socket.RXDropped, old.Socket.RXDropped), RingFull: rate(t.Socket.RingFull, old.Socket.RingFull),
 			FillEmpty: rate(t.Socket.FillEmpty, old.Socket.FillEmpty),
 		},
-		Drops: map[string]uint64{},
-	}
-	for reason, n := range t.Drops {
-		if now := rate(n, old.Drops[reason]); now > 0 {
-			r.Drops[reason] = now
-		}
+		Consumed: rate(t.Consumed, old.Consumed), ConsumedAs: byReason(t.ConsumedAs, old.ConsumedAs),
+		Drops: byReason(t.Drops, old.Drops),
 	}
 	if t.XDP != nil {
 		was := status.XDP{}

@@ -63,7 +63,7 @@ func TestCongestionSparesAddressResolutionAndProbes(t *testing.T) {
 		"ARP to a port":     {Frame: ARPFrame(t, MACB, MACA, 2, IPA, IPB), Verdict: walk.Local},
 		"ND to a node":      {Frame: NSFrame(t, MACD, MACA, IP6A, IP6D, IP6D), Verdict: walk.Remote},
 		"probe":             {Frame: Outer(t, ProbeFrame(packet.ICMPv6Echo), nil, 0, 0), Uplink: true, Verdict: walk.Answered},
-		"answer to a probe": {Frame: Outer(t, ProbeFrame(packet.ICMPv6EchoReply), nil, 0, 0), Uplink: true, Reason: walk.ReasonOuterProbe},
+		"answer to a probe": {Frame: Outer(t, ProbeFrame(packet.ICMPv6EchoReply), nil, 0, 0), Uplink: true, Verdict: walk.Consumed, Reason: walk.ReasonOuterProbe},
 	} {
 		if f := x.run(c); f.SignalCongestion() || f.Verdict != c.Verdict || f.Reason != c.Reason {
 			t.Errorf("%s: %v %v, want %v %v", name, f.Verdict, f.Reason, c.Verdict, c.Reason)

@@ -86,7 +86,7 @@ func TestOtherRequestsDoNotReachTheAgent(t *testing.T) {
 		fragment[20] |= 0x20
 		for _, c := range []Case{
 			{Name: "DHCPv6 of a pod", Frame: solicit(t), Change: pod, Reason: walk.ReasonGroupDHCP},
-			{Name: "solicitation of a pod", Frame: toAllRouters(t), Change: pod, Reason: walk.ReasonGroupND},
+			{Name: "solicitation of a pod", Frame: toAllRouters(t), Change: pod, Verdict: walk.Consumed, Reason: walk.ReasonGroupND},
 			{Name: "no IPv4 address", Frame: discover(t), Change: func(p *table.Port) { p.IPs = p.IPs[1:] }, Reason: walk.ReasonGroupDHCP},
 			{Name: "fragment", Frame: fragment, Reason: walk.ReasonGroupDHCP},
 			{Name: "too long", Frame: append(discover(t), make([]byte, walk.MaxPuntLen)...), Reason: walk.ReasonGroupDHCP},

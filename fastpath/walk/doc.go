@@ -23,7 +23,8 @@
 // through an external port, mss.go lowers the TCP segment size for guests behind a bridge, and congestion.go
 // marks or drops frames that have waited too long.
 //
-// Every frame gets exactly one [Verdict], and every dropped frame exactly one [DropReason] (reasons.go).
+// Every frame gets exactly one [Verdict], and every dropped or consumed frame exactly one [DropReason]
+// (reasons.go). In the drawing, Dropped stands for both.
 //
 // Only one goroutine may use a [Walk], unless a method's comment allows others. FromPort and FromUplink do
 // not allocate, block or log.

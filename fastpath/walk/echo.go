@@ -46,10 +46,14 @@ func (w *Walk) answerProbe(s *table.Snapshot, f *Frame, o *srv6.Outer) {
 	case a.Type != packet.ICMPv6Echo:
 		w.Echoes.Put(EchoAnswer{a, w.Now, srv6.ParseAnswers(b, o)})
 	case srv6.IsQuery(b, o):
-		if w.queries.Take(w.Now) {
-			n, ok = srv6.QueryReply(b, o, a.Token, s.Answers)
+		if !w.queries.Take(w.Now) {
+			f.Drop(ReasonOuterRate)
+			return
 		}
-	case w.peers.Take(w.Now):
+		n, ok = srv6.QueryReply(b, o, a.Token, s.Answers)
+	case !w.peers.Take(w.Now):
+		f.Drop(ReasonOuterRate)
+	default:
 		n, ok = srv6.ProbeReply(b, o, a.Token)
 		if w.heard.Take(w.Now) {
 			w.Echoes.Put(EchoAnswer{EchoAnswer: a, At: w.Now})

@@ -78,7 +78,7 @@ func (x wire) where(f walk.Frame) string {
 		return f.Reason.String() + ", asks " + to
 	case f.SendsError():
 		return f.Reason.String() + ", ICMP"
-	case f.Verdict == walk.Dropped:
+	case f.Reason != walk.ReasonNone:
 		return f.Reason.String()
 	case f.Verdict == walk.Answered:
 		return "answered"
@@ -181,11 +181,11 @@ func framesFromOutside(t testing.TB, f outsideFamily) map[string]wireCase {
 		"probes a free address":   {request(t, macY, none, f.y), "external_not_for_network"},
 		"asks for a learned host": {request(t, macY, f.y, f.x), "external_not_for_network"},
 		"asks a pod by unicast":   {withMACs(request(t, macY, f.y, f.d), MACD, macY), "node"},
-		"broadcast":               {datagram(t, packet.Broadcast, macX, f.x, f.a), "not_flooded_other"},
-		"DHCP request":            {DHCPFrame(t, packet.Broadcast, macY, macY, Addr("0.0.0.0"), AllHosts, 67), "not_flooded_dhcp"},
-		"DHCP offer":              {DHCPFrame(t, packet.Broadcast, macX, MACA, ipX, AllHosts, 68), "not_flooded_dhcp"},
+		"broadcast":               {datagram(t, packet.Broadcast, macX, f.x, f.a), "external_not_flooded"},
+		"DHCP request":            {DHCPFrame(t, packet.Broadcast, macY, macY, Addr("0.0.0.0"), AllHosts, 67), "external_not_flooded"},
+		"DHCP offer":              {DHCPFrame(t, packet.Broadcast, macX, MACA, ipX, AllHosts, 68), "external_not_flooded"},
 		"unicast DHCP offer":      {DHCPFrame(t, MACA, macX, MACA, ipX, IPA, 68), "rogue_dhcp"},
-		"advertisement":           {outsideRA(t, allNodesMAC), "not_flooded_nd"},
+		"advertisement":           {outsideRA(t, allNodesMAC), "external_not_flooded"},
 		"unicast advertisement":   {outsideRA(t, MACA), "rogue_router"},
 	}
 }
@@ -416,8 +416,8 @@ func TestTheOutsideServesDHCPAndRouterAdvertisements(t *testing.T) {
 	}
 	x.expect(x.fromOutside(DHCPFrame(t, packet.Broadcast, macX, MACD, ipX, AllHosts, 68)), "node")
 	x.expect(x.fromOutside(DHCPFrame(t, MACA, macX, MACA, ipX, IPA, 68)), "a")
-	x.expect(x.fromOutside(DHCPFrame(t, packet.Broadcast, macX, macY, ipX, AllHosts, 68)), "not_flooded_dhcp")
-	x.expect(x.fromOutside(DHCPFrame(t, packet.Broadcast, macY, macY, Addr("0.0.0.0"), AllHosts, 67)), "not_flooded_dhcp")
+	x.expect(x.fromOutside(DHCPFrame(t, packet.Broadcast, macX, macY, ipX, AllHosts, 68)), "external_not_flooded")
+	x.expect(x.fromOutside(DHCPFrame(t, packet.Broadcast, macY, macY, Addr("0.0.0.0"), AllHosts, 67)), "external_not_flooded")
 	for range 10 {
 		x.expect(x.fromOutside(outsideRA(t, allNodesMAC)), "a")
 	}

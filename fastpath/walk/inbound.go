@@ -134,12 +134,21 @@ func (w *Walk) relayLease(s *table.Snapshot, p *table.Port, f *Frame, in *ingres
 	m := bootpTo(b, l, dhcpClient, bootReply)
 	switch {
 	case m == nil || !in.network.DHCP.ServerInNetwork || f.More != 0 || !isInside(s.FDB(p.Net, m.client().Uint64())):
-		f.Drop(groupKind(b, l))
+		f.Drop(overheard(b, l))
 	case !w.limitsOf(p).inbound.leases.Take(w.Now):
 		f.Drop(ReasonExternalRate)
 	default:
 		w.relayTo(s, p, f, m.client())
 	}
+}
+
+// overheard returns the reason for a broadcast or multicast frame from outside. Every physical link has such
+// frames among its own hosts, so none of them counts as a loss.
+func overheard(b []byte, l *packet.Layout) DropReason {
+	if r := groupKind(b, l); r.Verdict() == Consumed {
+		return r
+	}
+	return ReasonExternalGroup
 }
 
 // resolveOutside is like resolve, for an ARP, RARP or ND frame from outside.
@@ -178,9 +187,9 @@ func (w *Walk) resolveOutside(s *table.Snapshot, p *table.Port, f *Frame, in *in
 	case w.relayMessage(s, p, f, in):
 		return
 	default:
-		f.Drop(groupKind(b, l))
+		f.Drop(overheard(b, l))
 	}
-	if f.Verdict == Dropped && verify != nil && verify.Take(w.Now) {
+	if f.Reason != ReasonNone && verify != nil && verify.Take(w.Now) {
 		w.verifyClaim(p, f, in)
 	}
 }

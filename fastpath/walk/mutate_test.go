@@ -94,8 +94,8 @@ func incoherent(s *table.Snapshot, f *walk.Frame, uplink bool) string {
 	switch {
 	case f.Verdict >= walk.NumVerdicts || f.Reason >= walk.NumReasons:
 		return "invalid verdict"
-	case (f.Verdict == walk.Dropped) != (f.Reason != walk.ReasonNone):
-		return "a drop has a reason, and only a drop"
+	case (f.Verdict == walk.Dropped || f.Verdict == walk.Consumed) != (f.Reason != walk.ReasonNone):
+		return "a dropped or consumed frame has a reason, and no other frame"
 	case f.Off < 0 || f.Len < 0 || f.Off+f.Len > len(f.Buf):
 		return "frame outside its chunk"
 	case f.Verdict == walk.Local && f.Next != walk.Port, f.Verdict == walk.Remote && f.Next != walk.Uplink,

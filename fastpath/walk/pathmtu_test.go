@@ -45,7 +45,7 @@ func (x *tooBigs) take(q []byte, mtu uint16) (got []walk.PathMTU, r walk.DropRea
 	x.t.Helper()
 	b := UnderlayICMP(x.t, Addr("2001:db8:ff::1"), srv6.SID(x.quote[8:24]).Addr(), 2, append([]byte{0, 0, byte(mtu >> 8), byte(mtu)}, q...))
 	f := Run(x.t, x.s, table.Port{}, x.w, Case{Frame: b, Uplink: true})
-	if f.Verdict != walk.Dropped {
+	if f.Next != walk.Free {
 		x.t.Fatalf("%v", f.Verdict)
 	}
 	got = x.w.PathMTUs.Take()

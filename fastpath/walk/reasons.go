@@ -4,7 +4,7 @@ package walk
 
 //go:generate go test -run TestDropReasonsDocument -update
 
-// DropReason identifies why a frame was dropped. Its number only indexes arrays of counters; users
+// DropReason identifies why a frame was dropped or consumed. Its number only indexes arrays of counters; users
 // and other processes see its name.
 type DropReason uint8
 
@@ -27,7 +27,9 @@ const (
 	ReasonMACFlapping
 
 	ReasonGroupDHCP
+	ReasonGroupPodDHCP
 	ReasonGroupND
+	ReasonGroupRA
 	ReasonGroupMLD
 	ReasonGroupIGMP
 	ReasonGroupVRRP
@@ -40,12 +42,14 @@ const (
 
 	ReasonUnansweredSamePort
 	ReasonUnansweredOwnAddress
+	ReasonUnansweredFree
 	ReasonUnansweredUnknown
 	ReasonUnansweredPortDown
 	ReasonUnansweredNodeDown
 	ReasonAnswerRate
 	ReasonRequestRate
 	ReasonNoServer
+	ReasonProbeAnswer
 
 	ReasonUnknownUnicast
 	ReasonSegment
@@ -65,6 +69,7 @@ const (
 	ReasonGatewaySource
 
 	ReasonExternalForeign
+	ReasonExternalGroup
 	ReasonExternalSource
 	ReasonExternalTagged
 	ReasonExternalHolder
@@ -82,6 +87,7 @@ const (
 	ReasonOuterUpper
 	ReasonOuterICMP
 	ReasonOuterProbe
+	ReasonOuterRate
 	ReasonTooBigRefused
 	ReasonOuterECN
 	ReasonInner
@@ -133,9 +139,9 @@ const (
 // Severity determines how a drop reason is reported to operators.
 type Severity uint8
 
-// These are the severities of drop reasons. Metrics count the drops of every severity.
+// These are the severities of drop reasons. Metrics count the frames of every severity.
 const (
-	// Expected marks drops that occur on a healthy node. Summaries of recent drops omit them.
+	// Expected marks frames that no host misses. They count as Consumed, and no tool shows them as drops.
 	Expected Severity = iota + 1
 	// Notable marks drops that the agent lists when it summarizes recent drops, but that raise no Prometheus
 	// alert.
@@ -163,6 +169,14 @@ func (r DropReason) Info() ReasonInfo {
 
 // String returns the reason's name as metrics and tools print it.
 func (r DropReason) String() string { return r.Info().Name }
+
+// Verdict returns how a frame that ends for this reason is counted: as Consumed or as Dropped.
+func (r DropReason) Verdict() Verdict {
+	if r < NumReasons && reasonTable[r].Severity == Expected {
+		return Consumed
+	}
+	return Dropped
+}
 
 // Reasons returns all drop reasons except ReasonNone.
 func Reasons() []DropReason {
@@ -194,6 +208,7 @@ const (
 	checkDown     = "that the interface in the target pod is up, and picot show ports"
 	checkLimit    = "the limits in picot show ports; spec.bandwidth of the Network and of the NetworkEndpoint, and the bandwidth that the pod asks for"
 	checkNothing  = "nothing: this is expected, picot does not forward broadcast and multicast"
+	checkGroup    = "whether the application can use unicast; picot pcap --dropped shows its frames"
 	checkSender   = "the sender: no working network stack sends this"
 	checkNode     = "the sender: no picot node sends this"
 	checkNDSender = checkSender + " (RFC 826, RFC 4861)"
@@ -217,20 +232,24 @@ var reasonTable = [NumReasons]ReasonInfo{
 	ReasonStaticMACConflict: {"static_mac_conflict", StageLookup, Fault, "the source MAC is statically bound to another port or node, or is the gateway's or an outside host's, and port security is off", "whether a guest bridges two of its ports (a loop), or another endpoint uses this MAC"},
 	ReasonMACFlapping:       {"mac_flapping", StageLookup, Fault, "the port exceeds 1000 frames per second from MACs that were learned on other ports, or sends the same frame 128 times from a MAC that has just moved or is frozen", "picot show moves: two hosts with one MAC, a guest that bridges two of its ports, or an API server that does not answer"},
 
-	ReasonGroupDHCP:  {"not_flooded_dhcp", StageGroup, Expected, "DHCP broadcast or multicast that picot neither answers nor relays", "if a client gets no lease: that its NetworkEndpoint has an address of that family and, for DHCPv6, spec.autoconfigureIPv6; and spec.dhcp of the Network"},
-	ReasonGroupND:    {"not_flooded_nd", StageGroup, Expected, "a multicast Neighbor Advertisement or Redirect, or a Router Solicitation or Advertisement that picot neither answers nor relays; picot may learn from it", "nothing, unless a host needs Router Advertisements: then spec.autoconfigureIPv6 of its NetworkEndpoint"},
-	ReasonGroupMLD:   {"not_flooded_mld", StageGroup, Expected, "Multicast Listener Discovery: picot forwards no multicast, so needs no list of listeners", checkNothing},
-	ReasonGroupIGMP:  {"not_flooded_igmp", StageGroup, Expected, "IGMP: picot forwards no multicast, so needs no list of listeners", checkNothing},
-	ReasonGroupVRRP:  {"not_flooded_vrrp", StageGroup, Expected, "VRRP advertisement: picot forwards no multicast", "whether two VRRP routers must share this network: without advertisements both become master"},
-	ReasonGroupMDNS:  {"not_flooded_mdns", StageGroup, Expected, "mDNS: picot forwards no multicast", checkNothing},
-	ReasonGroupSTP:   {"not_flooded_stp", StageGroup, Expected, "spanning tree BPDU: a picot network has no spanning tree", checkNothing},
-	ReasonGroupLLDP:  {"not_flooded_lldp", StageGroup, Expected, "LLDP: link-local, never forwarded", checkNothing},
-	ReasonGroupARP:   {"not_flooded_arp", StageGroup, Expected, "a broadcast ARP reply or announcement (gratuitous ARP): picot may learn from it, but does not forward it", checkNothing},
-	ReasonGroupOther: {"not_flooded_other", StageGroup, Expected, "any other broadcast or multicast", checkNothing},
-	ReasonRARP:       {"not_flooded_rarp", StageGroup, Expected, "RARP announces a host's MAC, as after a live migration: picot may learn from it, but does not forward it", checkNothing},
+	ReasonGroupDHCP:    {"not_flooded_dhcp", StageGroup, Notable, "DHCP broadcast or multicast that picot neither answers nor relays", "if a client gets no lease: that its NetworkEndpoint has an address of that family and, for DHCPv6, spec.autoconfigureIPv6; and spec.dhcp of the Network"},
+	ReasonGroupND:      {"not_flooded_nd", StageGroup, Expected, "a multicast Neighbor Advertisement or Redirect, a Router Solicitation that picot neither answers nor relays, or a Router Advertisement that no endpoint asks for; picot may learn from it", "nothing, unless a host needs Router Advertisements: then spec.autoconfigureIPv6 of its NetworkEndpoint"},
+	ReasonGroupRA:      {"not_flooded_ra", StageGroup, Notable, "a multicast Router Advertisement that picot does not relay", "spec.dhcp of the Network, and that the sender's NetworkEndpoint has the role router"},
+	ReasonGroupPodDHCP: {"not_flooded_pod_dhcp", StageGroup, Expected, "the DHCP server in a KubeVirt pod broadcasts to its guest, which has the frame already", checkNothing},
+	ReasonGroupMLD:     {"not_flooded_mld", StageGroup, Expected, "Multicast Listener Discovery: picot forwards no multicast, so needs no list of listeners", checkNothing},
+	ReasonGroupIGMP:    {"not_flooded_igmp", StageGroup, Expected, "IGMP: picot forwards no multicast, so needs no list of listeners", checkNothing},
+	ReasonGroupVRRP:    {"not_flooded_vrrp", StageGroup, Notable, "VRRP advertisement: picot forwards no multicast", "whether two VRRP routers must share this network: without advertisements both become master"},
+	ReasonGroupMDNS:    {"not_flooded_mdns", StageGroup, Notable, "mDNS: picot forwards no multicast", checkGroup},
+	ReasonGroupSTP:     {"not_flooded_stp", StageGroup, Expected, "spanning tree BPDU: a picot network has no spanning tree", checkNothing},
+	ReasonGroupLLDP:    {"not_flooded_lldp", StageGroup, Expected, "LLDP: link-local, never forwarded", checkNothing},
+	ReasonGroupARP:     {"not_flooded_arp", StageGroup, Expected, "a broadcast ARP reply or announcement (gratuitous ARP): picot may learn from it, but does not forward it", checkNothing},
+	ReasonGroupOther:   {"not_flooded_other", StageGroup, Notable, "picot does not forward an application's broadcast or multicast", checkGroup},
+	ReasonRARP:         {"not_flooded_rarp", StageGroup, Expected, "RARP announces a host's MAC, as after a live migration: picot may learn from it, but does not forward it", checkNothing},
 
 	ReasonUnansweredSamePort:   {"unanswered_same_port", StageLookup, Expected, "ARP or ND request for an address on the requesting port itself: an answer would look like a duplicate address", "nothing: this is expected, as in duplicate address detection"},
 	ReasonUnansweredOwnAddress: {"unanswered_own_address", StageLookup, Expected, "ARP or ND request for the sender's own address: an answer would look like a duplicate address", "nothing: this is expected, as in duplicate address detection"},
+	ReasonUnansweredFree:       {"unanswered_free_address", StageLookup, Expected, "duplicate address detection or an ARP probe for an address that no host has: silence is the right answer", "nothing: this is expected"},
+	ReasonProbeAnswer:          {"probe_answer", StageLookup, Expected, "a host's answer to an ARP or ND request of picot, which ends at the agent", "nothing: this is expected"},
 	ReasonUnansweredUnknown:    {"unanswered_unknown_address", StageLookup, Notable, "ARP or ND request for an address that has no binding in this network, or whose MAC has no FDB entry", checkBindings},
 	ReasonUnansweredPortDown:   {"unanswered_port_down", StageLookup, Notable, "ARP or ND request for an address whose port is down", checkDown},
 	ReasonUnansweredNodeDown:   {"unanswered_node_down", StageLookup, Notable, "ARP or ND request for an address on a node that neither renews its Lease nor answers probes", "picot show nodes, and the Alive condition of the SRv6Node"},
@@ -256,6 +275,7 @@ var reasonTable = [NumReasons]ReasonInfo{
 	ReasonGatewaySource:      {"gateway_invalid_source", StageLookup, Fault, "the source address is link-local, loopback, multicast or unspecified, so the packet must not leave the network", "that the sender has an address within the network's prefixes"},
 
 	ReasonExternalForeign:   {"external_not_for_network", StageLookup, Expected, "a frame from the link of an external port is for another outside host or another VLAN, has an 802.2 SNAP header, or is the answer to a request of picot", "nothing, unless the frame has a VLAN tag and is meant for this network: then spec.external.vlan of the Network"},
+	ReasonExternalGroup:     {"external_not_flooded", StageGroup, Expected, "broadcast or multicast of the hosts on the link of an external port, which picot overhears", "nothing, unless a workload needs it: DHCP and Router Advertisements pass if spec.dhcp of the Network says so"},
 	ReasonExternalSource:    {"external_inside_source", StageValidate, Fault, "a frame from the link of an external port has the MAC or address of a workload or of the network's gateway as its source", "picot pcap for the sender: a physical host or router with an address of spec.gateway or spec.allocation.ranges, a loop in the physical network, or a second active node"},
 	ReasonExternalTagged:    {"external_vlan_tag", StageLookup, Fault, "a frame for the external port has a VLAN tag, with which it could reach another VLAN of the link", "the sender: give each VLAN its own Network with spec.external.vlan"},
 	ReasonExternalHolder:    {"external_not_active", StageLookup, Fault, "the network's external port has no active node, or the frame entered at another node than the active one", "status.external and the condition ExternalPort of the Network; a few drops are normal during a takeover"},
@@ -273,6 +293,7 @@ var reasonTable = [NumReasons]ReasonInfo{
 	ReasonOuterUpper:    {"outer_not_ethernet", StageUplink, Fault, "the payload sent to a SID is not Ethernet", checkNode},
 	ReasonOuterICMP:     {"outer_icmp", StageUplink, Expected, "an ICMPv6 message to a SID that needs no answer", "nothing: echo replies and ICMPv6 errors of the underlay are counted here"},
 	ReasonOuterProbe:    {"outer_probe", StageUplink, Expected, "another node's answer to a probe, which ends at the agent", "nothing: this is expected"},
+	ReasonOuterRate:     {"outer_rate_limit", StageUplink, Notable, "a probe or an ICMPv6 message to a SID exceeds the rate at which picot answers", "picot pcap for the host or node that sends so many"},
 	ReasonTooBigRefused: {"invalid_packet_too_big", StageUplink, Fault, "a Packet Too Big about a packet that this node did not send, or beyond the rate limit: the path MTU stays as it is", "the sender: a forged message would shrink this node's packets; a few are expected after the secret key changed"},
 	ReasonOuterECN:      {"ecn_congestion", StageUplink, Fault, "the underlay marked congestion and the inner packet does not support ECN, so it must be dropped (RFC 6040)", "the load of the underlay"},
 	ReasonInner:         {"inner_malformed", StageUplink, Fault, "the inner frame is malformed", checkNode},

@@ -43,6 +43,9 @@ func TestOnlyFaultsRaiseTheAlert(t *testing.T) {
 	}
 	ignored := regexp.MustCompile("^(" + string(selector[1]) + ")$")
 	for _, r := range walk.Reasons() {
+		if r.Verdict() == walk.Consumed {
+			continue // picot_drops_total does not have this reason
+		}
 		if alerts := !ignored.MatchString(r.String()); alerts != (r.Info().Severity == walk.Fault) {
 			t.Errorf("%s raises the alert: %t, which contradicts its severity: the reason!~ of PicotDropsFrames in %s "+
 				"must match every reason that is not a Fault, and no other", r, alerts, path)
@@ -54,7 +57,7 @@ func TestOnlyFaultsRaiseTheAlert(t *testing.T) {
 // go generate writes it.
 func TestDropReasonsDocument(t *testing.T) {
 	const path = "../../docs/drop-reasons.md"
-	severities := map[walk.Severity]string{walk.Expected: "expected", walk.Notable: "notable", walk.Fault: "fault"}
+	severities := map[walk.Severity]string{walk.Expected: "consumed", walk.Notable: "notable", walk.Fault: "fault"}
 	var want bytes.Buffer
 	want.WriteString(`# Drop reasons
 
@@ -64,10 +67,11 @@ Every dropped frame is counted with one of these reasons: in ` + "`picot show dr
 ` + "`picot_drops_total`" + `, and in the comments of ` + "`picot pcap`" + `. ` + "`picot trace`" + ` explains the
 decision for one frame.
 
-A healthy node drops frames for the *expected* reasons, so summaries of recent drops omit them. Only
-a *fault* raises the alert PicotDropsFrames.
+A *consumed* frame is not a drop: it ends at picot by design, and no host misses it. Such frames are
+counted apart, in ` + "`picot show consumed` and `picot_consumed_total`" + `. All other reasons are
+losses, but only a *fault* raises the alert PicotDropsFrames.
 
-| reason | severity | the frame was dropped because | check |
+| reason | severity | the frame ended because | check |
 | --- | --- | --- | --- |
 `)
 	for _, r := range walk.Reasons() {

@@ -71,7 +71,7 @@ func (x scene) recipients(frame []byte) (reason walk.DropReason, to []packet.MAC
 	s := x.Snapshot()
 	for b := frame; b != nil; _, b = x.w.NextCopy(s) {
 		f := Run(x.T, s, s.Ports[x.PortA.Index()], x.w, Case{Frame: b})
-		if f.Verdict == walk.Dropped {
+		if f.Reason != walk.ReasonNone {
 			reason = f.Reason
 			continue
 		}
@@ -142,8 +142,8 @@ func TestRelayedFramesReachOnlyTheirRecipients(t *testing.T) {
 		"no router in reach":             {without(MACD), toAllRouters(t), walk.ReasonNoServer, nil},
 		"advertisement":                  {router, advertisement(t), 0, macs{MACB, MACVM}},
 		"advertisement without the role": {server, advertisement(t), walk.ReasonRogueRouter, nil},
-		"advertisement without security": {plain, advertisement(t), walk.ReasonGroupND, nil},
-		"picot advertises":               {picotServes, advertisement(t), walk.ReasonGroupND, nil},
+		"advertisement without security": {plain, advertisement(t), walk.ReasonGroupRA, nil},
+		"picot advertises":               {picotServes, advertisement(t), walk.ReasonGroupRA, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			x := relaying(t)

@@ -86,11 +86,14 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 		}
 		w.answer(&w.limitsOf(p).answer, f, l, m, v)
 	case arpnd.Forward, arpnd.NotARequest:
-		if m.Unicast {
+		switch {
+		case !m.Unicast:
+			w.group(s, p, f, in)
+		case answersPicot(in.network, m):
+			f.Drop(ReasonProbeAnswer)
+		default:
 			w.deliver(s, p, f, b, in, target)
-			return
 		}
-		w.group(s, p, f, in)
 	case arpnd.Announcement:
 		f.Drop(groupKind(b, l))
 	default:
@@ -99,9 +102,18 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 			if w.askOutside(s, p, f, in) {
 				return
 			}
+			if m.Probe {
+				f.Drop(ReasonUnansweredFree)
+				return
+			}
 		}
 		f.Drop(unansweredReasons[o])
 	}
+}
+
+// answersPicot reports whether m is an ARP reply or a Neighbor Advertisement to a MAC from which picot asks.
+func answersPicot(n *table.NetworkView, m *arpnd.Message) bool {
+	return isReply(m) && (m.EtherDst == n.ServerMAC() || m.EtherDst == model.ReservedMAC())
 }
 
 // answer overwrites an ARP or ND request with its reply, if the token bucket allows an answer.
@@ -211,7 +223,9 @@ func groupKind6(b []byte, l *packet.Layout) DropReason {
 		switch b[l.L4] {
 		case packet.ICMPv6MLDQuery, packet.ICMPv6MLDReport, packet.ICMPv6MLDDone, packet.ICMPv6MLDv2Report:
 			return ReasonGroupMLD
-		case packet.ICMPv6RouterSolicit, packet.ICMPv6RouterAdvert, packet.ICMPv6NeighSolicit, packet.ICMPv6NeighAdvert, packet.ICMPv6Redirect:
+		case packet.ICMPv6RouterAdvert:
+			return ReasonGroupRA
+		case packet.ICMPv6RouterSolicit, packet.ICMPv6NeighSolicit, packet.ICMPv6NeighAdvert, packet.ICMPv6Redirect:
 			return ReasonGroupND
 		}
 	case packet.ProtoUDP:

@@ -68,7 +68,7 @@ func TestKindsOfMulticast(t *testing.T) {
 			body := map[int][]byte{134: make([]byte, 8), 136: IP6A.AsSlice(), 137: slices.Concat(IP6B.AsSlice(), IP6B.AsSlice())}[n]
 			return ICMP6Frame(t, group, MACA, Addr("fe80::a"), all6, uint8(n), append(make([]byte, 4), body...))
 		}, map[walk.DropReason][]int{
-			walk.ReasonGroupMLD: {130, 131, 132, 143}, walk.ReasonGroupND: {133, 134, 136, 137}, walk.ReasonGroupOther: {129, 138, 144}}},
+			walk.ReasonGroupMLD: {130, 131, 132, 143}, walk.ReasonGroupND: {133, 136, 137}, walk.ReasonGroupRA: {134}, walk.ReasonGroupOther: {129, 138, 144}}},
 		"last byte of a bridge's group": {func(n int) []byte { return plain(n, 38) },
 			map[walk.DropReason][]int{walk.ReasonGroupSTP: {0, 1, 15}, walk.ReasonGroupOther: {16}}},
 		"length or EtherType": {func(n int) []byte { return plain(0, n) },

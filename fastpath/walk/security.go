@@ -23,16 +23,17 @@ import (
 // KubeVirt connects a guest through a bridge in its pod. That bridge has a MAC of its own, from which the
 // pod's kernel sends IGMP, MLD, Router Solicitations and duplicate address detection, and KubeVirt's DHCP
 // server broadcasts from a link-local address. These frames claim no address of the network, so they get the
-// reason of their protocol and raise no alert.
+// reason of their protocol and do not count as drops.
 func foreignMACReason(b []byte, l *packet.Layout) DropReason {
 	if b[0]&1 == 0 {
 		return ReasonSpoofedMAC
 	}
 	switch r := groupKind(b, l); {
 	case r == ReasonGroupIGMP, r == ReasonGroupMLD,
-		r == ReasonGroupND && (b[l.L4] == packet.ICMPv6RouterSolicit || l.Source.IsUnspecified()),
-		r == ReasonGroupDHCP && l.IsIPv4() && l.Source.Addr().IsLinkLocalUnicast():
+		r == ReasonGroupND && (b[l.L4] == packet.ICMPv6RouterSolicit || l.Source.IsUnspecified()):
 		return r
+	case r == ReasonGroupDHCP && l.IsIPv4() && l.Source.Addr().IsLinkLocalUnicast():
+		return ReasonGroupPodDHCP
 	}
 	return ReasonSpoofedMAC
 }

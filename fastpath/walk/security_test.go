@@ -182,7 +182,7 @@ func TestUnicastProbesAreAnsweredForTheOwner(t *testing.T) {
 					f := Run(t, s, s.Ports[n.PortA.Index()], w, c)
 					want, reason := walk.Answered, walk.ReasonNone
 					if victim.v4 == Addr("10.0.0.99") {
-						want, reason = walk.Dropped, walk.ReasonUnansweredUnknown
+						want, reason = walk.Consumed, walk.ReasonUnansweredFree
 					}
 					if f.Verdict != want || f.Reason != reason {
 						t.Errorf("%s, %s for %v, tags %v: %v %v, want %v %v", level.name, name, victim.v4, tags, f.Verdict, f.Reason, want, reason)

@@ -16,7 +16,7 @@ import (
 // fields of lookups that were not made are zero.
 type Trace struct {
 	Verdict Verdict
-	Reason  DropReason // why the frame was dropped, if its verdict is Dropped
+	Reason  DropReason // set if the verdict is Dropped or Consumed
 	// Out is the frame that the node would send: the forwarded frame, the answer, or an ICMP error. It is nil
 	// if the node would send nothing.
 	Out    []byte

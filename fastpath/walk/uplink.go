@@ -123,6 +123,7 @@ func (w *Walk) answerOuter(s *table.Snapshot, f *Frame, o *srv6.Outer) {
 			rate = &w.peers
 		}
 		if !rate.Take(w.Now) {
+			f.Drop(ReasonOuterRate)
 			return
 		}
 		if n, ok := srv6.EchoReply(b); ok {

@@ -7,7 +7,7 @@ type Verdict uint8
 
 // Verdicts. The zero value is Dropped, so a frame without a decision is never sent.
 const (
-	// Dropped means that the frame is not forwarded; a DropReason gives the cause.
+	// Dropped means that the frame is lost; a DropReason gives the cause.
 	Dropped Verdict = iota
 	// Local means that the frame is sent to a workload port of this node.
 	Local
@@ -16,12 +16,15 @@ const (
 	// Answered means that the frame was rewritten into a reply, which is sent back through the ingress port.
 	// A DHCP request or Router Solicitation has this verdict once it is passed to the agent.
 	Answered
+	// Consumed means that the frame ends at picot by design, and no host misses it. Examples are a kernel's
+	// multicast listener reports and the answers to picot's probes. A DropReason gives the kind of frame.
+	Consumed
 
 	// NumVerdicts is the number of verdicts.
 	NumVerdicts
 )
 
-var verdictNames = [NumVerdicts]string{"dropped", "local", "remote", "answered"}
+var verdictNames = [NumVerdicts]string{"dropped", "local", "remote", "answered", "consumed"}
 
 // String returns the verdict's name as metrics and tools print it.
 func (v Verdict) String() string {

@@ -20,15 +20,15 @@ func TestOnlyAnAnnouncementMovesAVirtualAddress(t *testing.T) {
 		verdict walk.Verdict
 		moves   bool
 	}{
-		"gratuitous ARP request":       {ARPFrame(t, packet.Broadcast, MACA, 1, IPD, IPD), walk.Dropped, true},
-		"gratuitous ARP reply":         {ARPFrame(t, packet.Broadcast, MACA, 2, IPD, IPD), walk.Dropped, true},
-		"unsolicited NA":               {naFrame(t, MACA, IP6D, 0x20), walk.Dropped, true},
-		"NA without the Override flag": {naFrame(t, MACA, IP6D, 0), walk.Dropped, false},
+		"gratuitous ARP request":       {ARPFrame(t, packet.Broadcast, MACA, 1, IPD, IPD), walk.Consumed, true},
+		"gratuitous ARP reply":         {ARPFrame(t, packet.Broadcast, MACA, 2, IPD, IPD), walk.Consumed, true},
+		"unsolicited NA":               {naFrame(t, MACA, IP6D, 0x20), walk.Consumed, true},
+		"NA without the Override flag": {naFrame(t, MACA, IP6D, 0), walk.Consumed, false},
 		"packet from it":               {UDPFrom(t, MACA, IPD, IPB), walk.Remote, false},
 		"ARP request from it":          {ARPFrame(t, packet.Broadcast, MACA, 1, IPD, IPB), walk.Answered, false},
 		"ARP request for it":           {ARPFrame(t, packet.Broadcast, MACA, 1, IPA, IPD), walk.Answered, false},
-		"ARP probe for it":             {ARPFrame(t, packet.Broadcast, MACA, 1, netip.IPv4Unspecified(), IPD), walk.Dropped, false},
-		"duplicate address detection":  {NSFrame(t, group, MACA, netip.IPv6Unspecified(), solicited, IP6D), walk.Dropped, false},
+		"ARP probe for it":             {ARPFrame(t, packet.Broadcast, MACA, 1, netip.IPv4Unspecified(), IPD), walk.Consumed, false},
+		"duplicate address detection":  {NSFrame(t, group, MACA, netip.IPv6Unspecified(), solicited, IP6D), walk.Consumed, false},
 	} {
 		l := newGuest(t)
 		port := l.s.Ports[l.PortA.Index()]

@@ -37,7 +37,7 @@ type Frame struct {
 	Off, Len int
 
 	Verdict Verdict
-	Reason  DropReason // why the frame was dropped, if its verdict is Dropped
+	Reason  DropReason // set if the verdict is Dropped or Consumed
 	Next    Next
 	Uplink  uint8  // the number of the egress uplink, set if Next is Uplink
 	Port    uint16 // the egress port's index in Snapshot.Ports, set if Next is Port
@@ -58,8 +58,8 @@ func (f *Frame) WireLen() int { return f.Len + int(f.MoreBytes) }
 // Bytes returns the frame's current contents without copying them.
 func (f *Frame) Bytes() []byte { return f.Buf[f.Off : f.Off+f.Len] }
 
-// Drop sets the frame's verdict to Dropped, with reason r.
-func (f *Frame) Drop(r DropReason) { f.Verdict, f.Reason, f.Next = Dropped, r, Free }
+// Drop ends the frame for reason r, which determines whether it counts as Dropped or Consumed.
+func (f *Frame) Drop(r DropReason) { f.Verdict, f.Reason, f.Next = r.Verdict(), r, Free }
 
 // reply records that the frame was rewritten into an answer of n bytes.
 func (f *Frame) reply(n int) { f.Len, f.Verdict, f.Reason, f.Next = n, Answered, ReasonNone, Back }

@@ -52,6 +52,7 @@ func TestEveryDropReasonOfTheWalkIsHit(t *testing.T) {
 	}
 	delete(missing, walk.ReasonAnswerRate)   // TestAnswerRateIsHeld
 	delete(missing, walk.ReasonRequestRate)  // TestAFloodOfRequestsDelaysNoOtherPort
+	delete(missing, walk.ReasonOuterRate)    // limits_test.go
 	delete(missing, walk.ReasonNoServer)     // TestRelayedFramesReachOnlyTheirRecipients
 	delete(missing, walk.ReasonMACFlapping)  // TestWhereAMACMayEnter
 	delete(missing, walk.ReasonEgressLimit)  // TestRateLimitsHold

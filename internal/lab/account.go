@@ -143,7 +143,7 @@ func rows(s status.Status) []row {
 //	device: frames polled      = XDP program: redirected + dropped + passed + errors (+ lost before it)
 //	device: frames redirected  = agent: received
 //	XDP program: redirected    = agent: received + socket: dropped + ring full
-//	agent: received            = local + remote + answered + dropped; dropped = sum of the reasons
+//	agent: received            = local + remote + answered + consumed + dropped; dropped = sum of the reasons
 //	agent: sent - busy - merged = device: sent     (only for workload ports, where only picot sends)
 //
 // The UDP transport has no device and no XDP program, so only the fourth equation applies to it. An
@@ -198,12 +198,17 @@ func mismatches(was, now row, wasDevice, device Device) []error {
 			errs = append(errs, fmt.Errorf("%s is %d, %s is %d", leftName, left, rightName, right))
 		}
 	}
-	equal(now.RX, "received", now.Local+now.Remote+now.Answered+now.Dropped, "local + remote + answered + dropped")
+	equal(now.RX, "received", now.Local+now.Remote+now.Answered+now.Consumed+now.Dropped, "local + remote + answered + consumed + dropped")
 	var reasons uint64
 	for _, n := range now.Drops {
 		reasons += n
 	}
 	equal(now.Dropped, "dropped", reasons, "the sum of the reasons")
+	var consumed uint64
+	for _, n := range now.ConsumedAs {
+		consumed += n
+	}
+	equal(now.Consumed, "consumed", consumed, "the sum of its reasons")
 	equal(now.Bogus+now.Socket.TXInvalid+now.Socket.RXInvalid, "bogus or invalid descriptors", 0, "allowed")
 	if now.packets != nil {
 		return append(errs, packetMismatches(was, now, wasDevice, device)...)

@@ -48,7 +48,7 @@ func TestEveryFrameIsAccountedForByItsReason(t *testing.T) {
 			s.sendFromA1(frames)
 			testnet.Eventually(t, patience, "the drops are counted", func() error {
 				now, _ := port(s.status(s.n1), s.a1.Device)
-				if n := now.Drops[c.reason] - was.Drops[c.reason]; n != times {
+				if n := now.Ended(c.reason) - was.Ended(c.reason); n != times {
 					return fmt.Errorf("%d of %d; all: %v", n, times, now.Drops)
 				}
 				return nil

@@ -207,9 +207,8 @@ var (
 	// losses are the counters of frames that did not get where they should: a port without a
 	// socket, and every reason of the agent.
 	losses = regexp.MustCompile(`\.xdp\.(droppedEmpty|errors)$|\.ports\..*\.xdp\.passed$|\.drops\.`)
-	// otherLosses are those of full queues, where a worker or receiver had no CPU, of groups,
-	// which are never flooded, and the answers to the agents' probes.
-	otherLosses = regexp.MustCompile(`\.drops\.(queue_delay|tx_ring_full|receiver_backlog|uplink_backlog|no_free_frame|handoff_ring_full|outer_icmp|outer_probe|not_flooded_\w+)$`)
+	// otherLosses are those of full queues, where a worker or receiver had no CPU.
+	otherLosses = regexp.MustCompile(`\.drops\.(queue_delay|tx_ring_full|receiver_backlog|uplink_backlog|no_free_frame|handoff_ring_full)$`)
 )
 
 // lost names what nodes lost frames to since before, but for what a busy machine loses.

@@ -105,7 +105,7 @@ func (s *site) still(n *lab.Node) lab.Sample {
 			return fmt.Errorf("counters move; frames %+v", f)
 		}
 		for _, p := range now.Status.Ports {
-			if p.RX != p.Local+p.Remote+p.Answered+p.Dropped {
+			if p.RX != p.Local+p.Remote+p.Answered+p.Consumed+p.Dropped {
 				return fmt.Errorf("%s: received is not the sum of the verdicts: %+v", p.Device, p.Traffic)
 			}
 		}

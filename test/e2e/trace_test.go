@@ -122,6 +122,8 @@ func cell(t status.Traffic, r trace.Result) uint64 {
 		return t.Remote
 	case "answered":
 		return t.Answered
+	case "consumed":
+		return t.ConsumedAs[r.Reason]
 	case "passed":
 		return t.XDP.Passed
 	}
@@ -148,8 +150,8 @@ func TestTraceComesTrue(t *testing.T) {
 		{"dropped invalid_source_mac", d.a, "--dst 10.0.0.11 --src-mac 03:00:00:00:00:01"},
 		{"dropped unanswered_unknown_address", d.a, "--arp-for 10.0.0.99"},
 		{"dropped unanswered_unknown_address", d.a, "--nd-for fd00:10::99"},
-		{"dropped unanswered_same_port", d.a, "--arp-for 10.0.0.10 --src 0.0.0.0"},
-		{"dropped unanswered_same_port", d.a, "--nd-for fd00:10::10 --src ::"},
+		{"consumed unanswered_same_port", d.a, "--arp-for 10.0.0.10 --src 0.0.0.0"},
+		{"consumed unanswered_same_port", d.a, "--nd-for fd00:10::10 --src ::"},
 		{"dropped not_flooded_mdns", d.a, "--dst 224.0.0.251 --dport 5353"},
 		{"dropped not_flooded_mdns", d.a, "--dst ff02::fb --dport 5353"},
 		{"dropped segment_denied", d.a, "--dst 10.0.0.14"},

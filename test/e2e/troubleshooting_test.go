@@ -121,7 +121,7 @@ func TestTroubleshootingPage(t *testing.T) {
 			}
 		}
 		printed = "```console\n" + printed + "```"
-		plain := func(s string) string { return varies.ReplaceAllString(background.ReplaceAllString(s, ""), " ") }
+		plain := func(s string) string { return varies.ReplaceAllString(s, " ") }
 		if os.Getenv("PICOT_UPDATE") == "" && plain(printed) != plain(text) {
 			t.Errorf("%s: the page has\n%s\nbut the commands print\n%s", section, text, printed)
 		}
@@ -136,8 +136,4 @@ func TestTroubleshootingPage(t *testing.T) {
 	}
 }
 
-var (
-	trailing = regexp.MustCompile(`(?m) +$`)
-	// background is what every network stack sends by itself, now and then.
-	background = regexp.MustCompile(`(?m)^.* not_flooded_.*\n`)
-)
+var trailing = regexp.MustCompile(`(?m) +$`)

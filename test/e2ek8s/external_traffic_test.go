@@ -217,7 +217,7 @@ func TestStormOutsideEndsAtTheExternalPort(t *testing.T) {
 	}
 	l.eventually(time.Minute, "every frame is accounted for", func() error {
 		p := l.port()
-		sum := p.Local + p.Remote + p.Answered
+		sum := p.Local + p.Remote + p.Answered + p.Consumed
 		for _, n := range p.Drops {
 			sum += n
 		}

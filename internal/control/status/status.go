@@ -80,8 +80,7 @@ type Recent struct {
 	// the frames that picot sent to the device. Neither includes the ARP and ND that picot answers.
 	Forwarded uint64 `json:"forwarded"`
 	Delivered uint64 `json:"delivered"`
-	// Dropped counts the dropped frames from the device by reason, without the reasons that also occur on a
-	// healthy node.
+	// Dropped counts the dropped frames from the device by reason.
 	Dropped map[string]uint64 `json:"dropped,omitempty"`
 }
 
@@ -98,14 +97,19 @@ type Traffic struct {
 	Local      uint64            `json:"local"`
 	Remote     uint64            `json:"remote"`
 	Answered   uint64            `json:"answered"`
+	Consumed   uint64            `json:"consumed"` // frames that end at picot by design, and that no host misses
 	Dropped    uint64            `json:"dropped"`
 	ICMPErrors uint64            `json:"icmpErrors"`
 	ECNMarked  uint64            `json:"ecnMarked,omitempty"` // received frames that got an ECN congestion mark
 	Bogus      uint64            `json:"bogus"`
-	Drops      map[string]uint64 `json:"drops,omitempty"` // the number of dropped frames for each drop reason
+	Drops      map[string]uint64 `json:"drops,omitempty"`      // the number of dropped frames for each drop reason
+	ConsumedAs map[string]uint64 `json:"consumedAs,omitempty"` // the number of consumed frames for each reason
 	XDP        *XDP              `json:"xdp,omitempty"`
 	Socket     SocketStats       `json:"socket"`
 }
+
+// Ended returns the number of frames that were dropped or consumed for the named reason.
+func (t Traffic) Ended(reason string) uint64 { return t.Drops[reason] + t.ConsumedAs[reason] }
 
 // XDP has the counters of a device's XDP program. A port with the driver af_packet has none.
 type XDP struct {
