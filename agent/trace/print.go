@@ -7,37 +7,68 @@ import (
 	"fmt"
 	"io"
 	"strings"
+
+	"picot.dev/picot/fastpath/walk"
+	"picot.dev/picot/internal/cli"
 )
 
-// Print writes r as text, in columns that a tabwriter aligns.
-func Print(w io.Writer, r *Result) {
-	row := func(name, format string, a ...any) { fmt.Fprintf(w, "%s\t%s\n", name, fmt.Sprintf(format, a...)) }
+// Print writes r as text that begins with the verdict. Unless verbose is true, the text fits a screen.
+func Print(w io.Writer, r *Result, verbose bool) error {
+	var rows cli.Rows
+	row := rows.Add
+	printAnswer(r, row)
 	row("frame", "%s", r.Frame.Text)
-	for _, s := range r.Steps {
-		if s.Step != "verdict" {
-			row(s.Step, "%s", s.Found)
+	// The lookups explain a drop, but are only details of a frame that passes.
+	if verbose || r.Reason != "" {
+		for _, s := range r.Steps {
+			if s.Step != "verdict" {
+				row(s.Step, "%s", s.Found)
+			}
 		}
 	}
-	row("VERDICT", "%s", strings.TrimSpace(r.Verdict+" "+r.Reason))
-	row("", "%s", r.Meaning)
+	if o := r.Out; o != nil {
+		row("sent on", "%s", o.Where())
+		if verbose {
+			printOuter(o, row)
+		}
+		if verbose || r.Verdict == walk.Answered.String() {
+			row("as", "%s", o.Frame.Text)
+		}
+	}
+	for _, n := range r.Notes {
+		row("note", "%s", n)
+	}
+	if verbose {
+		printDetails(r, row)
+	}
+	return rows.Print(w, verbose)
+}
+
+// addRow adds one labelled line to the text of a trace.
+type addRow func(label, format string, a ...any)
+
+// printAnswer prints the verdict, and all known causes of losses on the frame's path.
+func printAnswer(r *Result, row addRow) {
+	verdict := strings.TrimSpace(r.Verdict + " " + r.Reason)
+	if len(r.Faults) > 0 && r.Reason == "" {
+		verdict += ", but with a fault"
+	}
+	row("VERDICT", "%s: %s", verdict, r.Meaning)
 	if r.Check != "" {
 		row("check", "%s", r.Check)
 	}
 	for _, f := range r.Faults {
 		row("FAULT", "%s", f)
 	}
-	if o := r.Out; o != nil {
-		to := o.Device
-		switch {
-		case o.Endpoint != "":
-			to += " (" + o.Endpoint + ")"
-		case o.Node != "":
-			to += ", to node " + o.Node
+	for _, c := range r.LastMinute {
+		for _, d := range Drops(c) {
+			row("DROPS", "from %s: %s", cmp.Or(c.Endpoint, "uplink "+c.Device), d)
 		}
-		row("sent on", "%s", to)
-		printOuter(o, row)
-		row("as", "%s", o.Frame.Text)
 	}
+}
+
+// printDetails prints the reports to learning, the counters and the limits of the trace.
+func printDetails(r *Result, row addRow) {
 	for _, c := range r.Claims {
 		who := c.MAC
 		if c.IP != "" {
@@ -48,17 +79,25 @@ func Print(w io.Writer, r *Result) {
 	for _, c := range r.LastMinute {
 		from := cmp.Or(c.Endpoint, "uplink "+c.Device)
 		row("counted", "%s in the last minute: %d frames forwarded from it, %d sent to it", from, c.Forwarded, c.Delivered)
-		for _, d := range Drops(c) {
-			row("DROPS", "from %s: %s", from, d)
-		}
 	}
-	for _, n := range r.Notes {
+	for _, n := range r.Caveats {
 		row("note", "%s", n)
 	}
 }
 
+// Where names the device on which the frame leaves, and the endpoint or node behind it.
+func (o *Out) Where() string {
+	switch {
+	case o.Endpoint != "":
+		return fmt.Sprintf("%s (%s)", o.Device, o.Endpoint)
+	case o.Node != "":
+		return o.Device + ", to node " + o.Node
+	}
+	return o.Device
+}
+
 // printOuter prints the transport and the outer headers of a frame that goes to another node.
-func printOuter(o *Out, row func(name, format string, a ...any)) {
+func printOuter(o *Out, row addRow) {
 	x := o.Outer
 	if x == nil {
 		return

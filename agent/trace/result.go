@@ -25,6 +25,8 @@ type Result struct {
 	Out      *Out             `json:"out,omitempty"` // the frame that picot would send, if any
 	Claims   []Claim          `json:"claims,omitempty"`
 	Notes    []string         `json:"notes,omitempty"`
+	// Caveats names the parts of the path that a trace cannot check.
+	Caveats []string `json:"caveats,omitempty"`
 	// Faults lists problems in the underlay or in a pod that keep the frame from arriving although picot
 	// would forward it.
 	Faults []string `json:"faults,omitempty"`

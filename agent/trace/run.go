@@ -94,6 +94,10 @@ func (x *run) note(format string, a ...any) {
 	x.result.Notes = append(x.result.Notes, fmt.Sprintf(format, a...))
 }
 
+func (x *run) caveat(format string, a ...any) {
+	x.result.Caveats = append(x.result.Caveats, fmt.Sprintf(format, a...))
+}
+
 func frameOfBytes(b []byte) Frame {
 	return Frame{Length: len(b), Text: Describe(b), Hex: hex.EncodeToString(b)}
 }
@@ -191,7 +195,7 @@ func (x *run) port(w *frameSpec) error {
 	x.checkPod(p, found.Endpoint, frame, true)
 	x.explainNoLease(p, found.Endpoint)
 	if x.trace.Verdict == walk.Answered || x.trace.Out != nil && x.trace.Verdict == walk.Dropped {
-		x.note("not checked: the port's rate limits for answers and ICMP errors")
+		x.caveat("not checked: the port's rate limits for answers and ICMP errors")
 	}
 	if x.trace.Verdict == walk.Local || x.trace.Verdict == walk.Remote {
 		x.explainLimit(p, "egress", p.Bandwidth.Egress)
@@ -220,7 +224,7 @@ func (x *run) conclude() {
 	case walk.Answered:
 		r.Meaning = "picot answers on the port that the frame came from"
 		if t.ToAgent && !answersCheck(t) {
-			x.note("not checked: the contents of the request; the agent ignores one that is invalid or names another server")
+			x.caveat("not checked: the contents of the request; the agent ignores one that is invalid or names another server")
 		}
 	case walk.Local:
 		p := &x.snap.Ports[t.Port]
@@ -229,17 +233,17 @@ func (x *run) conclude() {
 		x.explainLimit(p, "ingress", p.Bandwidth.Ingress)
 		x.checkPod(p, r.Out.Endpoint, t.Out, false)
 		if p.External {
-			x.note("picot's part ends at %s; not checked: the rate limit of requests, the switch and the outside host", p.Name)
+			x.caveat("picot's part ends at %s; not checked: the rate limit of requests, the switch and the outside host", p.Name)
 			break
 		}
-		x.note("picot's part ends at %s; not checked: free space in its rings, and the routes and the firewall in the pod", p.Name)
+		x.caveat("picot's part ends at %s; not checked: free space in its rings, and the routes and the firewall in the pod", p.Name)
 	case walk.Remote:
 		r.Meaning = "picot sends it to another node"
 		r.Out = x.remote()
 		if r.Out.UDP != nil {
-			x.note("not checked: free space in the UDP socket, the host's routes and firewall, and the underlay")
+			x.caveat("not checked: free space in the UDP socket, the host's routes and firewall, and the underlay")
 		} else {
-			x.note("not checked: free space in the uplink's rings, and the underlay")
+			x.caveat("not checked: free space in the uplink's rings, and the underlay")
 		}
 	}
 	x.step("verdict", "%s", strings.TrimSpace(r.Verdict+" "+r.Reason))

@@ -14,7 +14,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"text/tabwriter"
 
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
@@ -104,10 +103,13 @@ func TestRun(t *testing.T) {
 			if got.Meaning == "" || got.Reason != "" && got.Check == "" {
 				t.Errorf("says too little: %+v", got)
 			}
-			var out bytes.Buffer
-			w := tabwriter.NewWriter(&out, 0, 4, 2, ' ', 0)
-			Print(w, got)
-			testnet.Must(t, w.Flush())
+			var out, short bytes.Buffer
+			testnet.Must(t, Print(&out, got, true), Print(&short, got, false))
+			lines := strings.Split(strings.TrimSpace(short.String()), "\n")
+			tooWide := slices.ContainsFunc(lines, func(line string) bool { return len(line) > 100 })
+			if !strings.Contains(lines[0], c.verdict) || tooWide || len(lines) > 22 || c.reason == "" && len(lines) > 8 {
+				t.Errorf("want a short text that begins with the verdict:\n%s", &short)
+			}
 			golden(t, c.name, out.Bytes())
 		})
 	}
@@ -339,7 +341,7 @@ func TestTraceShowsTheUDPTransport(t *testing.T) {
 		r, err := Run(n, x.request)
 		testnet.Must(t, err)
 		var text strings.Builder
-		Print(&text, r)
+		testnet.Must(t, Print(&text, r, true))
 		for _, want := range x.want {
 			if !strings.Contains(text.String(), want) {
 				t.Errorf("%q is missing in\n%s", want, &text)
@@ -358,7 +360,7 @@ func TestTraceShowsRateLimits(t *testing.T) {
 	r, err := Run(n, Request{In: "va", Dst: "10.0.0.11"})
 	testnet.Must(t, err)
 	var text strings.Builder
-	Print(&text, r)
+	testnet.Must(t, Print(&text, r, true))
 	for _, want := range []string{"va (default/a) has an egress limit of 2.5M bit/s", "vb (default/b) has an ingress limit of 10M bit/s"} {
 		if !strings.Contains(text.String(), want) {
 			t.Errorf("want %q in:\n%s", want, &text)

@@ -42,7 +42,7 @@ func (x *run) uplink(w *frameSpec) error {
 		x.note("it would lower the path MTU to %s to %d for ten minutes", x.snap.Nodes[m.Node].Name, m.MTU)
 	}
 	if x.trace.Verdict == walk.Answered || x.trace.Out != nil && x.trace.Verdict == walk.Dropped {
-		x.note("not checked: the uplinks' rate limit for ICMP messages")
+		x.caveat("not checked: the uplinks' rate limit for ICMP messages")
 	}
 	x.conclude()
 	if x.trace.Verdict == walk.Answered || x.trace.Out != nil && x.trace.Verdict == walk.Dropped {

@@ -23,7 +23,7 @@ func traceCommand() *cobra.Command {
 		r                    trace.Request
 		runDir, output, file string
 		number               int
-		exitCode             bool
+		exitCode, verbose    bool
 	)
 	cmd := &cobra.Command{
 		Use:   "trace",
@@ -66,7 +66,7 @@ code and current tables. Nothing is sent, learned or counted.`,
 			if err := json.Unmarshal(body, &result); err != nil {
 				return err
 			}
-			if err := writeTrace(cmd.OutOrStdout(), output, body, &result); err != nil {
+			if err := writeTrace(cmd.OutOrStdout(), output, body, &result, verbose); err != nil {
 				return err
 			}
 			if exitCode && result.Verdict == walk.Dropped.String() {
@@ -82,6 +82,7 @@ code and current tables. Nothing is sent, learned or counted.`,
 	f.StringVar(&file, "read", "", "read the frame from a pcap or pcapng `file`; - is standard input")
 	f.IntVar(&number, "number", 1, "number of the frame in --read, from 1")
 	f.BoolVar(&exitCode, "exit-code", false, "exit with 2 if the frame would be dropped")
+	f.BoolVarP(&verbose, "verbose", "v", false, "also print each lookup, the outer headers and the counters")
 	addRunDirFlag(f, &runDir)
 	f.StringVarP(&output, "output", "o", "table", "output format: table, json or yaml")
 	completeNames(cmd, &runDir, map[string]names{"in": portNames, "from-node": nodeNames, "network": networkNames})
@@ -109,11 +110,9 @@ func readFrame(stdin io.Reader, file string, number int) ([]byte, error) {
 	return frame, nil
 }
 
-func writeTrace(w io.Writer, output string, body []byte, result *trace.Result) error {
+func writeTrace(w io.Writer, output string, body []byte, result *trace.Result, verbose bool) error {
 	if output != "table" {
 		return cli.Write(w, output, json.RawMessage(body))
 	}
-	t := cli.NewTable(w)
-	trace.Print(t, result)
-	return t.Flush()
+	return trace.Print(w, result, verbose)
 }

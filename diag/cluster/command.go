@@ -39,12 +39,10 @@ func Command() *cobra.Command {
 	f.StringVar(&o.system, "agents", "picot-system", "`namespace` of picot's agents")
 	f.DurationVar(&o.timeout, "node-timeout", nodeTimeout, "how long to wait for the answer of a node")
 	c.AddCommand(statusCommand(&o), traceCommand(&o), pcapCommand(&o), sysdumpCommand(&o), connectivityCommand(&o), ipamCommand(&o), versionCommand(&o))
-	for _, x := range []struct{ name, short string }{
-		{"show", "Run picot show on all nodes, such as kubectl picot show ports"},
-		{"doctor", "Run picot doctor on all nodes"},
-	} {
-		c.AddCommand(everywhereCommand(&o, x.name, x.short))
-	}
+	c.AddCommand(
+		everywhereCommand(&o, "show", "Run picot show on all nodes, such as kubectl picot show ports", checkView),
+		everywhereCommand(&o, "doctor", "Run picot doctor on all nodes", cobra.ArbitraryArgs),
+	)
 	cli.Suggest(c)
 	return c
 }

@@ -3,6 +3,8 @@
 package cluster
 
 import (
+	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -10,17 +12,32 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"picot.dev/picot/diag/show"
+	"picot.dev/picot/internal/cli"
 )
 
 // everywhereCommand returns a command that runs "picot NAME" in every agent pod and passes its arguments on
 // unchanged.
-func everywhereCommand(o *options, name, short string) *cobra.Command {
+func everywhereCommand(o *options, name, short string, check cobra.PositionalArgs) *cobra.Command {
 	var nodes []string
+	var output string
 	cmd := &cobra.Command{
-		Use: name + " [--nodes NODE,...] [-- ARGUMENT...]", Short: short,
+		Use: name + " [--nodes NODE,...] [-- ARGUMENT...]", Short: short, Args: check,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if slices.ContainsFunc(args, func(a string) bool { return strings.HasPrefix(a, "--watch") }) {
 				return errors.New("--watch works on a node only: run watch kubectl picot instead")
+			}
+			output, err := outputOf(args, output)
+			if err != nil {
+				return err
+			}
+			document := output == "json" || output == "yaml"
+			if document {
+				args = append(args, "--output", "json")
+			} else if output != "table" {
+				args = append(args, "--output", output)
 			}
 			c, err := connect(cmd.Context(), o)
 			if err != nil {
@@ -29,11 +46,63 @@ func everywhereCommand(o *options, name, short string) *cobra.Command {
 			if c, err = c.only(nodes); err != nil {
 				return err
 			}
-			return printAnswers(cmd.OutOrStdout(), c.everywhere(cmd.Context(), append([]string{name}, args...)...))
+			answers := c.everywhere(cmd.Context(), append([]string{name}, args...)...)
+			if document {
+				return printDocument(cmd.OutOrStdout(), output, answers)
+			}
+			return printAnswers(cmd.OutOrStdout(), answers)
 		},
 	}
 	cmd.Flags().StringSliceVar(&nodes, "nodes", nil, "only these `nodes`")
+	cmd.Flags().StringVarP(&output, "output", "o", "table", "output `format`; json and yaml give one document for all nodes")
 	return cmd
+}
+
+// outputOf returns the output format: the one in the arguments behind "--", or else the plugin's own flag.
+func outputOf(args []string, output string) (string, error) {
+	f := pflag.NewFlagSet("", pflag.ContinueOnError)
+	f.ParseErrorsAllowlist.UnknownFlags = true
+	f.BoolP("help", "h", false, "")
+	f.StringVarP(&output, "output", "o", output, "")
+	if err := f.Parse(args); err != nil {
+		return "", err
+	}
+	return output, cli.CheckOutput(output, "table", "wide", "json", "yaml")
+}
+
+// checkView returns an error unless the arguments name a view of "picot show". Without this check every node
+// would report the same typing error.
+func checkView(_ *cobra.Command, args []string) error {
+	names := []string{"gateway"}
+	for _, v := range show.Views() {
+		names = append(names, v.Name)
+	}
+	slices.Sort(names)
+	switch {
+	case len(args) == 0:
+		return fmt.Errorf("name a view: %s", strings.Join(names, ", "))
+	case !slices.Contains(names, args[0]):
+		return fmt.Errorf("unknown view %q: use one of %s", args[0], strings.Join(names, ", "))
+	}
+	return nil
+}
+
+// printDocument prints the JSON answers of all nodes as one document. A node that failed has an error in it.
+func printDocument(w io.Writer, output string, answers []answer) (failed error) {
+	type entry struct {
+		Node   string          `json:"node"`
+		Result json.RawMessage `json:"result,omitempty"`
+		Error  string          `json:"error,omitempty"`
+	}
+	nodes := []entry{}
+	for _, a := range answers {
+		e := entry{Node: a.node}
+		if err := cmp.Or(a.err, json.Unmarshal(a.out, &e.Result)); err != nil {
+			e.Error, failed = err.Error(), ErrReported
+		}
+		nodes = append(nodes, e)
+	}
+	return cmp.Or(cli.Write(w, output, map[string]any{"nodes": nodes}), failed)
 }
 
 // printAnswers prints each node's output below the node's name.

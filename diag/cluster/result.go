@@ -74,6 +74,9 @@ func (j *journey) result() []string {
 	last := j.there[len(j.there)-1]
 	ends := len(all) == 0
 	if ends && last.Verdict != "local" {
+		if last.Verdict == "consumed" {
+			return []string{fmt.Sprintf("node %s consumes it as %s: %s", last.Node, last.Reason, last.Meaning)}
+		}
 		return []string{last.Meaning}
 	}
 	// These are the two pods' counters of the last minute, or nil if a trace has none.

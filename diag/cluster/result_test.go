@@ -8,7 +8,9 @@ import (
 	"testing"
 
 	"picot.dev/picot/agent/trace"
+	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/lab/testnet"
 )
 
 // The result of a trace names the cause, or where picot's part ends and which pod to check.
@@ -40,6 +42,34 @@ func TestResultOfATrace(t *testing.T) {
 		x.change(j)
 		if got := strings.Join(j.result(), "\n"); !regexp.MustCompile("(?s)" + x.want).MatchString(got) {
 			t.Errorf("%s: no %q in\n%s", x.name, x.want, got)
+		}
+	}
+}
+
+func TestATraceBeginsWithItsAnswerAndFitsAScreen(t *testing.T) {
+	many := map[string]uint64{}
+	for _, r := range walk.Reasons() {
+		many[r.String()] = 1
+	}
+	for _, x := range []struct {
+		name     string
+		dropped  map[string]uint64
+		maxLines int
+	}{{"all is well", nil, 6}, {"drops of every kind", many, 22}} {
+		j := &journey{sender: "pod web", receiver: "pod db", there: []trace.Result{
+			{Node: "node1", Verdict: "remote", Out: &trace.Out{Device: "udp", Node: "node2"}},
+			{Node: "node2", Verdict: "local", LastMinute: []status.Recent{{Device: "udp", Dropped: x.dropped}}},
+		}}
+		var short, long strings.Builder
+		testnet.Must(t, printTrace(&short, j.result(), j.there, false), printTrace(&long, j.result(), j.there, true))
+		text := short.String()
+		if !strings.HasPrefix(text, "result:  picot would") || strings.Count(text, "\n") > x.maxLines || regexp.MustCompile(`.{101}`).MatchString(text) {
+			t.Errorf("%s:\n%s", x.name, text)
+		}
+		for _, want := range append(j.result(), "== node2\nVERDICT") {
+			if !strings.Contains(long.String(), want) {
+				t.Errorf("%s: -v lacks %q", x.name, want)
+			}
 		}
 	}
 }

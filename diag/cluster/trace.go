@@ -6,11 +6,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/netip"
 	"os"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
@@ -18,10 +18,12 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/agent/trace"
+	"picot.dev/picot/internal/cli"
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
 func traceCommand(o *options) *cobra.Command {
+	var verbose bool
 	var network string
 	cmd := &cobra.Command{
 		Use:   "trace POD POD|ADDRESS [-- ARGUMENT...]",
@@ -42,10 +44,11 @@ frames that were really dropped. Nothing is sent. Arguments behind -- go to pico
 			if err != nil {
 				return err
 			}
-			return c.trace(cmd, from, to, args[2:])
+			return c.trace(cmd, from, to, args[2:], verbose || slices.Contains(args, "-v"))
 		},
 	}
 	cmd.Flags().StringVar(&network, "network", "", "`name` of the network (default: the first that both pods have)")
+	cmd.Flags().BoolVarP(&verbose, "verbose", "v", false, "also print the whole trace of each node")
 	return cmd
 }
 
@@ -123,25 +126,51 @@ func belongsTo(e v1alpha1.NetworkEndpoint, pod string) bool {
 	return slices.ContainsFunc(e.OwnerReferences, func(r metav1.OwnerReference) bool { return r.Kind == "Pod" && r.Name == pod })
 }
 
-// trace prints how the sender's node handles a packet. If the packet goes to another node, trace also prints
-// how that node handles it.
-func (c *cluster) trace(cmd *cobra.Command, from v1alpha1.NetworkEndpoint, to string, extra []string) error {
+// trace prints what would happen to a packet. If only the sender's node answers, trace prints that node's part
+// and returns the error.
+func (c *cluster) trace(cmd *cobra.Command, from v1alpha1.NetworkEndpoint, to string, extra []string, verbose bool) error {
 	results, err := c.follow(cmd.Context(), from, to, extra...)
-	for i, r := range results {
-		if i > 0 {
-			fmt.Fprintln(cmd.OutOrStdout())
+	if len(results) == 0 {
+		return err
+	}
+	answer := []string{"unknown, because the receiver's node could not trace the packet"}
+	if err == nil {
+		answer = c.journeyOf(cmd.Context(), from, to, results).result()
+	} else {
+		answer = append(answer, results[0].Faults...)
+	}
+	return errors.Join(printTrace(cmd.OutOrStdout(), answer, results, verbose), err)
+}
+
+// printTrace prints the answer, and then one line for each node on the packet's path. If verbose is true, the
+// whole trace of each node follows.
+func printTrace(w io.Writer, answer []string, results []trace.Result, verbose bool) error {
+	var rows cli.Rows
+	label := "result:"
+	for _, line := range answer {
+		rows.Add(label, "%s", line)
+		label = ""
+	}
+	rows.Add("frame:", "%s", results[0].Frame.Text)
+	label = "path:"
+	for _, r := range results {
+		step := strings.TrimSpace(r.Verdict + " " + r.Reason)
+		if r.Out != nil && r.Reason == "" {
+			step += ", sent on " + r.Out.Where()
 		}
-		w := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 4, 2, ' ', 0)
-		fmt.Fprintf(w, "== %s\n", r.Node)
-		trace.Print(w, &r)
-		if err := w.Flush(); err != nil {
+		rows.Add(label, "%s: %s", r.Node, step)
+		label = ""
+	}
+	if err := rows.Print(w, verbose); err != nil || !verbose {
+		return err
+	}
+	for _, r := range results {
+		fmt.Fprintf(w, "\n== %s\n", r.Node)
+		if err := trace.Print(w, &r, true); err != nil {
 			return err
 		}
 	}
-	if err == nil {
-		fmt.Fprintf(cmd.OutOrStdout(), "\nresult: %s\n", strings.Join(c.journeyOf(cmd.Context(), from, to, results).result(), "\n  "))
-	}
-	return err
+	return nil
 }
 
 // follow traces a packet on the sender's node. If that node would forward the packet to another node, follow

@@ -38,7 +38,7 @@ func TestTraceNamesWhatTheTablesDoNotShow(t *testing.T) {
 			from(d.s, a), `VERDICT +local.*DROPS +from default/c: \d+ dropped as spoofed_ip`},
 		{"the target lacks its IPv4 address", in(d.b.Netns(), "ip -4 addr flush dev eth0"),
 			from(d.a, b), `FAULT +default/b lacks its address 10.0.0.11 inside the pod: add it to eth0.*picot's part ends`},
-		{"it still has the other one", "true", from(d.a, "fd00:10::11"), `port of this node\nsent on`},
+		{"it still has the other one", "true", from(d.a, "fd00:10::11"), `port of this node\nframe`},
 		{"the sender lacks its IPv6 address", in(d.b.Netns(), "ip -6 addr flush dev eth0"),
 			from(d.b, "fd00:10::10"), `FAULT +default/b lacks its address fd00:10::11`},
 		{"the sender's interface is down", in(d.b.Netns(), "ip link set eth0 down"), from(d.b, a), `FAULT +\S+ of default/b is down`},
@@ -51,7 +51,7 @@ func TestTraceNamesWhatTheTablesDoNotShow(t *testing.T) {
 		t.Run(x.name, func(t *testing.T) {
 			run(t, x.fault)
 			testnet.Eventually(t, 0, "the cause", func() error {
-				if out, _ := d.in(t).picot(x.args...); !regexp.MustCompile("(?s)" + x.want).MatchString(out) {
+				if out, _ := d.in(t).picot(append(x.args, "-v")...); !regexp.MustCompile("(?s)" + x.want).MatchString(out) {
 					return fmt.Errorf("no %q in\n%s", x.want, out)
 				}
 				return nil

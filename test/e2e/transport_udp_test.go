@@ -105,7 +105,7 @@ func (p *pair) checkUDPHeaders() {
 
 // checkTrace checks that picot trace names the transport and the other node's address.
 func (p *pair) checkTrace() {
-	out, err := p.n1.Run(p.ctx, picot, "trace", "--run-dir", p.n1.RunDir(), "--in", p.a.Device, "--dst", p.b.IP4().String())
+	out, err := p.n1.Run(p.ctx, picot, "trace", "-v", "--run-dir", p.n1.RunDir(), "--in", p.a.Device, "--dst", p.b.IP4().String())
 	to := netip.AddrPortFrom(p.n2.Addresses[0], model.DefaultUDPPort).String()
 	if err != nil || !strings.Contains(out, "set to udp") || !strings.Contains(out, to) {
 		p.t.Errorf("want a trace over UDP to %s: %v\n%s", to, err, out)

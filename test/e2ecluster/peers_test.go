@@ -50,8 +50,11 @@ func TestTwoHundredPodsLeaveNothing(t *testing.T) {
 	c.checkBindings(t, nil)
 	testnet.Eventually(t, 3*time.Minute, "network namespaces and chunks", func() error {
 		for _, node := range nodes {
-			var s status.Status
-			err := json.Unmarshal([]byte(c.run(t, "kubectl picot show status --nodes "+node+" -- -o json | tail -n +2")), &s)
+			var answer struct {
+				Nodes [1]struct{ Result status.Status }
+			}
+			err := json.Unmarshal([]byte(c.run(t, "kubectl picot show status --nodes "+node+" -o json")), &answer)
+			s := answer.Nodes[0].Result
 			if f := s.Frames; err != nil || len(s.Ports) > 0 || f.Free+f.Fill != f.Total {
 				return errors.Join(fmt.Errorf("%s has %d ports, and chunks %+v", node, len(s.Ports), f), err)
 			}

@@ -95,11 +95,12 @@ func TestPluginCommands(t *testing.T) {
 	commands := []struct{ args, good, nodeDown string }{
 		{"status", `node2 +true`, `node1 +\w+.*node2 +unknown`},
 		{"show ports", on["node1"] + ".*" + on["node2"], on["node1"] + ".*node2"},
+		{"show ports -o json", `^\{.*"node": "node1",\s+"result".*"node": "node2",\s+"result"`, `"node": "node2",\s+"error"`},
 		{"doctor", `node1: 0 (problems|fail).*node2: 0 problems`, `node1.*kernel.*node2`},
 		{"ipam check", `\b0 fail`, `\b0 fail`},
-		{"trace -n peers --network west " + on["node1"] + " " + on["node2"], `VERDICT +remote.*VERDICT +local`, `at node node2.*VERDICT`},
+		{"trace -n peers --network west " + on["node1"] + " " + on["node2"], `^result: +picot would.*node1: remote.*node2: local`, `result: .*path: +node1`},
 		{"pcap -n peers --network west " + on["node1"] + " -- --duration 1s", `frames received by node node1`, `frames received by node node1`},
-		{"trace -n peers --network west " + on["node1"] + " " + string(c.peers(t)[on["node2"]][1].Spec.Addresses[0]), `VERDICT +remote`, `VERDICT`},
+		{"trace -v -n peers --network west " + on["node1"] + " " + string(c.peers(t)[on["node2"]][1].Spec.Addresses[0]), `VERDICT +remote`, `VERDICT`},
 		{"sysdump -f d.tgz && tar tf d.tgz | sort && rm d.tgz", `node1/agent.log.*node2/status.json.*networks.yaml`, `errors.txt.*node1/status.json`},
 		{"connectivity test --nodes node1", ` 0 failed`, ` 0 failed`},
 	}
@@ -114,7 +115,7 @@ func TestPluginCommands(t *testing.T) {
 		want("--server https://127.0.0.1:1 "+x.args, `^[^\n]*connection refused[^\n]*\n$`)
 		want("--as visitor "+x.args, `^[^\n]*forbidden[^\n]*\n$`)
 	}
-	want("trace -n peers --network west "+on["node1"]+" 10.102.0.0", `VERDICT.*unanswered`)
+	want("trace -n peers --network west "+on["node1"]+" 10.102.0.0", `^result: +node node1 drops it as unanswered`)
 	c.downgrade(t, "node1")
 	want("status", `node1 +true +picot:previous.*node2 +true +picot:dev`)
 	for _, x := range commands {

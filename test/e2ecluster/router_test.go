@@ -327,7 +327,7 @@ func (s *site) checkTraces(t *testing.T, m member) {
 	delivered := regexp.MustCompile(`picot would deliver it to pod picot-routers/(\S+)`)
 	routers := map[string]bool{}
 	for host := 1; len(routers) < 2; host++ {
-		out := s.try(fmt.Sprintf("kubectl picot trace %s 198.51.100.%d", m.name, host))
+		out := s.try(fmt.Sprintf("kubectl picot trace -v %s 198.51.100.%d", m.name, host))
 		router := delivered.FindStringSubmatch(out)
 		if router == nil || host > 32 {
 			t.Fatalf("trace %d, after those to the routers %v:\n%s", host, routers, out)

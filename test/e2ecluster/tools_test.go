@@ -29,7 +29,7 @@ func TestToolsNameTheCause(t *testing.T) {
 		return fmt.Sprintf(`%s%s bash -c 'nsenter -n -t $(pgrep -f ^/peer.serve) sh -ec "%s"'`, exec, node, script)
 	}
 	from, to := west["node1"].Addresses[0], west["node2"].Addresses[0]
-	trace := "trace -n peers --network west " + pods["node1"] + " " + pods["node2"]
+	trace := "trace -v -n peers --network west " + pods["node1"] + " " + pods["node2"]
 	want := func(t *testing.T, args, pattern string) {
 		t.Helper()
 		testnet.Eventually(t, 2*time.Minute, args, func() error {
@@ -57,9 +57,9 @@ func TestToolsNameTheCause(t *testing.T) {
 	}{
 		{"firewall in a pod", inPod("node2", "iptables -A INPUT -j DROP") + "; " + inPod("node1", fmt.Sprintf("ping -c 50 -i 0.01 -W 1 %s || true", to)),
 			inPod("node2", "iptables -F INPUT"),
-			[][2]string{{trace, `result: picot would deliver it to pod peers/` + pods["node2"] + `.*part ends.*got \d+ frames.*firewall inside that pod`}}},
+			[][2]string{{trace, `result: +picot would deliver it to pod peers/` + pods["node2"] + `.*part ends.*got \d+ frames.*firewall inside that pod`}}},
 		{"address missing in a pod", inPod("node2", "ip -4 addr flush dev net2"), inPod("node2", fmt.Sprintf("ip addr replace %s/24 dev net2", to)),
-			[][2]string{{trace, `result: node node2: peers/` + pods["node2"] + `.net2 lacks its address`}}},
+			[][2]string{{trace, `result: +node node2: peers/` + pods["node2"] + `.net2 lacks its address`}}},
 		{"port security", inPod("node1", fmt.Sprintf("ip addr add 10.102.0.250/32 dev net2; ping -c 3 -i 0.01 -W 1 -I 10.102.0.250 %s || true", to)),
 			inPod("node1", fmt.Sprintf("ip addr del 10.102.0.250/32 dev net2; ping -c 1 -I %s %s", from, to)),
 			[][2]string{{"status", `node1: from pod peers/` + pods["node1"] + ` in network west: \d+ dropped as spoofed_ip.*succeeded`}}},
@@ -72,7 +72,7 @@ func TestToolsNameTheCause(t *testing.T) {
 		{"stale neighbour", exec + "node1 ip -6 neigh replace " + nextHop + " lladdr 02:00:00:00:77:77 dev eth0", exec + "node1 ip -6 neigh del " + nextHop + " dev eth0",
 			[][2]string{
 				{"status", `node1: Node node2: it does not answer, but its own packets arrive.*02:00:00:00:77:77.*node2: from uplink eth0: \d+ dropped as outer_wrong_mac`},
-				{trace, `result: node node1: the underlay has a problem.*node node2 counted .* outer_wrong_mac`},
+				{trace, `result: +node node1: the underlay has a problem.*node node2 counted .* outer_wrong_mac`},
 			}},
 		{"stuck rollout and a pod that does not start", `kubectl run typo --image=picot.dev/peer:test --annotations=picot.dev/networks=wset -- /peer serve
 			kubectl -n picot-system patch daemonset picot-agent --type=json --patch-file=test/e2ecluster/testdata/broken.json`,
