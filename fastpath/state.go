@@ -177,8 +177,7 @@ func (e *Engine) readState(h *Handover, b []byte) (since int64, err error) {
 	return since, nil
 }
 
-// counterNames lists the drop reasons in the order of their counters. A new process keeps the old process's
-// counters only if both lists are equal.
+// counterNames lists the drop reasons in the order of their counters.
 func counterNames() string {
 	var b strings.Builder
 	for r := range walk.NumReasons {

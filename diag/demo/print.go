@@ -5,7 +5,8 @@ package demo
 import (
 	"fmt"
 	"io"
-	"strings"
+
+	"picot.dev/picot/internal/cli"
 )
 
 // Print writes the check as a row of the demo's table. The columns have fixed widths, so that each row can
@@ -16,26 +17,11 @@ func (c Check) Print(w io.Writer) {
 		state = "FAILED"
 	}
 	const width = 96
-	for i, line := range wrap(c.Detail, width) {
+	for i, line := range cli.Wrap(c.Detail, width) {
 		if i == 0 {
 			fmt.Fprintf(w, "%-6s  %-24s  %s\n", state, c.Name, line)
 		} else {
 			fmt.Fprintf(w, "%-6s  %-24s  %s\n", "", "", line)
 		}
 	}
-}
-
-func wrap(s string, width int) []string {
-	lines := []string{""}
-	for _, word := range strings.Fields(s) {
-		last := &lines[len(lines)-1]
-		if *last != "" && len(*last)+1+len(word) > width {
-			lines = append(lines, word)
-		} else if *last == "" {
-			*last = word
-		} else {
-			*last += " " + word
-		}
-	}
-	return lines
 }

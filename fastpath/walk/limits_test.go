@@ -78,7 +78,7 @@ func TestDefaultRatesAndBursts(t *testing.T) {
 			for ; n <= c.burst; n++ {
 				binary.BigEndian.PutUint16(count, binary.BigEndian.Uint16(count)+1)
 				f := Run(t, s, s.Ports[x.PortA.Index()], w, c.Case)
-				ok := f.Verdict != walk.Dropped || f.SendsError()
+				ok := f.Next != walk.Free
 				if len(w.Echoes.Take()) == 0 && !ok {
 					break
 				}
