@@ -49,7 +49,19 @@ func (a *Agent) loopFindings() finding.List {
 	if a.applies == 0 {
 		return all
 	}
-	return slices.Concat(all, a.trial.findings(self), a.explainSecret(a.node.Findings().Sorted()))
+	return explainMissingNodes(slices.Concat(all, a.trial.findings(self), a.explainSecret(a.node.Findings().Sorted())))
+}
+
+// explainMissingNodes removes SRv6NodeMissing for each SRv6Node that exists, but that the source has rejected. The
+// source's finding names the cause, and takes the severity.
+func explainMissingNodes(list finding.List) finding.List {
+	for _, missing := range list.WithCode(finding.SRv6NodeMissing) {
+		if i := slices.IndexFunc(list, func(f finding.Finding) bool { return f.Object == missing.Object && f.Code.Rejected() }); i >= 0 {
+			list[i].Severity = missing.Severity
+			list = slices.DeleteFunc(list, func(f finding.Finding) bool { return f == missing })
+		}
+	}
+	return list
 }
 
 // explainSecret adds the source's findings about the Secret to those of the managers, if the node needs it. They
