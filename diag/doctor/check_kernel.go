@@ -94,6 +94,9 @@ func stepCheck(a subject, h *Host, s Step) Check {
 
 func memlockCheck(a subject, c *Config, h *Host) Check {
 	p := &h.Process
+	if p.PID == 0 && h.Capabilities != nil { // the limit of an unprivileged shell says nothing about the agent
+		return a.skipped("memlock", h.Capabilities)
+	}
 	if p.LockAny {
 		return a.ok("memlock", "CAP_IPC_LOCK (%s): no limit for the %s that the sockets of %d ports lock", p.describe(), size(h.NeedLocked), c.MaxPorts)
 	}

@@ -143,6 +143,7 @@ func TestEachFaultOfTheHostGivesOneFinding(t *testing.T) {
 		}, problem, finding.KernelDenies, "node1", "uplink program: denied", "lockdown"},
 		{"without capabilities, other checks cannot run", func(c *Config, f *Facts) {
 			f.Host.Capabilities, f.Agent.LeftErr, f.Devices[0].Err = agent.ErrPrivilege, agent.ErrPrivilege, unix.EPERM
+			f.Host.Process = Process{Files: 4096}
 			failStep(stepWorkload, unix.EPERM)(c, f)
 		}, problem, finding.CapabilitiesMissing, "node1", "not privileged", "as root"},
 		{"no multi-buffer frames", func(_ *Config, f *Facts) { f.Host.MaxMTU = fastpath.ChunkMTU }, note, finding.KernelLimitsMTU, "node1", "maximum MTU", "boot Linux 6.8"},
