@@ -161,6 +161,23 @@ func TestNodeThatPacketsDoNotReachIsNamed(t *testing.T) {
 	}
 }
 
+// An ICMPv6 error explains lost probes only for as long as a router sends it.
+func TestFindingFollowsAChangeOfTheCause(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.started()
+		for _, step := range []struct {
+			icmp byte
+			say  string
+		}{{packet.ICMPv6Unreachable, "has no route"}, {0, "does not answer"}} {
+			w.fault(func([]byte) *srv6.EchoAnswer { return &srv6.EchoAnswer{Type: step.icmp} })
+			w.pass(time.Minute)
+			if s := w.node2(); !strings.Contains(s.Error, step.say) {
+				t.Errorf("%+v, want %q", s, step.say)
+			}
+		}
+	})
+}
+
 // One of several paths that loses packets is a problem all the time, not now and then.
 func TestBadPathAmongGoodOnesIsNamed(t *testing.T) {
 	second := netip.MustParseAddr("fd00::fd")

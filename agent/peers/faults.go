@@ -116,6 +116,12 @@ func (m *Manager) nativeProbesLost(now time.Time, s *session, nextHop packet.MAC
 	nodes := m.tables.State().Nodes
 	locator, own := nodes[s.name].Locator, nodes[m.config.NodeName].Locator
 	switch r := s.probes.short.report; {
+	case s.probes.pings >= maxLostProbes-2:
+		// The node answers ICMPv6 echo requests but not SRv6 probes. The number of echo replies may be two
+		// below the number of lost probes. One is missing because echo requests start only after the first
+		// lost probe. The other may still be on its way.
+		f.Code, f.Remedy = finding.PathFiltered, allowSRv6
+		f.Cause = fmt.Sprintf("it answers ICMPv6, but not SRv6: a firewall between %s and %s drops the workloads' packets", own, locator)
 	case r.Type == packet.ICMPv6Unreachable && r.Code == noRoute:
 		f.Code, f.Cause = finding.PathUnrouted, fmt.Sprintf("it is unreachable: router %s has no route to its locator", r.From)
 		f.Remedy = fmt.Sprintf("add one to %s", locator)
@@ -128,12 +134,6 @@ func (m *Manager) nativeProbesLost(now time.Time, s *session, nextHop packet.MAC
 	case r.Type == packet.ICMPv6TimeExceeded:
 		f.Code, f.Cause = finding.PathLoops, fmt.Sprintf("it is unreachable: packets to it pass router %s in a loop", r.From)
 		f.Remedy = fmt.Sprintf("correct the routes to %s", locator)
-	case s.probes.pings >= maxLostProbes-2:
-		// The node answers ICMPv6 echo requests but not SRv6 probes. The number of echo replies may be two
-		// below the number of lost probes. One is missing because echo requests start only after the first
-		// lost probe. The other may still be on its way.
-		f.Code, f.Remedy = finding.PathFiltered, allowSRv6
-		f.Cause = fmt.Sprintf("it answers ICMPv6, but not SRv6: a firewall between %s and %s drops the workloads' packets", own, locator)
 	case s.heard.After(s.probes.failing) && now.Sub(s.heard) < heardFor:
 		f.Code, f.Cause = finding.PathOneWay, "it does not answer, but its own packets arrive, so those to it are lost"
 		f.Remedy = fmt.Sprintf("check that %s is the MAC of the next hop (ip -6 neigh), the routes to %s, and firewalls in that direction", nextHop, locator)

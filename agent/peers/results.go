@@ -91,7 +91,7 @@ func (p *probes) record(now time.Time, kind probeKind, a walk.EchoAnswer, sentAt
 		// too. A netfilter firewall sends an error when it rejects an echo request, but not when it rejects
 		// an SRv6 probe.
 		if a.Type != 0 {
-			p.short.report = a.EchoAnswer
+			p.short.report, p.short.reportedAt = a.EchoAnswer, p.short.lost
 		}
 	case kind.echo && !p.echoOnly:
 		p.pings++
@@ -123,7 +123,8 @@ type results struct {
 	recent         uint64 // one bit for each of the last 64 probes, set if the probe was lost
 	lostInARow     int    // the number of probes lost since the last answer
 	// report is the last ICMPv6 error that was received for a lost probe. Its type is 0 if there was none.
-	report srv6.EchoAnswer
+	report     srv6.EchoAnswer
+	reportedAt uint64 // the value of "lost" when the report arrived
 }
 
 func (r *results) add(lost bool, report srv6.EchoAnswer) {
@@ -137,9 +138,9 @@ func (r *results) add(lost bool, report srv6.EchoAnswer) {
 	r.recent |= 1
 	r.lostInARow++
 	// Routers rate-limit ICMPv6 errors, so only some lost probes cause one. Within a series of lost probes,
-	// keep the last ICMPv6 error that was received.
-	if r.lostInARow == 1 || report.Type != 0 {
-		r.report = report
+	// keep the last ICMPv6 error that was received, but not for ever: the cause of the losses may change.
+	if r.lostInARow == 1 || report.Type != 0 || r.lost-r.reportedAt > 2*maxLostProbes {
+		r.report, r.reportedAt = report, r.lost
 	}
 }
 

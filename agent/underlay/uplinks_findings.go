@@ -50,7 +50,7 @@ func (u *uplinks) fault(x *uplink, native bool) (f finding.Finding, found bool) 
 	// If UDP still serves a node that cannot start native SRv6, only a rollout of that setting must stop.
 	needed := native || u.setting() == u.config.Transport
 	switch l := u.links.Get(x.name); {
-	case u.isDown(x) && !l.Admin:
+	case u.isDown(x) && !l.Admin && !errors.Is(x.backoff.Err(), routes.ErrUplink):
 		f = Down(l)
 		f.Severity = unreadyIf(!u.working())
 	case x.backoff.Err() != nil:

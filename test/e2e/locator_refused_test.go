@@ -18,8 +18,8 @@ import (
 func (s *site) reports(n *lab.Node, text string) status.Status {
 	s.t.Helper()
 	got, err := n.WaitStatus(testnet.Within(s.t, patience), func(x status.Status) error {
-		if !slices.ContainsFunc(x.Findings.Only(finding.Problem).Strings(), func(p string) bool { return strings.Contains(p, text) }) {
-			return fmt.Errorf("problems %q, want %q", x.Findings.Only(finding.Problem).Strings(), text)
+		if !slices.ContainsFunc(x.Findings.AtLeast(finding.Problem).Strings(), func(p string) bool { return strings.Contains(p, text) }) {
+			return fmt.Errorf("problems %q, want %q", x.Findings.AtLeast(finding.Problem).Strings(), text)
 		}
 		return nil
 	})
