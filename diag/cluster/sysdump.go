@@ -50,8 +50,8 @@ func sysdumpCommand(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sysdump",
 		Short: "Collect what is needed to find a fault: state, logs and objects of all nodes",
-		Long: `Write a tar.gz with picot's objects, and of each node the state of its agent, picot doctor and
-the log. It has no Secrets and no captured frames, but names and addresses of workloads. What
+		Long: `Write a tar.gz with picot's objects, the controller's logs, and of each node the state of its agent, picot
+doctor and the log. It has no Secrets and no captured frames, but names and addresses of workloads. What
 could not be read is in errors.txt, as is what was cut: a file has at most 10 MiB, and all 1 GiB.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -136,6 +136,9 @@ func (c *cluster) dump(ctx context.Context, out io.Writer, dir string) error {
 			return err
 		}
 	}
+	if err := c.dumpController(ctx, a); err != nil {
+		return err
+	}
 	some := *c
 	for some.agents = range slices.Chunk(c.agents, maxParallel) { // query the nodes in batches to limit memory use
 		if err := some.dumpNodes(ctx, a); err != nil {
@@ -169,17 +172,39 @@ func (c *cluster) dumpNodes(ctx context.Context, a *archive) error {
 	return gateways.dumpLogs(ctx, a, gatewayContainer)
 }
 
-// dumpLogs adds the log of one container of each agent's pod, and the log of its previous run.
+// dumpLogs adds the logs of one container of each agent's pod.
 func (c *cluster) dumpLogs(ctx context.Context, a *archive, container string) error {
 	for _, x := range c.agents {
-		for name, previous := range map[string]bool{container + ".log": false, container + "-previous.log": true} {
-			log, err := c.core.PodLog(ctx, x.namespace, x.pod, &corev1.PodLogOptions{Container: container, Previous: previous, TailLines: new(int64(maxLines))})
-			if previous && err != nil {
-				continue // a container that never restarted has no previous log
-			}
-			if err := a.add(path.Join("nodes", x.node, name), log, err); err != nil {
-				return err
-			}
+		if err := c.dumpLog(ctx, a, path.Join("nodes", x.node), x.namespace, x.pod, container); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// dumpController adds the logs of the controller's replicas.
+func (c *cluster) dumpController(ctx context.Context, a *archive) error {
+	pods, err := c.core.Pods(v1alpha1.SystemNamespace).List(ctx, metav1.ListOptions{LabelSelector: "app.kubernetes.io/name=picot-controller"})
+	if err != nil {
+		return a.add("controller", nil, err)
+	}
+	for _, p := range pods.Items {
+		if err := c.dumpLog(ctx, a, path.Join("controller", p.Name), p.Namespace, p.Name, "controller"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// dumpLog adds the log of a container to the directory dir, and the log of its previous run.
+func (c *cluster) dumpLog(ctx context.Context, a *archive, dir, namespace, pod, container string) error {
+	for name, previous := range map[string]bool{container + ".log": false, container + "-previous.log": true} {
+		log, err := c.core.PodLog(ctx, namespace, pod, &corev1.PodLogOptions{Container: container, Previous: previous, TailLines: new(int64(maxLines))})
+		if previous && err != nil {
+			continue // a container that never restarted has no previous log
+		}
+		if err := a.add(path.Join(dir, name), log, err); err != nil {
+			return err
 		}
 	}
 	return nil
