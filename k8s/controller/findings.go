@@ -34,14 +34,24 @@ func (r *Replica) termFindings() finding.List {
 	if t == nil {
 		return nil
 	}
-	list := slices.Concat(r.settingsFindings(), t.networks.findings(), t.networks.pools.findings(), t.nodes.findings(), t.secret.failure.Get())
-	if err := cmp.Or(t.nodes.watchError(), t.networks.users.endpoints.Err(), r.secret.Err()); err != nil {
-		list = append(list, finding.Finding{
-			Code: finding.ControllerWatchFailed, Object: active.Deployment(), Severity: finding.Problem,
-			Cause: fmt.Sprintf("a watch fails: %v", err), Remedy: requestRemedy(err),
-		})
+	return slices.Concat(
+		r.settingsFindings(), t.watchFindings(), t.networks.findings(), t.networks.pools.findings(), t.nodes.findings(), t.secret.failure.Get(),
+	).Sorted()
+}
+
+// watchFindings returns one finding if any watch fails, because such failures usually have the same cause.
+func (t *term) watchFindings() finding.List {
+	f := finding.Finding{Code: finding.ControllerWatchFailed, Object: active.Deployment(), Severity: finding.Problem}
+	err := cmp.Or(t.nodes.watchError(), t.networks.users.endpoints.Err(), t.networks.pools.watchError(), t.secret.cache.Err())
+	switch networks := t.networks.view.WatchFindings(); {
+	case err != nil:
+		f.Cause, f.Remedy = fmt.Sprintf("a watch fails: %v", err), requestRemedy(err)
+	case len(networks) > 0:
+		f.Cause, f.Remedy = "it cannot watch the Networks", networks[0].Remedy
+	default:
+		return nil
 	}
-	return list.Sorted()
+	return finding.List{f}
 }
 
 // findingsOf converts the problems of an object. The agents report the same findings, but record no Events for

@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -41,6 +42,7 @@ const (
 // pools counts the allocated addresses of each network, and decides when a count is written to its status.
 type pools struct {
 	network func(name string) *v1alpha1.Network // returns a cached Network, or nil
+	failure atomic.Pointer[error]               // the result of the latest request to watch the Neighbors
 
 	mu sync.Mutex
 	// The map static holds, for each network, the addresses of its static Neighbors. It is nil until the
@@ -89,9 +91,18 @@ func (p *pools) followNeighbors(ctx context.Context, api *client.Client, log *sl
 			return api.Neighbors().List(ctx, o)
 		},
 		WatchFuncWithContext: func(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
-			return api.Stream(ctx, client.Resource{Name: v1alpha1.ResourceNeighbors}, o, decodeNeighborSpec)
+			w, err := api.Stream(ctx, client.Resource{Name: v1alpha1.ResourceNeighbors}, o, decodeNeighborSpec)
+			p.failure.Store(&err)
+			return w, err
 		},
 	}, &v1alpha1.Neighbor{}, neighborStore{p})
+}
+
+func (p *pools) watchError() error {
+	if err := p.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 // decodeNeighborSpec decodes only a Neighbor's spec, and the metadata that client-go's reflector needs. That

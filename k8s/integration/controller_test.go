@@ -3,9 +3,15 @@
 package integration
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io"
+	"net"
+	"net/http"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -16,6 +22,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/optiontest"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -167,4 +174,62 @@ func TestUpgradeTakesRightsAndLeaseFromTheAgents(t *testing.T) {
 	if acting.Load() || allowed() != 0 {
 		t.Errorf("the agent still acts: %t; it has %d of its former rights", acting.Load(), allowed())
 	}
+}
+
+func TestMissingRightOfTheControllerIsOneFinding(t *testing.T) {
+	t.Parallel()
+	s := server(t)
+	const rbac = "/apis/rbac.authorization.k8s.io/v1/"
+	for _, c := range []struct {
+		role  string
+		rule  int // the rule whose verbs are replaced
+		verbs string
+		want  finding.Code
+	}{
+		{"namespaces/picot-system/roles/picot-controller", 1, `["list","watch"]`, finding.SecretNotWritten},
+		{"namespaces/picot-nodes/roles/picot-reclaimer", 0, `["delete"]`, finding.ControllerWatchFailed},
+		{"clusterroles/picot-reclaimer", 0, `["get"]`, finding.ControllerWatchFailed},
+		{"clusterroles/picot-reclaimer", 9, `["get"]`, finding.ControllerWithoutLease},
+	} {
+		s.JSONPatch(t, rbac+c.role, fmt.Sprintf(`[{"op":"replace","path":"/rules/%d/verbs","value":%s}]`, c.rule, c.verbs))
+		r := startController(t, s, controller.Options{})
+		testnet.Eventually(t, 0, string(c.want), func() error {
+			if list := r.Findings(); len(list) != 1 || list[0].Code != c.want || c.want == finding.ControllerWithoutLease && !strings.Contains(list[0].Cause, "forbidden") {
+				return fmt.Errorf("the findings are %v", list)
+			}
+			return nil
+		})
+		s.Overwrite(t, filepath.Join(apitest.Root(), "deploy", "rbac", "controller.yaml"))
+		testnet.Until(t, "the finding to clear", func() bool { return r.Active() && len(r.Findings()) == 0 })
+		r.end()
+	}
+}
+
+// Replicas on one node share the port of the metrics, and every scrape must reach the active one.
+func TestScrapesOfASharedPortReachTheActiveReplica(t *testing.T) {
+	t.Parallel()
+	s := server(t)
+	free, err := net.Listen("tcp", "127.0.0.1:0")
+	testnet.Must(t, err)
+	testnet.Must(t, free.Close())
+	a, b := startController(t, s, controller.Options{}), startController(t, s, controller.Options{})
+	var group sync.WaitGroup
+	t.Cleanup(group.Wait)
+	for _, r := range []*replica{a, b} {
+		group.Go(func() { wantErr(t, r.ServeMetrics(t.Context(), free.Addr().String()), "") })
+	}
+	scraper := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	testnet.Eventually(t, 0, "40 scrapes of the active replica in a row", func() error {
+		for range 40 {
+			response, err := scraper.Get("http://" + free.Addr().String() + "/metrics")
+			if err != nil {
+				return err
+			}
+			body, err := io.ReadAll(response.Body)
+			if err := errors.Join(err, response.Body.Close()); err != nil || !strings.Contains(string(body), "\npicot_controller_active 1") {
+				return cmp.Or(err, errors.New("the other replica answered"))
+			}
+		}
+		return nil
+	})
 }

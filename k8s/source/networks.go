@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
@@ -124,6 +125,9 @@ func (n *Networks) Object(name string) *v1alpha1.Network {
 	defer n.mu.Unlock()
 	return n.stored[name].object
 }
+
+// WatchFindings returns a finding while the Networks cannot be listed or watched.
+func (n *Networks) WatchFindings() finding.List { return n.s.WatchFindings(false) }
 
 // Names returns the names of all networks.
 func (n *Networks) Names() []string {

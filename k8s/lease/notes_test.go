@@ -1,0 +1,36 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+func TestNotesAreBoundedAndEndWithTheLease(t *testing.T) {
+	n := &Node{notes: newNotebook()}
+	for i := range 1000 {
+		n.NoteSilent(fmt.Sprint("node", i), true)
+	}
+	n.NoteAnswering("a", true)
+	n.NoteAnswering("b", true)
+	n.NoteAnswering("a", false)
+	var m metav1.ObjectMeta
+	n.notes.annotate(&m, true)
+	if silent := strings.Split(m.Annotations[SilentAnnotation], ","); len(silent) != maxNotes || m.Annotations[AnsweringAnnotation] != "b" {
+		t.Errorf("the annotations are %v", m.Annotations)
+	}
+	if n.notes.annotate(&m, false); len(m.Annotations) > 0 {
+		t.Errorf("a released Lease has the annotations %v", m.Annotations)
+	}
+}
+
+// Otherwise one agent could be two witnesses.
+func TestRepeatedNameIsOneNote(t *testing.T) {
+	if notes := NotesOf(map[string]string{SilentAnnotation: "a,a,,a"}); len(notes.Silent) != 1 || len(notes.Answering) != 0 {
+		t.Errorf("the notes are %+v", notes)
+	}
+}
