@@ -116,7 +116,7 @@ func TestFlowsOfALaterBridgeWaitForTheMirror(t *testing.T) {
 	is := func(want, not error) {
 		t.Helper()
 		testnet.Eventually(t, 0, want.Error(), func() error {
-			for _, h := range r.c.Findings() {
+			for _, h := range r.c.Status().Findings {
 				if h.Object == finding.Device("br-up1") && strings.Contains(h.Cause, not.Error()) {
 					t.Fatal(h)
 				}

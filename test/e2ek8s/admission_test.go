@@ -86,6 +86,7 @@ func TestOnlySelectedNamespacesJoin(t *testing.T) {
 	a, b := c.addPod(c.n1, "a"), c.addPod(c.n2, "b")
 	c.start(0)
 	c.wantEndpointCondition("a", "Ready=False NamespaceNotSelected")
+	c.wantEvent("a", string(finding.NamespaceNotSelected))
 	r := c.runtime(c.n1)
 	refused := func(name, text string) {
 		t.Helper()
