@@ -118,7 +118,7 @@ func (m *Manager) uplinkFindings() (list finding.List) {
 // udpFindings returns the faults of this node's end of the UDP transport. A closed port has the given severity.
 func (m *Manager) udpFindings(closed finding.Severity) finding.List {
 	list := m.udp.findings(closed)
-	if !m.tables.HasSecret() && m.NeedsSecret() {
+	if !m.tables.HasSecret() && m.hasAddressedNode(model.UDP) {
 		list = append(list, finding.Finding{
 			Code: finding.UDPSecretMissing, Object: finding.Node(m.config.NodeName), Severity: closed,
 			Cause: "the UDP transport has no secret", Remedy: "create the Secret picot-udp as docs/operations.md describes",
@@ -132,10 +132,15 @@ func (m *Manager) udpFindings(closed finding.Severity) finding.List {
 	return list
 }
 
-// NeedsSecret reports whether this node must use the UDP transport to reach another node.
+// NeedsSecret reports whether this node uses the UDP transport, or would after a change of the transport.
 func (m *Manager) NeedsSecret() bool {
+	return m.hasAddressedNode(model.UDP) || m.hasAddressedNode(model.Native)
+}
+
+// hasAddressedNode reports whether a transport is in use to any node that has an address for UDP.
+func (m *Manager) hasAddressedNode(t model.Transport) bool {
 	for name, p := range m.nodes.paths {
-		if node := m.tables.State().Nodes[name]; p.Transport == model.UDP && len(node.UDPAddresses(0)) > 0 {
+		if node := m.tables.State().Nodes[name]; p.Transport == t && len(node.UDPAddresses(0)) > 0 {
 			return true
 		}
 	}

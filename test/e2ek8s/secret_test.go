@@ -122,6 +122,5 @@ func TestForbiddenSecretBlocksNothing(t *testing.T) {
 		`[{"op":"test","path":"/rules/1/resources/0","value":"secrets"},{"op":"remove","path":"/rules/1"}]`)
 	pods := c.fourReadyPods()
 	c.reaches(pods[0], pods[2])
-	testnet.Must(t, c.n1.SetTransport(model.UDP))
 	c.wantProblemWith(c.n1, "Secret picot-system/picot-udp: the agent may not read it")
 }
