@@ -222,6 +222,7 @@ func TestOverlayHidesTheFanout(t *testing.T) {
 // packet after 4,096 resubmits.
 func TestResubmitsDoNotGrowWithNetworks(t *testing.T) {
 	t.Parallel()
+	testnet.SkipInCore(t, "OVN")
 	many := testnet.Size(80, 100)
 	cost := map[bool][]int{}
 	for _, n := range []int{2, many} {
