@@ -90,11 +90,11 @@ func ours(rels ...string) []string {
 }
 
 // generatedClients are the parts of client-go that depend on every API group or on OpenAPI. Together they
-// double the time of a build. Use k8s/client instead.
+// double the time of a build. Use k8s/client, k8s/lease and k8s/events instead.
 var generatedClients = []string{
 	"k8s.io/client-go/kubernetes", "k8s.io/client-go/gentype", "k8s.io/client-go/applyconfigurations",
 	"k8s.io/client-go/discovery", "k8s.io/client-go/informers", "k8s.io/client-go/listers",
-	"k8s.io/client-go/tools/leaderelection",
+	"k8s.io/client-go/tools/leaderelection", "k8s.io/client-go/tools/record",
 }
 
 var rules = []rule{

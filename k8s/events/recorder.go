@@ -4,18 +4,14 @@ package events
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
 	"sync/atomic"
 
-	"golang.org/x/time/rate"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/client-go/tools/record"
 	"k8s.io/klog/v2"
 
 	"picot.dev/picot/internal/model"
@@ -23,8 +19,8 @@ import (
 	"picot.dev/picot/k8s/client"
 )
 
-// A node writes at most maxRate Events per second, after a burst of maxBurst.
-const maxRate, maxBurst = 5, 50
+// maxQueued is the number of Events that can wait for the API server. Further ones are dropped.
+const maxQueued = 1000
 
 // Recorder writes Kubernetes Events. Create one with New.
 type Recorder struct {
@@ -32,8 +28,8 @@ type Recorder struct {
 	component string
 	node      string
 	log       *slog.Logger
-	// to is the client-go recorder to which Events are passed. It is nil while Recorder.Run is not running.
-	to atomic.Pointer[record.EventRecorderLogger]
+	// queue passes Events to Recorder.Run. It is nil while Run is not running.
+	queue atomic.Pointer[chan occurrence]
 }
 
 // maxMessage is the maximum length of an Event's message in events.k8s.io/v1, in bytes.
@@ -47,13 +43,20 @@ func New(api *client.Client, component, node string, log *slog.Logger) *Recorder
 // Run sends the recorded Events to the API server until ctx ends.
 func (r *Recorder) Run(ctx context.Context) {
 	ctx = klog.NewContext(ctx, client.Quiet(r.log))
-	b := record.NewBroadcaster(record.WithContext(ctx))
-	b.StartRecordingToSink(&sink{ctx: ctx, api: r.api, limit: rate.NewLimiter(maxRate, maxBurst)})
-	to := b.NewRecorder(runtime.NewScheme(), corev1.EventSource{Component: r.component, Host: r.node})
-	r.to.Store(&to)
-	<-ctx.Done()
-	r.to.Store(nil)
-	b.Shutdown()
+	queue := make(chan occurrence, maxQueued)
+	r.queue.Store(&queue)
+	defer r.queue.Store(nil)
+	w := newWriter(r.api, corev1.EventSource{Component: r.component, Host: r.node})
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case o := <-queue:
+			if err := w.write(ctx, o); err != nil && ctx.Err() == nil {
+				r.log.Debug("dropped an Event", "kind", o.object.Kind, "name", o.object.Name, "reason", o.reason, "error", err)
+			}
+		}
+	}
 }
 
 // Endpoint records an Event about a NetworkEndpoint. Set warning if the user should act. reason is one word
@@ -76,39 +79,17 @@ func (r *Recorder) Pod(pod *corev1.Pod, warning bool, reason, message string) {
 }
 
 func (r *Recorder) record(ref *corev1.ObjectReference, warning bool, reason, message string) {
-	to := r.to.Load()
-	if to == nil || ref.Name == "" {
+	queue := r.queue.Load()
+	if queue == nil || ref.Name == "" {
 		return
 	}
 	kind := corev1.EventTypeNormal
 	if warning {
 		kind = corev1.EventTypeWarning
 	}
-	(*to).Event(ref, kind, reason, strings.ToValidUTF8(message[:min(len(message), maxMessage)], ""))
-}
-
-// sink implements record.EventSink: it writes Events to the API server at a limited rate. client-go calls it
-// from one goroutine.
-type sink struct {
-	ctx   context.Context
-	api   client.Core
-	limit *rate.Limiter
-}
-
-func (s *sink) Create(e *corev1.Event) (*corev1.Event, error) {
-	if err := s.limit.Wait(s.ctx); err != nil {
-		return nil, err
+	message = strings.ToValidUTF8(message[:min(len(message), maxMessage)], "")
+	select {
+	case *queue <- occurrence{content{subject{*ref, kind}, reason, message}, metav1.Now()}:
+	default:
 	}
-	return s.api.Events(e.Namespace).Create(s.ctx, e, metav1.CreateOptions{})
-}
-
-// Update implements record.EventSink. client-go's recorder never calls it, because it patches existing
-// Events.
-func (s *sink) Update(*corev1.Event) (*corev1.Event, error) { return nil, errors.ErrUnsupported }
-
-func (s *sink) Patch(e *corev1.Event, data []byte) (*corev1.Event, error) {
-	if err := s.limit.Wait(s.ctx); err != nil {
-		return nil, err
-	}
-	return s.api.Events(e.Namespace).Patch(s.ctx, e.Name, types.StrategicMergePatchType, data, metav1.PatchOptions{})
 }

@@ -125,7 +125,7 @@ func (s *site) unchanged(when string, want changes) {
 func (s *site) working() {
 	s.t.Helper()
 	testnet.Eventually(s.t, 0, "the OVN gateway works", func() error {
-		if h := control.ReadGatewayHealth(s.t.Context(), s.runDir); h == nil || !h.Ready {
+		if h := control.ReadGatewayHealth(s.t.Context(), s.runDir, "node1"); h == nil || !h.Ready {
 			return fmt.Errorf("health: %+v", h)
 		}
 		if c := s.changes(); c.flows == "" || !strings.HasSuffix(c.static, ovn.ExtMAC) {
