@@ -136,6 +136,9 @@ func TestCostAtTheAPIServer(t *testing.T) {
 				t.Errorf("%s: %.2f requests and %.2f events, want at most %d and %d", phase, r, e, requests, events)
 			}
 		}
+		// Replacing a pod takes no simulated time. The controller counts addresses at whole seconds, and would
+		// otherwise count them in the very instant between the deletions and the creations.
+		time.Sleep(time.Second / 2)
 		c.run(2 * time.Minute)
 		atMost("at rest, per second", 120, 0, 0)
 

@@ -14,11 +14,12 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/apitest"
 )
 
-// Each panel of the Grafana dashboard and each alert has data of a real agent, by a real Prometheus.
+// Each panel of the Grafana dashboard and each alert has data of a real agent or controller, by a real Prometheus.
 // Alerts fire while the other node is away, and clear when it is back.
 func TestDashboardAndAlerts(t *testing.T) {
 	t.Parallel()
@@ -26,10 +27,11 @@ func TestDashboardAndAlerts(t *testing.T) {
 	const metrics, server = "127.0.0.1:9415", "127.0.0.1:9090"
 	c := newClusterWith(t, apitest.Options{}, "--metrics-addr", metrics)
 	pods := c.fourPods()
+	testnet.Must(t, c.n2.Controller.Kill()) // Prometheus reaches only node1, so that replica must be the active one
 	dir, rules := t.TempDir(), quickRules(t)
 	testnet.Must(t, os.WriteFile(filepath.Join(dir, "rules.yaml"), []byte(rules), 0o600))
 	testnet.Must(t, os.WriteFile(filepath.Join(dir, "prometheus.yml"), []byte(
-		"global: {scrape_interval: 1s, evaluation_interval: 1s}\nrule_files: [rules.yaml]\nscrape_configs:\n- {job_name: picot, static_configs: [{targets: ['"+metrics+"']}]}\n"), 0o600))
+		"global: {scrape_interval: 1s, evaluation_interval: 1s}\nrule_files: [rules.yaml]\nscrape_configs:\n- {job_name: picot, static_configs: [{targets: ['"+metrics+"', '"+lab.ControllerMetrics+"']}]}\n"), 0o600))
 	prometheus := c.n1.Command(t.Context(), "prometheus", "--config.file="+dir+"/prometheus.yml", "--storage.tsdb.path="+dir+"/data", "--web.listen-address="+server)
 	testnet.Must(t, prometheus.Start())
 	defer func() { _ = prometheus.Process.Kill(); _ = prometheus.Wait() }()
