@@ -1,0 +1,119 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"picot.dev/picot/internal/finding/publish"
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/apitest"
+)
+
+// wantNoWarning checks that no agent or controller has logged a warning, and that there is no warning Event.
+func (c *cluster) wantNoWarning(after string) {
+	c.t.Helper()
+	time.Sleep(publish.Grace + time.Second) // a finding is published only if it lasts
+	var events corev1.EventList
+	c.read("/api/v1/events?fieldSelector=type=Warning", &events)
+	for _, e := range events.Items {
+		c.t.Errorf("after %s: Event of %s: %s: %s", after, e.InvolvedObject.Name, e.Reason, e.Message)
+	}
+	for _, n := range c.Nodes() {
+		for _, line := range regexp.MustCompile(`.*\b(WARN|ERROR)\b.*`).FindAllString(n.Log()+n.Controller.Log(), -1) {
+			c.t.Errorf("after %s: %s logged %s", after, n.Name, line)
+		}
+	}
+}
+
+// show returns the output of "picot show" on a node.
+func (c *cluster) show(n *lab.Node, view string) string {
+	c.t.Helper()
+	out, err := n.Run(testnet.Within(c.t, time.Minute), picot, "show", view, "--run-dir", n.RunDir())
+	testnet.Must(c.t, err)
+	return out
+}
+
+// wantShown waits until a view of a node names all the given reasons.
+func (c *cluster) wantShown(n *lab.Node, view string, reasons ...string) {
+	c.t.Helper()
+	c.eventually(time.Minute, "picot show "+view, func() error {
+		out := c.show(n, view)
+		for _, r := range reasons {
+			if !strings.Contains(out, r) {
+				return fmt.Errorf("no %s in\n%s", r, out)
+			}
+		}
+		return nil
+	})
+}
+
+// wantNoDrops checks that all nodes have counted their pods' chatter and their probes, and show no drop.
+func (c *cluster) wantNoDrops() {
+	c.t.Helper()
+	for _, n := range c.Nodes() {
+		c.wantShown(n, "consumed", "not_flooded_mld", "outer_probe")
+		c.t.Logf("%s\n%s%s", n.Name, c.show(n, "ports"), c.show(n, "consumed"))
+		if out := c.show(n, "drops"); strings.ContainsAny(out, "123456789") {
+			c.t.Errorf("%s shows drops:\n%s", n.Name, out)
+		}
+	}
+}
+
+func TestAHealthyClusterLooksHealthy(t *testing.T) {
+	t.Parallel()
+	for _, transport := range []model.Transport{model.Native, model.UDP} {
+		t.Run(string(transport), func(t *testing.T) {
+			t.Parallel()
+			c := newClusterOn(t, lab.Options{Transport: transport, ExtraMTU: model.UDPOverhead6}, apitest.Options{})
+			c.addRed()
+			c.server.InstallKubeVirt(t)
+			c.server.CreateVM(t, "vm")
+			instance := c.server.StartVM(t, "vm")
+			c.start(0)
+			peers := c.members(2)
+			c.attachAll(peers)
+			source := c.addLauncher(c.n1, "source", instance, "veth")
+			source.bindBridge(t)
+			source.resume(t)
+			c.wantNoWarning("the start")
+			c.wantNoDrops()
+
+			for _, n := range c.Nodes() {
+				testnet.Must(t, n.TakeOver(testnet.Within(t, time.Minute)))
+			}
+			c.wantNoWarning("an upgrade")
+			c.wantNoDrops()
+
+			source.serves(peers)
+			target := c.addLauncher(c.n2, "target", instance, "tap")
+			c.wantNoWarning("the start of a migration")
+			source.pause()
+			target.resume(t)
+			target.announce(t)
+			target.serves(peers)
+			c.wantReason("source.net1", "Migrated")
+			c.wantNoWarning("a migration")
+			c.server.Patch(t, podsPath+"source/status", `{"status": {"phase": "Succeeded"}}`)
+			c.wantNoWarning("the end of the source's pod")
+			c.detachAll([]*member{source.member})
+			c.wantGone("source.net1")
+
+			// Real losses must stay visible. Both pings get no answer.
+			_, _ = target.guest.Try("ping", "-c", "1", "-W", "0.1", "-I", "eth0", "239.1.1.1")
+			_, _ = target.guest.Try("ping", "-c", "1", "-W", "0.1", "10.0.0.250")
+			c.wantShown(c.n2, "drops", "not_flooded_other", "unanswered_unknown_address")
+
+			c.detachAll(peers)
+			c.wantNoWarning("the deletion of pods")
+		})
+	}
+}
