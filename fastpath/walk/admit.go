@@ -9,57 +9,74 @@ import (
 )
 
 // admit is the only way by which a forwarded frame reaches a port of this node. It directs the frame f, whose bytes
-// are b, to the port "target", or returns the reason why that port does not take it. The caller then drops the frame.
+// are b, to the port "target", or drops it. The caller must have described the sender in w.ingress.
 //
 // The argument "from" is the port that received the frame, or nil for an uplink. The order of the checks is
 // documented behaviour. The rate limits come last, so that only frames that passed all other checks count.
-func (w *Walk) admit(s *table.Snapshot, from *table.Port, f *Frame, b []byte, in *ingress, target table.Target) DropReason {
-	to := s.Port(target)
+func (w *Walk) admit(s *table.Snapshot, from *table.Port, f *Frame, b []byte, target table.Target) {
+	in, to := &w.ingress, s.Port(target)
 	if to == nil || to.Down {
-		return ReasonPortDown
+		f.Drop(ReasonPortDown)
+		return
 	}
 	if from != nil && from.ID == to.ID {
 		if from.External {
 			// Not even the gateway sends a frame back to the outside, because two holders would both do so.
-			return ReasonExternalForeign
+			f.Drop(ReasonExternalForeign)
+			return
 		}
-		return ReasonSamePort
+		f.Drop(ReasonSamePort)
+		return
 	}
 	if !in.network.Allows(in.segment, target.Segment()) {
-		return ReasonSegment
+		f.Drop(ReasonSegment)
+		return
 	}
 	if target.External() {
 		if r := w.checkLeaving(in.network, to, b); r != ReasonNone {
-			return r
+			f.Drop(r)
+			return
 		}
 	}
-	// A frame from an uplink is parsed only if its length or its congestion mark requires that.
-	l := &in.layout
-	hasECN := from == nil && in.outerTOS&3 != 0
-	if mtu := portMTU(to, b); hasECN || len(b)-packet.EthernetLen > mtu {
-		switch {
-		case from == nil && !packet.Parse(b, l):
-			return ReasonInner
-		case tooLong(f, l, mtu):
-			return ReasonTooBig
-		case hasECN && srv6.DecapECN(b, l, in.outerTOS):
-			return ReasonOuterECN
-		}
+	// Most frames clearly fit the port and have no outer ECN field, so this test saves them a call.
+	if (len(b)-packet.EthernetLen > portMTU(to, b) || in.outerTOS&3 != 0) && !w.checkLengthAndECN(s, from, to, f) {
+		return
 	}
 	if from != nil && from.Egress != nil && w.exceeds(from.Egress, f) {
-		return ReasonEgressLimit
+		f.Drop(ReasonEgressLimit)
+		return
 	}
 	if to.Ingress != nil && w.exceeds(to.Ingress, f) {
-		return ReasonIngressLimit
+		f.Drop(ReasonIngressLimit)
+		return
 	}
 	if from != nil {
-		packet.CompleteChecksum(b, l) // for a frame from an uplink, the sender's node did this
+		packet.CompleteChecksum(b, &in.layout) // for a frame from an uplink, the sender's node did this
 	}
 	if to.ClampMSS {
 		clampMSS(b, to.MTU)
 	}
 	f.Verdict, f.Next, f.Port = Local, Port, uint16(target.Index())
-	return ReasonNone
+}
+
+// checkLengthAndECN drops the frame f and returns false if it is too long for the port "to", or cannot carry the
+// congestion mark of its outer header. A local sender gets an ICMP error about the length.
+func (w *Walk) checkLengthAndECN(s *table.Snapshot, from, to *table.Port, f *Frame) bool {
+	b, l, tos := f.Bytes(), &w.ingress.layout, w.ingress.outerTOS
+	switch {
+	case from == nil && !packet.Parse(b, l): // a frame from an uplink has not been parsed yet
+		f.Drop(ReasonInner)
+	case tooLong(f, l, portMTU(to, b)):
+		f.Drop(ReasonTooBig)
+		if from != nil {
+			w.tooBig(s, from, f, l, portLimit(to, f, l))
+		}
+	case tos&3 != 0 && srv6.DecapECN(b, l, tos):
+		f.Drop(ReasonOuterECN)
+	default:
+		return true
+	}
+	return false
 }
 
 // portLimit returns the MTU for the ICMP error about a frame that admit has refused as too big for the port "to".

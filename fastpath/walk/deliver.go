@@ -19,11 +19,7 @@ func (w *Walk) deliver(s *table.Snapshot, p *table.Port, f *Frame, b []byte, in 
 	switch target.Kind() {
 	case table.KindRemote: // the code below the switch statement encapsulates frames for other nodes
 	case table.KindLocal:
-		if r := w.admit(s, p, f, b, in, target); r == ReasonTooBig {
-			w.tooBig(s, p, f, l, portLimit(s.Port(target), f, l))
-		} else if r != ReasonNone {
-			f.Drop(r)
-		}
+		w.admit(s, p, f, b, target)
 		return
 	case table.KindGateway:
 		w.route(s, p, f, in)

@@ -11,11 +11,11 @@ import (
 
 // FromPort sets the verdicts of at most table.Batch frames that port p received.
 func (w *Walk) FromPort(s *table.Snapshot, p *table.Port, frames []Frame) {
-	n := min(len(frames), table.Batch)
+	frames = frames[:min(len(frames), table.Batch)]
 	// Look up the destinations of all frames before processing the first frame, so that the cache misses of
 	// the lookups overlap. The frames need not be parsed for this. The destination MAC is at a fixed offset,
 	// and so is the target address of an ARP or ND request.
-	for i := range frames[:n] {
+	for i := range frames {
 		f := &frames[i]
 		key := uint64(0)
 		if f.Len >= packet.EthernetLen {
@@ -28,19 +28,19 @@ func (w *Walk) FromPort(s *table.Snapshot, p *table.Port, frames []Frame) {
 		}
 		w.keys[i] = key
 	}
-	s.FDBBatch(&w.keys, n, &w.targets)
+	s.FDBBatch(&w.keys, len(frames), &w.targets)
 	in := &w.ingress
-	in.network, in.segment, in.portMAC = nil, p.Segment, p.MAC.Uint64()
+	in.network, in.segment, in.portMAC, in.outerTOS = nil, p.Segment, p.MAC.Uint64(), 0
 	if int(p.Net) < len(s.Networks) && s.Networks[p.Net].Known {
 		in.network = &s.Networks[p.Net]
 	}
 	if p.External {
-		for i := range frames[:n] {
+		for i := range frames {
 			w.fromOutside(s, p, &frames[i], in, w.targets[i], w.owners[i])
 		}
 		return
 	}
-	for i := range frames[:n] {
+	for i := range frames {
 		w.fromPort(s, p, &frames[i], in, w.targets[i], w.owners[i])
 	}
 }
@@ -101,8 +101,7 @@ func (w *Walk) fromPort(s *table.Snapshot, p *table.Port, f *Frame, in *ingress,
 		return
 	}
 	// With port security, a port may send the messages of a router or a DHCP server only if it has that role.
-	// These messages never use TCP, so TCP packets skip the check.
-	if p.Security.Enforced() && l.Proto != packet.ProtoTCP {
+	if p.Security.Enforced() && mayNeedRole(b, l) {
 		if r := checkRole(p, f, b, l); r != ReasonNone {
 			f.Drop(r)
 			return

@@ -59,6 +59,12 @@ func unsupportedEncap(p *table.Port, b []byte, l *packet.Layout) bool {
 // lsapSNAP is the DSAP and SSAP of a SNAP header (IEEE 802, RFC 1042).
 const lsapSNAP = 0xaa
 
+// mayNeedRole reports whether checkRole could refuse a packet: it is ICMP, or UDP to a port from 67 to 546.
+// The function is inlined, so most packets need no call.
+func mayNeedRole(b []byte, l *packet.Layout) bool {
+	return l.Proto == packet.ProtoICMP || l.Proto == packet.ProtoUDP && uint(udpDestination(b, l)-dhcpServer) <= dhcp6Client-dhcpServer
+}
+
 // checkRole returns a drop reason if port p lacks the role to send this IP packet. Only a router may send
 // ICMPv4 Redirects and Router Advertisements (RFC 792, RFC 1256). Only a DHCP server may send to the client
 // port of DHCP (RFC 2131 section 4.1) or DHCPv6 (RFC 8415 section 7.2); the source port is ignored, because

@@ -98,11 +98,9 @@ func (w *Walk) deliverInner(s *table.Snapshot, uplink int, f *Frame, o *srv6.Out
 	}
 	in := &w.ingress
 	in.network, in.segment, in.outerTOS = &s.Networks[net], table.Segment(o.Arg), o.TOS
-	if r := w.admit(s, nil, f, b, in, target); r != ReasonNone {
-		f.Drop(r)
-		if r == ReasonTooBig {
-			w.replyTooBigToNode(s, uplink, f, &in.layout, o, net, target.Segment(), portLimit(s.Port(target), f, &in.layout))
-		}
+	w.admit(s, nil, f, b, target)
+	if f.Verdict == Dropped && f.Reason == ReasonTooBig {
+		w.replyTooBigToNode(s, uplink, f, &in.layout, o, net, target.Segment(), portLimit(s.Port(target), f, &in.layout))
 	}
 }
 

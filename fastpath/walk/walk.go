@@ -151,7 +151,7 @@ type ingress struct {
 	network  *table.NetworkView // the sender's network, or nil if that network is unknown
 	segment  table.Segment
 	portMAC  uint64 // set only for a frame from a port
-	outerTOS uint8  // the traffic class of the outer header, set only for a frame from an uplink
+	outerTOS uint8  // the traffic class of the outer header; 0 for a frame from a port
 }
 
 type portLimits struct {
