@@ -37,9 +37,20 @@ func (m *Manager) fail(now time.Time, name string, key model.EndpointKey, err er
 	}
 	f.key = key
 	// The agent logs findings that last. An error of the kernel may be gone at the next retry, so log it here.
-	if f.Failed(now, err) && !errors.Is(err, device.ErrWorkload) {
+	if f.Failed(now, err) && !errors.Is(err, device.ErrWorkload) && !m.deleted(name) {
 		m.log.Error("port not ready", "device", name, "endpoint", key.String(), "error", err)
 	}
+}
+
+// deleted reports whether the named device is gone, although its link event has not arrived yet. That happens when
+// a pod ends while the agent works on its port.
+func (m *Manager) deleted(name string) bool {
+	l, listed := m.links.Lookup(name)
+	if !listed {
+		return false
+	}
+	_, err := m.kernel.Query(l.Index)
+	return errors.Is(err, xdp.ErrNoDevice)
 }
 
 // Findings returns at most one finding for each endpoint, and the findings about the node's ports as a whole.

@@ -4,6 +4,7 @@ package ports
 
 import (
 	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -111,5 +112,22 @@ func TestANewPortIsNotReportedAsDown(t *testing.T) {
 	n.OnUpdate(&manager.Update{Probe: true, Programs: map[int]uint32{}})
 	if got := n.settle(); len(got.WithCode(finding.PortDown)) != 1 {
 		t.Errorf("the device stays down, but the findings are %q", got)
+	}
+}
+
+// A worker may notice the end of a pod before the link event arrives.
+func TestADeletedDeviceIsNoWarning(t *testing.T) {
+	for state, warns := range map[fastpath.SocketState]bool{fastpath.SocketGone: false, fastpath.SocketPoisoned: true} {
+		n := newTestNode(t)
+		n.settle()
+		var log strings.Builder
+		n.log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+		if state == fastpath.SocketGone {
+			n.fake.DeleteDevice(1)
+		}
+		n.OnUpdate(&manager.Update{LostSocket: &fastpath.SocketEvent{Port: n.attached["v1"].entry.ID.Index(), Uplink: -1, State: state}})
+		if n.settle(); (log.Len() > 0) != warns {
+			t.Errorf("a socket is %s, and the log has %q", state, &log)
+		}
 	}
 }

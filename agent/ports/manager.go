@@ -156,7 +156,10 @@ func (m *Manager) refresh() {
 func (m *Manager) onLostSocket(e *fastpath.SocketEvent) {
 	for name, a := range m.attached {
 		if e.Uplink < 0 && a.entry.ID.Index() == e.Port {
-			m.log.Warn("socket lost", "device", name, "queue", e.Queue, "state", e.State.String())
+			// A device is deleted whenever a pod ends. If its endpoint remains, that becomes a finding.
+			if e.State != fastpath.SocketGone {
+				m.log.Warn("socket lost", "device", name, "queue", e.Queue, "state", e.State.String())
+			}
 			a.socketsLost, m.dirty = true, true
 		}
 	}
