@@ -26,7 +26,7 @@ func Print(w io.Writer, r *Result, verbose bool) error {
 			}
 		}
 	}
-	if o := r.Out; o != nil {
+	if o := r.Out; o != nil && (verbose || r.Reason == "") {
 		row("sent on", "%s", o.Where())
 		if verbose {
 			printOuter(o, row)

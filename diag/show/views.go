@@ -68,12 +68,9 @@ func printPorts(w io.Writer, s status.Status) {
 			p.MAC, p.Up, p.MTU, limits(&p), p.Worker, driver(p.Driver, p.Sockets), t.RX, t.TX, t.Local, t.Remote, t.Answered, t.Consumed, t.Dropped, cli.OneLine(p.Error))
 	}
 	for _, u := range s.AllUplinks() {
-		t, note := u.Traffic, u.Error
-		if u.Idle != "" {
-			note = "none; not attached: " + u.Idle
-		}
+		t := u.Traffic
 		fmt.Fprintf(w, uplinkRow+"\t%s\t-\t-\t-\t%t\t%d\t-\t-\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%s\n", u.Device, u.Up, u.MTU, driver(status.DriverXDP, u.Sockets),
-			t.RX, t.TX, t.Local, t.Remote, t.Answered, t.Consumed, t.Dropped, cli.OneLine(note))
+			t.RX, t.TX, t.Local, t.Remote, t.Answered, t.Consumed, t.Dropped, cli.OneLine(u.Error))
 	}
 }
 

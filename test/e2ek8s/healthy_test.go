@@ -61,7 +61,6 @@ func (c *cluster) wantNoDrops() {
 	c.t.Helper()
 	for _, n := range c.Nodes() {
 		c.wantShown(n, "consumed", "not_flooded_mld", "outer_probe")
-		c.t.Logf("%s\n%s%s", n.Name, c.show(n, "ports"), c.show(n, "consumed"))
 		if out := c.show(n, "drops"); strings.ContainsAny(out, "123456789") {
 			c.t.Errorf("%s shows drops:\n%s", n.Name, out)
 		}
@@ -74,7 +73,7 @@ func TestAHealthyClusterLooksHealthy(t *testing.T) {
 		t.Run(string(transport), func(t *testing.T) {
 			t.Parallel()
 			c := newClusterOn(t, lab.Options{Transport: transport, ExtraMTU: model.UDPOverhead6}, apitest.Options{})
-			c.addRed()
+			testnet.Must(t, c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, "portSecurity: mac\nallocation: {exclude: [10.0.0.200/29]}"))
 			c.server.InstallKubeVirt(t)
 			c.server.CreateVM(t, "vm")
 			instance := c.server.StartVM(t, "vm")
@@ -94,6 +93,11 @@ func TestAHealthyClusterLooksHealthy(t *testing.T) {
 			c.wantNoDrops()
 
 			source.serves(peers)
+			source.guest.Addr(t, "eth0", "10.0.0.200/24")
+			c.eventually(20*time.Second, "the guest's second address to be learned", func() error {
+				_, _ = source.guest.Try("ping", "-c", "1", "-W", "0.1", "-I", "10.0.0.200", "10.0.0.201")
+				return source.owns("10.0.0.200")
+			})
 			target := c.addLauncher(c.n2, "target", instance, "tap")
 			c.wantNoWarning("the start of a migration")
 			source.pause()
@@ -109,11 +113,18 @@ func TestAHealthyClusterLooksHealthy(t *testing.T) {
 
 			// Real losses must stay visible. Both pings get no answer.
 			_, _ = target.guest.Try("ping", "-c", "1", "-W", "0.1", "-I", "eth0", "239.1.1.1")
-			_, _ = target.guest.Try("ping", "-c", "1", "-W", "0.1", "10.0.0.250")
+			_, _ = target.guest.Try("ping", "-c", "1", "-W", "0.1", "10.0.0.201")
 			c.wantShown(c.n2, "drops", "not_flooded_other", "unanswered_unknown_address")
 
-			c.detachAll(peers)
-			c.wantNoWarning("the deletion of pods")
+			// And back, with KubeVirt's bridge.
+			back := c.addLauncher(c.n1, "back", instance, "veth")
+			back.bindBridge(t)
+			target.pause()
+			back.resume(t)
+			back.announce(t)
+			back.serves(peers)
+			c.detachAll(append(peers, target.member))
+			c.wantNoWarning("a second migration and the deletion of pods")
 		})
 	}
 }
