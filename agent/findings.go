@@ -134,7 +134,7 @@ func (a *Agent) otherPrograms(ctx context.Context) (all finding.List, gatewayRea
 
 // publishFindings logs the node's findings and records their Events, until ctx ends.
 func (a *Agent) publishFindings(ctx context.Context) {
-	o := publish.Options{Log: a.log, Starting: []finding.Code{finding.Starting, finding.GatewayStarting}}
+	o := publish.Options{Log: a.log, Starting: []finding.Code{finding.Starting, finding.GatewayStarting, finding.TakeoverUnconfirmed}}
 	if a.kube != nil {
 		o.Event, o.NoEvent = a.recordEvent, a.kube.noEvent
 	}
