@@ -26,14 +26,16 @@ func Print(w io.Writer, r *Result, verbose bool) error {
 			}
 		}
 	}
-	if o := r.Out; o != nil && (verbose || r.Reason == "") {
+	switch o := r.Out; {
+	case o == nil:
+	case verbose:
 		row("sent on", "%s", o.Where())
-		if verbose {
-			printOuter(o, row)
-		}
-		if verbose || r.Verdict == walk.Answered.String() {
-			row("as", "%s", o.Frame.Text)
-		}
+		printOuter(o, row)
+		row("as", "%s", o.Frame.Text)
+	case r.Verdict == walk.Local.String(), r.Verdict == walk.Remote.String():
+		row("sent on", "%s", o.Where())
+	default:
+		row("response", "%s", o.Frame.Text)
 	}
 	for _, n := range r.Notes {
 		row("note", "%s", n)

@@ -309,7 +309,7 @@ func (d *tracing) capturesAndErrors(t *testing.T) {
 			t.Errorf("%s: %v\n%s\nwant %q", args, err, out, say)
 		}
 	}
-	out, err = d.picot("--in", "default/a", "--dst", "10.0.0.13", "--size", "1500")
+	out, err = d.picot("-v", "--in", "default/a", "--dst", "10.0.0.13", "--size", "1500")
 	if err != nil || !strings.Contains(out, "dropped too_big") || !strings.Contains(out, "ICMP fragmentation needed, MTU 1446") {
 		t.Errorf("%v\n%s", err, out)
 	}
