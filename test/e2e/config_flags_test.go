@@ -73,9 +73,9 @@ func TestUplinksThatAreNone(t *testing.T) {
 		device, add string
 		words       []string
 	}{
-		{"vlan0", "link add link " + lab.UplinkDevice + " name vlan0 type vlan id 5", []string{"Device vlan0: ", "VLAN device", "use its parent"}},
-		{"bond0", "link add bond0 type bond", []string{"Device bond0: ", "bond bond0", "separate devices"}},
-		{"bridge0", "link add bridge0 type bridge", []string{"Device bridge0: ", "bridge device", "use the physical device"}},
+		{"vlan0", "link add link " + lab.UplinkDevice + " name vlan0 type vlan id 5", []string{"Device vlan0", "VLAN device", "use its parent"}},
+		{"bond0", "link add bond0 type bond", []string{"Device bond0", "bond bond0", "separate devices"}},
+		{"bridge0", "link add bridge0 type bridge", []string{"Device bridge0", "bridge device", "use the physical device"}},
 	} {
 		if out, err := s.n1.Run(s.ctx, "ip", strings.Fields(k.add)...); err != nil {
 			t.Logf("not tried here: the kernel makes no %s: %s", k.device, strings.TrimSpace(out))
