@@ -72,6 +72,10 @@ func hasUplink(s *status.Status, name string) bool {
 	return slices.ContainsFunc(s.Uplinks, func(u status.Uplink) bool { return u.Device == name })
 }
 
+func hasIdleUplink(s *status.Status, name string) bool {
+	return slices.ContainsFunc(s.Uplinks, func(u status.Uplink) bool { return u.Device == name && u.Idle != "" })
+}
+
 // checkUplinks returns an error unless every newly configured uplink is a suitable device and at least one
 // uplink is up. For the UDP transport, any device that exists is suitable.
 func (m *Manager) checkUplinks(old *status.Status) error {
@@ -79,10 +83,9 @@ func (m *Manager) checkUplinks(old *status.Status) error {
 	for _, x := range m.ups.all {
 		l, there := m.links.Lookup(x.name)
 		up = up || l.Admin && l.Carrier
-		idle := slices.ContainsFunc(old.Uplinks, func(u status.Uplink) bool { return u.Device == x.name && u.Idle != "" })
 		var err error
 		switch {
-		case hasUplink(old, x.name) && (!idle || !there) || !there && !x.selector.IsSet():
+		case hasUplink(old, x.name) && (!hasIdleUplink(old, x.name) || !there) || !there && !x.selector.IsSet():
 		case !there:
 			err = fmt.Errorf("%w: correct the name; the running agent uses %s", device.ErrNoMatch, old.AllUplinks()[0].Device)
 		case slices.ContainsFunc(old.Ports, func(p status.Port) bool { return p.Device == x.name }):
@@ -137,22 +140,51 @@ func (m *Manager) checkPaths(old *status.Status, function uint16) error {
 	return nil
 }
 
-// tryNewUplinks attaches the XDP program to each uplink that the old agent does not use, and detaches it
-// again. Only such an attempt shows whether the driver supports XDP, and whether another XDP program is in
-// the way.
+// tryNewUplinks returns an error if native SRv6 cannot start on an uplink that the old agent has not attached.
 func (m *Manager) tryNewUplinks(old *status.Status) error {
 	for _, x := range m.ups.all {
-		if _, there := m.links.Lookup(x.name); !there || hasUplink(old, x.name) || m.setting() == model.UDP {
-			continue
-		}
-		trial := *x
-		err := m.ups.takeProgram(&trial, m.links.Get(x.name), m.tables.Self(), 1)
-		if err == nil {
-			err = trial.program.Detach()
+		var err error
+		switch _, there := m.links.Lookup(x.name); {
+		case !there || m.setting() == model.UDP:
+		case !hasUplink(old, x.name):
+			err = m.tryProgram(x)
+		case hasIdleUplink(old, x.name):
+			err = m.checkIdleUplink(x)
 		}
 		if err != nil {
-			return m.ups.attachFault(x, err)
+			return err
 		}
+	}
+	return nil
+}
+
+// checkIdleUplink looks for obstacles to native SRv6 on a device that carries the old agent's UDP packets. It
+// leaves the device unchanged, because attaching XDP resets many cards.
+func (m *Manager) checkIdleUplink(x *uplink) error {
+	l := m.links.Get(x.name)
+	if l.Up && !m.ups.survey.hasIPv6(l) {
+		return WithoutIPv6(x.name)
+	}
+	if err := m.config.Devices.CheckQueues(l.Index, m.config.Queues[x.number]); err != nil {
+		return m.ups.attachFault(x, err)
+	}
+	programs, _ := m.config.Devices.Attached() // after an error, the trial of this agent finds a foreign program
+	if programs[l.Index] != 0 && !m.ups.wasPinned(x.name) {
+		return m.tryProgram(x) // the attempt fails, and its error describes the foreign program
+	}
+	return nil
+}
+
+// tryProgram attaches the XDP program to an uplink, and detaches it again. Only such an attempt shows whether the
+// driver supports XDP.
+func (m *Manager) tryProgram(x *uplink) error {
+	trial := *x
+	err := m.ups.takeProgram(&trial, m.links.Get(x.name), m.tables.Self(), 1)
+	if err == nil {
+		err = trial.program.Detach()
+	}
+	if err != nil {
+		return m.ups.attachFault(x, err)
 	}
 	return nil
 }

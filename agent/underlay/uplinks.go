@@ -274,9 +274,11 @@ func (u *uplinks) attach(x *uplink, l linkmon.Link, self *model.Node) (err error
 
 // takeProgram attaches the uplink XDP program to a device, or takes over a pinned program.
 func (u *uplinks) takeProgram(x *uplink, l linkmon.Link, self *model.Node, deviceQueues int) error {
+	// A node that is set to udp only inherits a program for nativeLinger, and must keep it in either mode.
+	generic := u.config.AllowGeneric || u.setting() == model.UDP
 	program, err := device.AttachProgram(u.config.Devices, xdp.AttachOptions{
 		IfIndex: l.Index, Kind: xdp.Uplink, Queues: max(u.config.Queues[x.number], deviceQueues), Locator: self.Locator,
-		PinDir: u.config.PinDir, Name: x.name, AllowGeneric: u.config.AllowGeneric, Cache: u.config.Programs,
+		PinDir: u.config.PinDir, Name: x.name, AllowGeneric: generic, Cache: u.config.Programs,
 	})
 	if err != nil {
 		return err
