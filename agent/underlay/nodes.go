@@ -105,8 +105,10 @@ func (n *nodes) usesLink(index int) bool {
 	return n.resolver.UsesLink(index)
 }
 
-// onDesired marks the changed nodes, so that their next hops are looked up again.
+// onDesired marks the changed nodes, so that their next hops are looked up again. The first and the last
+// network with IPv6 affect all nodes; see reportedMTU.
 func (n *nodes) onDesired(d model.Delta) {
+	n.dirty = n.dirty || n.with6 != n.tables.HasIPv6()
 	for name := range d.Nodes {
 		n.changed[name] = true
 		n.dirty = n.dirty || name == n.config.NodeName
@@ -122,13 +124,13 @@ func (n *nodes) setClearRoutes(forget bool) {
 
 // due reports whether the next hops of any node must be looked up now.
 func (n *nodes) due(now time.Time) bool {
-	return n.dirty || len(n.changed) > 0 || !n.next.IsZero() && !now.Before(n.next)
+	return n.dirty || len(n.changed) > 0 || manager.Reached(now, n.next)
 }
 
 // sync updates the routes and next hops of the nodes that changed. It updates all nodes when a change may
 // affect all of them or a retry is due. It returns the time at which to call it again.
 func (n *nodes) sync(now time.Time) (next time.Time) {
-	n.dirty = n.dirty || !slices.Equal(n.attached, n.uplinks.attached()) || n.with6 != n.tables.HasIPv6()
+	n.dirty = n.dirty || !slices.Equal(n.attached, n.uplinks.attached())
 	if !n.due(now) {
 		return n.next
 	}

@@ -142,7 +142,9 @@ func (m *Manager) WatchRoutes(ctx context.Context, changed chan<- struct{}) erro
 // Find assigns a device to each uplink, and writes the uplinks into the tables. It must run before the ports are
 // attached, so that no port takes an uplink.
 func (m *Manager) Find(now time.Time) manager.Result {
+	lackedIPv6 := m.ups.lacksIPv6()
 	next := m.ups.find(now, m.tables.Self())
+	m.nodes.dirty = m.nodes.dirty || lackedIPv6 != m.ups.lacksIPv6()
 	macs, again := m.ups.macs(now)
 	m.tables.SetUplinks(m.ups.names(), macs)
 	return manager.Result{Next: manager.Earliest(next, again)}
@@ -157,7 +159,7 @@ func (m *Manager) Apply(now time.Time) manager.Result {
 	stalls := m.stallsDue && m.ups.checkStalls(m.engine.Stalled)
 	m.stallsDue = false
 	if !m.ups.dirty && !m.nodes.due(now) && !manager.Reached(now, m.next) {
-		return manager.Result{Next: m.next, Changed: stalls}
+		return manager.Result{Next: manager.Earliest(m.next, m.nodes.next), Changed: stalls}
 	}
 	m.applied, m.next = true, time.Time{}
 	schedule := func(t time.Time) {

@@ -71,7 +71,7 @@ func (u *uplinks) find(now time.Time, self *model.Node) (next time.Time) {
 		s.due = now.Add(manager.LastRetry)
 	}
 	u.followOverride(self)
-	if !u.readPaths() {
+	if !u.readPaths() || u.lacksIPv6() {
 		s.due = manager.Earliest(s.due, now.Add(rereadAfter))
 	}
 	for _, x := range u.all {
@@ -81,6 +81,15 @@ func (u *uplinks) find(now time.Time, self *model.Node) (next time.Time) {
 		}
 	}
 	return s.due
+}
+
+// lacksIPv6 reports whether an uplink of a native node is up but has no IPv6 address. The agent gets no event
+// about a new link-local address, so it must then read the addresses repeatedly.
+func (u *uplinks) lacksIPv6() bool {
+	return u.setting() == model.Native && slices.ContainsFunc(u.all, func(x *uplink) bool {
+		l := u.links.Get(x.name)
+		return l.Up && !u.survey.hasIPv6(l)
+	})
 }
 
 // onLink records a change of a device, and reports whether the device is an uplink or leads to another node.
