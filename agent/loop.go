@@ -188,7 +188,9 @@ func (a *Agent) apply(now time.Time) manager.Result {
 		a.kube.setPortStates(a.node.PortStates())
 		a.kube.publish(a.node.Self(), a.node.UnderlayMTU(), a.node.Receives())
 	}
+	before := a.checkpoint.Findings()
 	result.Next = manager.Earliest(result.Next, a.checkpoint.Sync(now, *a.node.State()))
+	result.Changed = result.Changed || !slices.Equal(before, a.checkpoint.Findings())
 	return result
 }
 
