@@ -14,7 +14,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"picot.dev/picot/diag/show"
 	"picot.dev/picot/internal/cli"
 )
 
@@ -70,14 +69,18 @@ func outputOf(args []string, output string) (string, error) {
 	return output, cli.CheckOutput(output, "table", "wide", "json", "yaml")
 }
 
+// viewNames returns the views of "picot show". The plugin cannot ask diag/show, which builds only for Linux.
+func viewNames() []string {
+	return []string{
+		"consumed", "drops", "fdb", "gateway", "moves", "neigh", "nodes", "ports",
+		"routes", "status", "workers",
+	}
+}
+
 // checkView returns an error unless the arguments name a view of "picot show". Without this check every node
 // would report the same typing error.
 func checkView(_ *cobra.Command, args []string) error {
-	names := []string{"gateway"}
-	for _, v := range show.Views() {
-		names = append(names, v.Name)
-	}
-	slices.Sort(names)
+	names := viewNames()
 	switch {
 	case len(args) == 0:
 		return fmt.Errorf("name a view: %s", strings.Join(names, ", "))
