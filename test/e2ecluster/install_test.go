@@ -16,7 +16,8 @@ import (
 )
 
 // Who follows the installation guide gets pods that reach each other over all nodes, an upgrade that loses no packet,
-// and at the end a cluster as it was before.
+// and at the end a cluster as it was before. This test needs a cluster without picot, so no file whose name sorts before
+// this one may have a test that installs it.
 func TestInstallationGuide(t *testing.T) {
 	g := readGuide(t)
 	c := start(t)

@@ -4,6 +4,7 @@ package e2ecluster
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 )
 
@@ -34,7 +35,7 @@ func TestRuntimeWithAnotherDirectory(t *testing.T) {
 
 	c.run(t, `sed 's|/opt/cni/bin|/usr/lib/cni|' deploy/install.yaml | kubectl apply -f -
 		kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m`)
-	readGuide(t).follow(t, c, "First networks, first pods")
+	c.run(t, "cd "+c.files+"\n"+strings.Join(readGuide(t).commands["First networks, first pods"], ""))
 
 	// The directory can also change while picot is installed.
 	restartContainerd("node1", "/opt/cni/bin")
