@@ -345,9 +345,9 @@ func TestFullNodeAndGC(t *testing.T) {
 	}
 	c.wantGauge(c.n1, "picot_ports_used", 2)
 	c.wantGauge(c.n1, "picot_ports_max", 2)
-	c.wantProblemsOf(c.n1, "the node is full", "raise --max-ports")
+	c.wantProblemsOf(c.n1, "Node node1: the node is full", "raise --max-ports")
 	testnet.Must(t, c.runtime(c.n1).gc(a.list, a.sandbox))
 	c.wantGone("b.net1")
-	c.wantProblemsOf(c.n1, "the node is full")
+	c.wantProblemsOf(c.n1, "Node node1: the node is full")
 	testnet.Must(t, a.check(a.list, a.sandbox))
 }
