@@ -20,11 +20,7 @@ func (w *Walk) admit(s *table.Snapshot, from *table.Port, f *Frame, b []byte, ta
 		return
 	}
 	if from != nil && from.ID == to.ID {
-		if from.External {
-			// Not even the gateway sends a frame back to the outside, because two holders would both do so.
-			f.Drop(ReasonExternalForeign)
-			return
-		}
+		// Not even the gateway sends a frame back through an external port, because two holders would both do so.
 		f.Drop(ReasonSamePort)
 		return
 	}

@@ -164,7 +164,7 @@ func framesFromOutside(t testing.TB, f outsideFamily) map[string]wireCase {
 		"to a learned host":    {datagram(t, macX, macY, f.y, f.x), "external_not_for_network"},
 		"to an unknown host":   {datagram(t, macY, macX, f.x, f.y), "external_not_for_network"},
 		"routed inwards":       {datagram(t, GatewayMAC, macY, f.y, f.d), "node"},
-		"routed back out":      {datagram(t, GatewayMAC, macY, f.y, f.x), "external_not_for_network"},
+		"routed back out":      {datagram(t, GatewayMAC, macY, f.y, f.x), "same_port"},
 		"routed and too long": {Serialize(t, Ether(GatewayMAC, macX, layers.EthernetTypeIPv4), IP4(Addr("192.0.2.1"), IPA, layers.IPProtocolUDP),
 			gopacket.Payload(make([]byte, 1480))), "too_big, ICMP"},
 		"from a static MAC":       {datagram(t, MACA, MACD, f.y, f.a), "external_inside_source"},
