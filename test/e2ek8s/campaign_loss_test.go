@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"testing"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -69,16 +70,27 @@ func (d drops) since(before drops) drops {
 }
 
 // addTraffic adds the drops of a port or uplink. It omits the expected drops: those of forbidden flows, and of
-// the pods' multicast.
+// the pods' broadcast and multicast.
 func (d drops) addTraffic(place string, t status.Traffic) {
 	for name, n := range t.Drops {
-		if r, _ := walk.ParseReason(name); r.Info().Severity != walk.Expected && r != walk.ReasonSegment && r != walk.ReasonSamePort {
+		if r, _ := walk.ParseReason(name); r.Info().Stage != walk.StageGroup && r != walk.ReasonSegment && r != walk.ReasonSamePort {
 			d[place+": "+name] = int(n)
 		}
 	}
 	d[place+": socket"] = int(t.Socket.RXDropped + t.Socket.RingFull)
 	if t.XDP != nil {
 		d[place+": XDP program"] = int(t.XDP.DroppedEmpty + t.XDP.Errors)
+	}
+}
+
+// Every pod sends broadcast and forbidden frames all the time, so their drops would excuse any loss.
+func TestExpectedDropsExcuseNoLoss(t *testing.T) {
+	for reason, want := range map[string]int{"not_flooded_other": 0, "segment_denied": 0, "same_port": 0, "too_big": 1} {
+		d := drops{}
+		d.addTraffic("port", status.Traffic{Drops: map[string]uint64{reason: 1}})
+		if got := d["port: "+reason]; got != want {
+			t.Errorf("a drop as %s excuses %d lost frames, want %d", reason, got, want)
+		}
 	}
 }
 
