@@ -115,7 +115,7 @@ func TestDeadTrafficIsNamedEverywhere(t *testing.T) {
 			func(w *world) {
 				w.say(model.Diff(changed(func(c *resolve.Candidates) { c.Nodes = append(c.Nodes, node3) }), good()))
 			}},
-		{"the way leads over another device", "its route leads over eth7, which is no uplink", false,
+		{"the route leads over another device", "its route leads over eth7, which is not an uplink", false,
 			func(w *world) {
 				other := routes.NeighborKey{Link: 77, IP: gateway.Gateway}
 				w.routes.SetLink(77, routes.Link{Name: "eth7", MAC: packet.MAC{2, 0, 0, 0, 7, 0}, MTU: 1600})

@@ -19,7 +19,7 @@ func TestWatchedCounterMustMove(t *testing.T) {
 			steps uint64
 			hung  bool
 		}{
-			{"nobody asked for an hour", time.Hour, 1, false},
+			{"no probe for an hour", time.Hour, 1, false},
 			{"slow", HungAfter, 0, false},
 			{"hung", time.Nanosecond, 0, true},
 			{"moves again", 0, 1, false},

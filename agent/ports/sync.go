@@ -40,7 +40,7 @@ type port struct {
 	// peerKnown is true while entry.ClampMSS reflects the current state of the veth's other end.
 	peerKnown  bool
 	needsUp    bool      // true if the agent must still set the device administratively up
-	awaitsUp   bool      // true if the device is up, but the link event that says so has not arrived yet
+	awaitsUp   bool      // true if the device is up, but its link event has not arrived yet
 	needsCheck bool      // true if the port's XDP program, pins and XSKMAP must be verified
 	closing    time.Time // when the agent began to detach the port; zero if the port is not being detached
 }

@@ -210,10 +210,10 @@ func (n *nodes) nativeFault(node *model.Node, p *plan, res routes.Result, usable
 		f = unreachable(node, finding.UnderlayNextHopInvalid, "", fixNextHop)
 		f.Cause = "the kernel refuses its spec.nextHop: " + bad.Error()
 	case avoided != "":
-		f = unreachable(node, finding.RouteAvoidsUplink, "its route leads over "+avoided+", which is no uplink",
+		f = unreachable(node, finding.RouteAvoidsUplink, "its route leads over "+avoided+", which is not an uplink",
 			"change the route, or add its device to --uplink")
 		if usable {
-			f.Severity, f.Cause = finding.Note, "a next hop to its locator is not used, because "+avoided+" is no uplink"
+			f.Severity, f.Cause = finding.Note, "a next hop to its locator is not used, because "+avoided+" is not an uplink"
 		}
 	case usable || res.Err == nil:
 	case p.ignoredHop != "":
@@ -228,7 +228,7 @@ func (n *nodes) nativeFault(node *model.Node, p *plan, res routes.Result, usable
 	return f
 }
 
-// otherDevice returns the name of a device that has one of the next hops but is no uplink, or "".
+// otherDevice returns the name of a device that has one of the next hops but is not an uplink, or "".
 func (n *nodes) otherDevice(res routes.Result) string {
 	for _, h := range res.NextHops {
 		if _, attached := n.uplinks.number(h.LinkIndex); attached {

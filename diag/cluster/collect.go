@@ -56,7 +56,7 @@ func (c *collected) about(object model.Ref) (list finding.List) {
 	return list
 }
 
-// lacksAgent reports whether a problem says that no agent runs on the node.
+// lacksAgent reports whether the node has a problem with one of the codes for a missing agent.
 func (c *collected) lacksAgent(node model.Ref) bool {
 	return len(c.about(node).AtLeast(finding.Problem).WithCode(finding.NodeNotReady, finding.AgentNotRunning, finding.NoAgent)) > 0
 }

@@ -42,7 +42,7 @@ func bootpOf(b []byte, l *packet.Layout, op byte) bootp {
 // client returns the client's MAC (chaddr).
 func (m bootp) client() packet.MAC { return packet.MAC(m[28:34]) }
 
-// noRequest is the result of requestKind for a frame that is no request.
+// noRequest is the result of requestKind for a frame that is not a request.
 const noRequest = NumPunts
 
 // requestKind returns the kind of request in frame b, or noRequest.

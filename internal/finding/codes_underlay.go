@@ -2,7 +2,8 @@
 
 package finding
 
-// These codes concern the node's own connection to the underlay. Package agent/underlay makes their findings.
+// These codes concern the node's own connection to the underlay.
+// Package agent/underlay makes their findings.
 const (
 	// NativeTrustsLink is a note: the node accepts native SRv6, which any host on its link can forge.
 	NativeTrustsLink Code = "NativeTrustsLink"
@@ -47,7 +48,7 @@ const (
 	RoutesContested Code = "RoutesContested"
 	// NoRouteToNode means that the kernel has no route to another node's address, or to its locator.
 	NoRouteToNode Code = "NoRouteToNode"
-	// RouteAvoidsUplink means that the route to another node's locator leaves by a device that is no uplink.
+	// RouteAvoidsUplink means that the route to another node's locator leaves by a device that is not an uplink.
 	RouteAvoidsUplink Code = "RouteAvoidsUplink"
 	// UnderlayNextHopSilent means that the next hop to another node's locator does not answer neighbour discovery.
 	UnderlayNextHopSilent Code = "UnderlayNextHopSilent"
@@ -63,7 +64,7 @@ const (
 	NodeSilent Code = "NodeSilent"
 	// PathOneWay means that the packets of another node arrive, but those to it are lost.
 	PathOneWay Code = "PathOneWay"
-	// PathFiltered means that a firewall drops native SRv6 on the way to another node.
+	// PathFiltered means that a firewall drops native SRv6 on the path to another node.
 	PathFiltered Code = "PathFiltered"
 	// PathUnrouted means that a router cannot forward packets to another node's locator.
 	PathUnrouted Code = "PathUnrouted"

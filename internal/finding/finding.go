@@ -22,7 +22,7 @@ import (
 // Event and the label of its metric, so scripts may rely on it.
 type Code string
 
-// Severity says how much a finding matters.
+// Severity is the importance of a finding.
 type Severity string
 
 const (
@@ -45,7 +45,7 @@ type Finding struct {
 	// Object is the API object, node or device that has the fault.
 	Object   model.Ref `json:"object"`
 	Severity Severity  `json:"severity"`
-	// Cause says what is wrong. It is printed after the object's name, and does not repeat that name.
+	// Cause describes the fault. It is printed after the object's name, and does not repeat that name.
 	Cause string `json:"cause"`
 	// Remedy is an instruction that clears the finding.
 	Remedy string `json:"remedy,omitempty"`

@@ -78,7 +78,7 @@ func twoWellNodes(t *testing.T, transport model.Transport) *cluster {
 	return c
 }
 
-// Doctor finds the agent of its namespace whatever its flags say, and does not disturb it. It names an agent that
+// Doctor finds the agent of its namespace even with wrong flags, and does not disturb it. It names an agent that
 // hangs, and the pins of one that was killed.
 func TestDoctorBesideAnAgent(t *testing.T) {
 	t.Parallel()

@@ -25,7 +25,7 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// plantedFault is a fault of twoWellNodes, the finding that node1 must have for it, and the way to follow the remedy.
+// plantedFault is a fault of twoWellNodes, the finding that node1 must have for it, and the steps of its remedy.
 type plantedFault struct {
 	name  string
 	early bool // the fault exists before the agents start

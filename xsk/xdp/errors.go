@@ -35,7 +35,7 @@ var (
 	ErrMountNamespace = errors.New("a bpffs mounted in this mount namespace would end with it: enter only the network namespace (nsenter --net=, not ip netns exec), or mount a bpffs in the mount namespace of process 1 first, outside /sys")
 )
 
-// ForeignProgramError is an [ErrForeignProgram] that names the program, and says how to remove it.
+// ForeignProgramError is an [ErrForeignProgram] that names the program, and has the remedy that removes it.
 type ForeignProgramError struct{ Cause, Remedy string }
 
 func (e *ForeignProgramError) Error() string { return e.Cause + "; " + e.Remedy }

@@ -47,7 +47,7 @@ func foreignError(dev *device) error {
 	}
 }
 
-// detachRemedy says how to remove the device's XDP program. The ip command cannot detach a program that a
+// detachRemedy returns the instruction that removes the device's XDP program. The ip command cannot detach a program that a
 // bpf_link attaches, and for other programs it must name the mode in which they were attached.
 func detachRemedy(dev *device) string {
 	id, err := linkOf(dev)

@@ -159,7 +159,7 @@ func (i *installer) check(ctx context.Context) error {
 }
 
 // Check returns an error if the container runtime would not run the plugin. That is the finding in the report
-// of [Node.Watch]. Without a report, Check looks at the files itself.
+// of [Node.Watch]. Without a report, Check inspects the files itself.
 func (n Node) Check() error {
 	switch list, err := ReadReport(n.Report); {
 	case errors.Is(err, fs.ErrNotExist):
