@@ -3,6 +3,7 @@
 package agent
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -18,7 +19,7 @@ type delayed struct {
 	delta model.Delta
 	until time.Time // the time at which the delayed updates will be applied; zero if no update is delayed
 	why   string
-	file  bool // whether the updates are delayed because a manifest file was truncated
+	files []string // the truncated manifest files, if they are the reason for the delay
 	lost  model.Loss
 
 	// The field hosted is copied from the latest update. It holds the networks whose bindings have been fully
@@ -34,7 +35,7 @@ func (h *delayed) findings(self model.Ref) finding.List {
 	return finding.List{{
 		Code: finding.DeletionsHeld, Object: self, Severity: finding.Note,
 		Cause:  fmt.Sprintf("%v deleted, delayed until %s: %s", h.lost, h.until.Format(time.RFC3339), h.why),
-		Remedy: "restore the objects if this is an accident",
+		Remedy: "if this is an accident, restore " + cmp.Or(strings.Join(h.files, ", "), "the objects"),
 	}}
 }
 
@@ -52,7 +53,7 @@ func (a *Agent) hold(now time.Time, u *update) model.Delta {
 		if why == "" {
 			return u.delta
 		}
-		*h = delayed{delta: model.Delta{}, until: now.Add(a.config.DeletionHold), why: why, file: len(u.truncated) > 0, lost: lost}
+		*h = delayed{delta: model.Delta{}, until: now.Add(a.config.DeletionHold), why: why, files: u.truncated, lost: lost}
 		a.reportHealth()
 	}
 	h.hosted = u.hosted
@@ -60,7 +61,7 @@ func (a *Agent) hold(now time.Time, u *update) model.Delta {
 	h.delta = a.node.State().WithoutUnchanged(h.delta)
 	// Keep delaying the updates while they would delete objects. If a truncated manifest file caused the
 	// delay, keep delaying them while they would change anything, because the file may still be incomplete.
-	if a.node.State().Loss(h.delta).Any() || h.file && h.delta.Len() > 0 {
+	if a.node.State().Loss(h.delta).Any() || len(h.files) > 0 && h.delta.Len() > 0 {
 		return model.Delta{}
 	}
 	return a.endHold()

@@ -117,7 +117,7 @@ func TestFlowsOfALaterBridgeWaitForTheMirror(t *testing.T) {
 		t.Helper()
 		testnet.Eventually(t, 0, want.Error(), func() error {
 			for _, h := range r.c.Status().Findings {
-				if h.Object == finding.Device("br-up1") && strings.Contains(h.Cause, not.Error()) {
+				if h.Object == finding.Device("br-up1") && not != nil && strings.Contains(h.Cause, not.Error()) {
 					t.Fatal(h)
 				}
 				if h.Object == finding.Device("br-up1") && strings.Contains(h.Cause, want.Error()) {

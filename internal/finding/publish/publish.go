@@ -12,7 +12,9 @@ import (
 	"log/slog"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
+	"unicode"
 
 	"golang.org/x/time/rate"
 
@@ -71,11 +73,21 @@ type history struct {
 	published map[version]time.Time
 }
 
-// version holds the parts of a finding whose change is worth another message. The cause is not among them,
-// because it may contain counters and line numbers.
+// version holds the parts of a finding whose change is worth another message.
 type version struct {
-	severity finding.Severity
-	remedy   string
+	severity      finding.Severity
+	cause, remedy string
+}
+
+// versionOf ignores the cause, whose details may change while the fault lasts. Only the cause of a rejected
+// object counts, because it changes when someone makes another mistake. Even then its digits are ignored, so that
+// an edit which moves the object to another line of its manifest is not logged.
+func versionOf(f finding.Finding) version {
+	v := version{severity: f.Severity, remedy: f.Remedy}
+	if f.Code.Rejected() {
+		v.cause = strings.Join(strings.FieldsFunc(f.Cause, unicode.IsDigit), "")
+	}
+	return v
 }
 
 // maxVersions limits the messages about one lasting finding.
@@ -126,7 +138,7 @@ func (p *Publisher) update(ctx context.Context, now time.Time, list finding.List
 
 // publish logs the finding if it is new, and records an Event if one is due.
 func (p *Publisher) publish(ctx context.Context, now time.Time, f finding.Finding, h *history) {
-	v := version{f.Severity, f.Remedy}
+	v := versionOf(f)
 	if _, logged := h.published[v]; !logged {
 		if len(h.published) == maxVersions {
 			return

@@ -23,6 +23,7 @@ func TestFindingIsPublishedOnce(t *testing.T) {
 		return finding.List{{Code: code, Object: finding.Node("n1"), Severity: s, Cause: cause, Remedy: remedy}}
 	}
 	problem, start := one(finding.NodeSilent, finding.Problem, "a", "b"), one(finding.Starting, finding.Unready, "a", "b")
+	invalid := func(cause string) finding.List { return one(finding.ObjectInvalid, finding.Problem, cause, "b") }
 	var many finding.List
 	for i := range 200 {
 		many = append(many, finding.Finding{Object: finding.Node(strconv.Itoa(i)), Severity: finding.Problem})
@@ -39,6 +40,7 @@ func TestFindingIsPublishedOnce(t *testing.T) {
 		"comes back":         {[]phase{{long, problem}, {long, nil}, {long, problem}}, "WIW", 2},
 		"another cause":      {[]phase{{long, problem}, {long, one(finding.NodeSilent, finding.Problem, "c", "b")}}, "W", 1},
 		"another remedy":     {[]phase{{long, problem}, {long, one(finding.NodeSilent, finding.Problem, "a", "c")}}, "WW", 2},
+		"another mistake":    {[]phase{{long, invalid("line 9: mtu")}, {long, invalid("line 10: mtu")}, {long, invalid("line 10: id")}}, "WW", 2},
 		"gets worse":         {[]phase{{long, problem}, {long, one(finding.NodeSilent, finding.Unready, "a", "b")}}, "WE", 2},
 		"outlives its Event": {[]phase{{time.Hour, problem}}, "W", 3},
 		"note":               {[]phase{{long, one(finding.RestartNeeded, finding.Note, "a", "b")}}, "I", 0},
