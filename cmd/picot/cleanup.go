@@ -31,9 +31,9 @@ If the agent had one of the flags below, pass the same value here. The flows and
 of the OVN gateway stay: "picot-gateway cleanup" removes them.
 
 With --cluster remove instead what all agents left in the API server: bindings, picot's
-finalizers and the nodes' Leases. Run it once, from anywhere, after the DaemonSet is
-deleted and before the CRDs are: NetworkEndpoints with a finalizer keep their
-namespaces and the CRD from being deleted.`,
+finalizers and the nodes' Leases. Run it once, from anywhere, after the agents and the
+controller are deleted and before the CRDs are: NetworkEndpoints with a finalizer keep
+their namespaces and the CRD from being deleted.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			verb := "removed"

@@ -19,25 +19,32 @@ import (
 
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/controller/active"
 )
 
 // ErrAgentsRun means that [Uninstall] did nothing, because agents are still renewing their Leases.
 var ErrAgentsRun = errors.New("agents still run")
+
+// ErrControllerRuns means that [Uninstall] did nothing, because a replica of the controller is active.
+var ErrControllerRuns = errors.New("the controller still runs")
 
 // Uninstall deletes what the agents wrote to the API server: bindings, picot's finalizers, and the nodes'
 // Leases in the given namespace. Objects that users created stay. It reports its work through two callbacks,
 // with texts such as "3 Neighbors": "removed" gets the objects that were deleted, and "left" gets those that
 // remain. With dryRun it only counts.
 //
-// Uninstall needs an administrator's credentials, and returns [ErrAgentsRun] while any agent renews its
-// Lease. It stops at the first error, and can safely be run again.
+// Uninstall needs an administrator's credentials. It returns [ErrAgentsRun] or [ErrControllerRuns] while those
+// programs renew their Leases. It stops at the first error, and can safely be run again.
 func Uninstall(ctx context.Context, config *rest.Config, namespace string, dryRun bool, removed, left func(what string)) error {
 	c, err := client.New(config)
 	if err != nil {
 		return err
 	}
 	u := &uninstall{client: c, namespace: namespace, dryRun: dryRun}
-	if err := u.checkStopped(ctx); err != nil {
+	if err := u.checkAgentsStopped(ctx); err != nil {
+		return err
+	}
+	if err := u.checkControllerStopped(ctx); err != nil {
 		return err
 	}
 	gone := map[string]int{}
@@ -88,20 +95,16 @@ type uninstall struct {
 	dryRun    bool
 }
 
-// checkStopped returns an error if any node's Lease is still being renewed, because that node's agent would
+// checkAgentsStopped returns an error if any node's Lease is still being renewed, because that node's agent would
 // recreate the deleted objects.
-func (u *uninstall) checkStopped(ctx context.Context) error {
+func (u *uninstall) checkAgentsStopped(ctx context.Context) error {
 	list, err := u.listLeases(ctx)
 	if err != nil {
 		return err
 	}
 	var nodes []string
 	for _, l := range list {
-		s := &l.Spec
-		if s.HolderIdentity == nil || *s.HolderIdentity == "" || s.RenewTime == nil || s.LeaseDurationSeconds == nil {
-			continue
-		}
-		if time.Since(s.RenewTime.Time) < time.Duration(*s.LeaseDurationSeconds)*time.Second {
+		if isRenewed(l) {
 			nodes = append(nodes, l.Name)
 		}
 	}
@@ -113,6 +116,29 @@ func (u *uninstall) checkStopped(ctx context.Context) error {
 		nodes = append(nodes[:10], fmt.Sprintf("%d more", more))
 	}
 	return fmt.Errorf("%w on %s: delete their DaemonSet, wait a minute, and run this again", ErrAgentsRun, strings.Join(nodes, ", "))
+}
+
+// checkControllerStopped returns an error while a replica is active, because it would recreate the bindings of
+// reservations.
+func (u *uninstall) checkControllerStopped(ctx context.Context) error {
+	// The role in uninstall.yaml may list Leases, but not get them.
+	list, err := u.client.Leases(v1alpha1.SystemNamespace).List(ctx, metav1.ListOptions{FieldSelector: "metadata.name=" + active.LeaseName})
+	if err != nil {
+		return fmt.Errorf("read the controller's Lease: %w", err)
+	}
+	if slices.ContainsFunc(list.Items, isRenewed) {
+		return fmt.Errorf("%w: delete the Deployment %s, wait a minute, and run this again", ErrControllerRuns, Name)
+	}
+	return nil
+}
+
+// isRenewed reports whether a Lease has a holder and has not expired.
+func isRenewed(l coordinationv1.Lease) bool {
+	s := &l.Spec
+	if s.HolderIdentity == nil || *s.HolderIdentity == "" || s.RenewTime == nil || s.LeaseDurationSeconds == nil {
+		return false
+	}
+	return time.Since(s.RenewTime.Time) < time.Duration(*s.LeaseDurationSeconds)*time.Second
 }
 
 func (u *uninstall) listLeases(ctx context.Context) ([]coordinationv1.Lease, error) {

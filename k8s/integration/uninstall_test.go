@@ -14,6 +14,7 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/controller"
+	"picot.dev/picot/k8s/controller/active"
 )
 
 // agentLease is the Lease of a node whose agent renewed it a while ago.
@@ -26,7 +27,7 @@ spec: {holderIdentity: %s/1, leaseDurationSeconds: 40, renewTime: %q}
 `, node, node, time.Now().Add(-ago).UTC().Format("2006-01-02T15:04:05.000000Z"))
 }
 
-// TestUninstall: once no agent runs, everything that agents wrote goes, an endpoint
+// TestUninstall: once no agent or controller runs, everything that agents wrote goes, an endpoint
 // that is being deleted with it; what people made stays and is counted.
 func TestUninstall(t *testing.T) {
 	t.Parallel()
@@ -66,6 +67,12 @@ func TestUninstall(t *testing.T) {
 		t.Fatalf("while an agent runs: removed %q, error %v", removed, err)
 	}
 	s.Delete(t, "/apis/coordination.k8s.io/v1/namespaces/picot-nodes/leases/node-b")
+	s.Delete(t, systemLeases+"/"+active.LeaseName)
+	s.Apply(t, strings.Replace(agentLease(active.LeaseName, 0), v1alpha1.NodesNamespace, v1alpha1.SystemNamespace, 1))
+	if removed, _, err := uninstall(false); !errors.Is(err, controller.ErrControllerRuns) || len(removed) > 0 {
+		t.Fatalf("while the controller runs: removed %q, error %v", removed, err)
+	}
+	s.Delete(t, systemLeases+"/"+active.LeaseName)
 
 	all := []string{"1 FDBEntries", "2 finalizers of NetworkEndpoints", "1 Leases in the namespace picot-nodes"}
 	check("dry run", true, all, []string{"1 Networks", "2 NetworkEndpoints", "1 FDBEntries that no agent made"})
