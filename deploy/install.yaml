@@ -2833,6 +2833,10 @@ spec:
         operator: Exists
       - key: CriticalAddonsOnly
         operator: Exists
+      - effect: NoExecute
+        key: node.kubernetes.io/unreachable
+        operator: Exists
+        tolerationSeconds: 30
       topologySpreadConstraints:
       - labelSelector:
           matchLabels:
@@ -3228,7 +3232,7 @@ spec:
       ''picot.dev/next-hop'', ''picot.dev/transport''].all(key, object.metadata.?annotations[?key].orValue('''')
       == (oldObject == null ? '''' : oldObject.metadata.?annotations[?key].orValue('''')))'
     message: 'a kubelet may not change the annotations picot.dev/locator, address,
-      uplink and next-hop: set them as an administrator'
+      uplink, next-hop and transport: set them as an administrator'
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy

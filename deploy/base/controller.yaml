@@ -27,6 +27,8 @@ spec:
       - {key: node-role.kubernetes.io/control-plane, operator: Exists}
       - {key: node-role.kubernetes.io/master, operator: Exists}
       - {key: CriticalAddonsOnly, operator: Exists}
+      # Both replicas can be on one node, for example after a drain. If that node dies, do not wait the default 5 minutes.
+      - {key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 30}
       # The replicas of one version share a node only if the cluster has no other usable node.
       topologySpreadConstraints:
       - topologyKey: kubernetes.io/hostname

@@ -1,0 +1,30 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package controller
+
+import (
+	"os"
+	"slices"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/yaml"
+
+	"picot.dev/picot/internal/lab/testnet"
+)
+
+// Without a toleration of its own, a pod stays on a dead node for five minutes. That node may have both replicas.
+func TestReplicasLeaveADeadNodeSoon(t *testing.T) {
+	text, err := os.ReadFile("../../deploy/base/controller.yaml")
+	testnet.Must(t, err)
+	var deployment struct {
+		Spec struct{ Template corev1.PodTemplateSpec }
+	}
+	testnet.Must(t, yaml.Unmarshal(text, &deployment))
+	tolerations := deployment.Spec.Template.Spec.Tolerations
+	if !slices.ContainsFunc(tolerations, func(x corev1.Toleration) bool {
+		return x.Key == corev1.TaintNodeUnreachable && x.Effect == corev1.TaintEffectNoExecute && x.TolerationSeconds != nil && *x.TolerationSeconds <= 30
+	}) {
+		t.Errorf("tolerations %+v, want one that ends within 30 s on an unreachable node", tolerations)
+	}
+}
