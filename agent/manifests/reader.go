@@ -73,8 +73,9 @@ func newReader(dir string) *reader {
 // read reads the directory and returns its current state.
 func (r *reader) read() (State, []Error) {
 	var errs []Error
-	if err := r.list(); err != nil {
-		errs = append(errs, ioError(r.dir, err, "create the directory, or give another; objects read before remain in effect"))
+	dirErr := r.list()
+	if dirErr != nil {
+		errs = append(errs, ioError(r.dir, dirErr, "create the directory, or give another; objects read before remain in effect"))
 	}
 	var shorter []string
 	for _, name := range r.names() {
@@ -83,7 +84,7 @@ func (r *reader) read() (State, []Error) {
 		if cut {
 			shorter = append(shorter, path)
 		}
-		if err != nil {
+		if err != nil && dirErr == nil { // an unreadable directory explains its files
 			errs = append(errs, ioError(path, err, "make it readable; objects read before remain in effect"))
 		}
 		errs = append(errs, r.files[name].content.errors...)

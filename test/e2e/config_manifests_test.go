@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 )
@@ -153,7 +154,10 @@ func TestBadManifestCostsOnlyItself(t *testing.T) {
 		s.t = t
 		away := s.Manifests() + "-away"
 		s.must(os.Rename(s.Manifests(), away))
-		s.told(s.n1, s.Manifests()+": ", "objects read before remain in effect")
+		s.told(s.n1, s.Manifests(), "create the directory", "objects read before remain in effect")
+		if got := s.status(s.n1).Findings.WithCode(finding.ManifestUnreadable); len(got) != 1 {
+			t.Errorf("want one finding for the directory, and none for its files: %q", got)
+		}
 		s.carries()
 		s.must(os.Rename(away, s.Manifests()))
 		s.repaired(s.n1, "objects read before remain in effect")
