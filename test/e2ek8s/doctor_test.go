@@ -53,12 +53,13 @@ func TestDoctorAsksTheServer(t *testing.T) {
 	}
 	well()
 	testnet.Must(t, c.WriteManifest("node-third", fmt.Sprintf("apiVersion: picot.dev/v1alpha1\nkind: SRv6Node\nmetadata: {name: third}\nspec: {locator: %q}\n", c.n1.Locator)))
-	if x := c.failures(c.n1); len(x) != 1 || x[0].Code != finding.ObjectConflict || x[0].Object.Name != "third" || !strings.Contains(x[0].Remedy, "its own locator") {
+	// Either SRv6Node can lose, because both may have been created in the same second.
+	if x := c.failures(c.n1); len(x) != 1 || x[0].Code != finding.ObjectConflict || !strings.Contains(x[0].String(), "third") || !strings.Contains(x[0].Remedy, "its own locator") {
 		t.Errorf("two nodes of one locator: %+v", x)
 	}
 	testnet.Must(t, c.RemoveManifest("node-third"))
 	well()
-	testnet.Must(t, c.AddNetwork("blue", 101, []string{"10.1.0.0/24"}, "external: {device: eth9}"))
+	testnet.Must(t, c.AddNetwork("blue", 101, []string{"10.1.0.0/24"}, "external: {device: eth9}\ndhcp: {server: network}"))
 	if x := c.failures(c.n1); len(x) != 1 || x[0].Code != finding.ExternalPortUnusable || !strings.Contains(x[0].Remedy, "correct spec.external.device") {
 		t.Errorf("a missing external device: %+v", x)
 	}
