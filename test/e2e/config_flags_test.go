@@ -136,8 +136,8 @@ func TestManifestDirectoryMissingAtStart(t *testing.T) {
 	away := s.Manifests() + "-away"
 	s.must(os.Rename(s.Manifests(), away))
 	s.must(s.n1.Start(s.ctx))
-	s.told(s.n1, s.Manifests()+": ", "create the directory")
-	if err := s.shown(s.n1, "waits for", "desired state"); err != nil {
+	s.told(s.n1, "File "+s.Manifests(), "create the directory")
+	if err := s.shown(s.n1, "unready", s.Manifests()+": ", "create the directory"); err != nil {
 		t.Error(err)
 	}
 	if after := ids(s.pins(s.n1)); fmt.Sprint(after) != fmt.Sprint(before) {
@@ -165,7 +165,7 @@ func TestSweepWaitsForRefusedManifests(t *testing.T) {
 	s.must(s.WriteManifest("endpoint-p1", "kind: ["))
 	s.must(s.a2.RemoveEndpoint())
 	s.must(s.n1.Start(s.ctx))
-	s.told(s.n1, "endpoint-p1.yaml:")
+	s.told(s.n1, "endpoint-p1.yaml", "line 1:")
 	s.at(s.n1, "applied", func(st status.Status) error {
 		if !st.Ready || st.Applies < 2 {
 			return fmt.Errorf("%+v", st)

@@ -274,7 +274,7 @@ func TestAgentsWriteLittleOnPodsAndNodes(t *testing.T) {
 	c.runningPod("here", "annotations: {a: b}", "")
 	c.runtime(c.n2).sandbox("there", "")
 	c.start(0)
-	c.wantProblemsOf(c.n1, "remove the taint", "apply deploy/options/startup-taint.yaml")
+	c.wantProblemsOf(c.n1, "Node node1: remove the taint", "apply deploy/options/startup-taint.yaml")
 	agent := c.server.AgentConfig(t, "node1")
 	if code, text := c.request(agent, http.MethodPost, podsPath+"here/eviction", "{}"); code != http.StatusForbidden {
 		t.Errorf("eviction without the option: %d %s", code, text)
@@ -291,7 +291,7 @@ func TestAgentsWriteLittleOnPodsAndNodes(t *testing.T) {
 		})
 		c.server.Patch(t, "/api/v1/nodes/node1", taints)
 	}
-	c.wantProblemsOf(c.n1, "remove the taint")
+	c.wantProblemsOf(c.n1, "Node node1: remove the taint")
 
 	const status = `{"metadata": {"annotations": {"` + networkStatus + `": "[]"}}}`
 	for _, x := range []struct{ path, patch, refusal string }{
