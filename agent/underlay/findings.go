@@ -106,10 +106,14 @@ func (m *Manager) uplinkFindings() (list finding.List) {
 		})
 	}
 	if m.ups.anyAttached() {
+		remedy := "unless you trust all those hosts, set the transport to udp"
+		if m.transport.setting() != model.Native {
+			remedy = fmt.Sprintf("wait, because that ends %v after the change to udp", nativeLinger)
+		}
 		list = append(list, finding.Finding{
 			Code: finding.NativeTrustsLink, Object: finding.Node(m.config.NodeName), Severity: finding.Note,
 			Cause:  "it receives native SRv6, so it trusts its link: any host there can send frames into any Network",
-			Remedy: "unless you trust all those hosts, set the transport to udp",
+			Remedy: remedy,
 		})
 	}
 	return list

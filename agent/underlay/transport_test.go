@@ -141,5 +141,8 @@ func TestNodeReceivesNativeUntilTheOthersKnowOfUDP(t *testing.T) {
 	p.self.Receives = p.Receives()
 	p.lookUp()
 	wantProgram(nativeLinger-time.Second, true)
+	if notes := p.Findings().WithCode(finding.NativeTrustsLink); len(notes) != 1 || !strings.HasPrefix(notes[0].Remedy, "wait") {
+		t.Errorf("got %v, want one note that says to wait, because the node is already set to udp", notes)
+	}
 	wantProgram(time.Second, false)
 }
