@@ -93,8 +93,9 @@ func (f *facts) rollout() (all finding.List) {
 		}
 		all = append(all, finding.Finding{
 			Code: finding.RolloutWaits, Object: object, Severity: finding.Problem,
-			Cause:  "the rollout waits for a new agent: " + f.withLog(cmp.Or(notRunning(&p), "pod "+p.Name+" is not ready"), p.Name),
-			Remedy: fmt.Sprintf("if this lasts, correct it or run kubectl -n %s rollout undo daemonset/picot-agent", p.Namespace),
+			Cause: "the rollout waits for a new agent: " + f.withLog(cmp.Or(notRunning(&p), "pod "+p.Name+" is not ready"), p.Name),
+			Remedy: fmt.Sprintf("if this lasts, correct it (settings are in the ConfigMap picot), "+
+				"or undo a change to the DaemonSet with kubectl -n %s rollout undo daemonset/picot-agent", p.Namespace),
 		})
 	}
 	return all

@@ -88,7 +88,7 @@ func TestStatusNamesTheCause(t *testing.T) {
 		{"node that needs no agent", func(f *facts, _ *status.Status) { f.agentPods = f.agentPods[:1] }, true, "notes:\n  Node node2: the node has no agent"},
 		{"new agent does not get ready", func(f *facts, _ *status.Status) {
 			f.agentPods, f.lastLog = append([]corev1.Pod{pod("new", "node1", corev1.PodRunning, "")}, f.agentPods...), map[string]string{"new": "takeover delayed"}
-		}, false, "node1: the rollout waits for a new agent: pod new is not ready; its log ends with: takeover delayed.*rollout undo"},
+		}, false, "node1: the rollout waits for a new agent: pod new is not ready; its log ends with: takeover delayed.*ConfigMap picot.*rollout undo"},
 		{"new agent has no room", func(f *facts, _ *status.Status) {
 			f.agentPods = append(f.agentPods, withCondition(pod("new", "", corev1.PodPending, ""),
 				corev1.PodCondition{Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Message: "Insufficient cpu"}))
