@@ -53,10 +53,8 @@ for name in old new; do
 	ls /sys/fs/bpf/picot/node1/pod
 done
 ctr task exec --exec-id doctor new /picot doctor >/tmp/doctor.log
-for name in old new; do
-	ctr task kill $name
-	await "! ctr container info $name"
-done
+ctr task kill new
+await "! ctr container info old && ! ctr container info new"
 confined cleanup deploy/uninstall/uninstall.yaml cleanup --node-name=node1
 [ ! -e /sys/fs/bpf/picot ]
 echo "FACT containerd's default AppArmor profile: works"
