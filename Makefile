@@ -1,6 +1,8 @@
 # Each target installs the Debian packages that it uses, and lists them first (scripts/install-deps).
 GO ?= go
 export GO
+# No target needs debug information, and the compiler is faster without it. Your own GOFLAGS take precedence.
+export GOFLAGS := -gcflags=all=-dwarf=false $(shell $(GO) env GOFLAGS)
 # The programs of scripts/tools start with go run, because go tool ignores GOFLAGS. In CI they thus share
 # their compiled packages with the tests.
 NFPM = $(GO) run -modfile=scripts/tools/packages.mod github.com/goreleaser/nfpm/v2/cmd/nfpm
