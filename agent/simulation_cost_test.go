@@ -35,7 +35,7 @@ const (
 	realAgents      = 5
 )
 
-// costCluster has real agents on its first nodes. For the agents the test writes what agents would.
+// costCluster has real agents on its first nodes. For the others the test writes what agents would.
 type costCluster struct{ *simCluster }
 
 // pod returns an endpoint and, for a node without an agent, its bindings.
