@@ -9,8 +9,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
+
+	"picot.dev/picot/internal/lab/testnet"
 )
 
 // A Release selects a build of OVN and Open vSwitch. The empty Release is the one in the environment variable
@@ -37,8 +38,7 @@ func (r Release) Find() (Prefix, error) {
 		}
 		return "/usr", nil
 	}
-	_, file, _, _ := runtime.Caller(0)
-	cmd := exec.Command(filepath.Join(filepath.Dir(file), "release"), string(r))
+	cmd := exec.Command(filepath.Join(testnet.Root(), "test/lab/ovn/release"), string(r))
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
