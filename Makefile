@@ -28,10 +28,7 @@ EPOCH = $(or $(shell git log -1 --format=%ct 2>/dev/null),0)
 build:
 	scripts/go-build -o bin/ ./cmd/...
 
-# For releases and benchmarks: static binaries, the same bytes from every directory (make check-reproducible),
-# optimised by the data path's profile. The first such build compiles all dependencies again.
-BUILD = CGO_ENABLED=0 scripts/go-build -trimpath -buildvcs=auto -pgo=cmd/picot/hot.pgo -gcflags=all=-dwarf=false \
-	-ldflags='-w -X picot.dev/picot/internal/release.version=$(VERSION:%=v%)'
+BUILD = VERSION='$(VERSION)' GO_BUILD=scripts/go-build scripts/build-release
 build-release:
 	$(BUILD) -o bin/ ./cmd/...
 
@@ -81,16 +78,16 @@ build-amd64 build-arm64: build-%:
 	rm -rf $(BIN)/$*
 	GOARCH=$* $(BUILD) -o $(BIN)/$*/ ./cmd/picot ./cmd/picot-cni ./cmd/picot-gateway
 
-# A container image for all of them, as an archive: bin/picot-image.tar. With OFCTL=/usr/bin/ovs-ofctl it
+# The Dockerfile's image for all of them, as an archive: bin/picot-image.tar. With OFCTL=/usr/bin/ovs-ofctl it
 # also has this program, which the OVN gateway needs (docs/gateway.md).
-LABELS = version=$(TAG) source=$(SOURCE_URL) licenses=Apache-2.0
+LABELS = version=$(TAG) source=$(SOURCE_URL)
 image: needs-image $(ARCHS:%=build-%)
 ifdef OFCTL
 	$(if $(filter-out $(shell $(GO) env GOHOSTARCH),$(ARCHS)),$(error OFCTL runs only on this machine's architecture: add ARCHS=$(shell $(GO) env GOHOSTARCH)))
 	scripts/add-program $(OFCTL) $(BIN)/$(ARCHS)
 endif
 	scripts/pack-image $(BIN)/picot-image.tar $(IMAGE):$(TAG) $(foreach arch,$(ARCHS),$(arch)=$(BIN)/$(arch)) \
-		--entrypoint '["/picot"]' --env PATH=/ $(LABELS:%=--label org.opencontainers.image.%)
+		--file Dockerfile $(LABELS:%=--label org.opencontainers.image.%)
 
 # bin/install.yaml, bin/uninstall.yaml, and bin/manifests.tar.gz with deploy and examples. They all name that image.
 TAR = tar --sort=name --mtime=@$(EPOCH) --owner=0 --group=0 --numeric-owner --mode=go=rX -cz

@@ -134,7 +134,7 @@ const nextTag = "next"
 
 // packPicot returns a script that packs picot's programs as an image with this tag.
 func (c *cluster) packPicot(tag string) string {
-	return fmt.Sprintf(`scripts/pack-image %[1]s/%[2]s.tar picot.dev/picot:%[2]s %[1]s/picot --entrypoint '["/picot"]' --env PATH=/`, c.files, tag)
+	return fmt.Sprintf(`scripts/pack-image %[1]s/%[2]s.tar picot.dev/picot:%[2]s %[1]s/picot --file Dockerfile`, c.files, tag)
 }
 
 // buildImage builds picot's image as make image does, but without the profile, which would have all packages compiled again.
