@@ -6,7 +6,6 @@ export GOFLAGS := -gcflags=all=-dwarf=false $(shell $(GO) env GOFLAGS)
 # The programs of scripts/tools start with go run, because go tool ignores GOFLAGS. In CI they thus share
 # their compiled packages with the tests.
 NFPM = $(GO) run -modfile=scripts/tools/packages.mod github.com/goreleaser/nfpm/v2/cmd/nfpm
-HELM ?= $(GO) run -modfile=scripts/tools/packages.mod helm.sh/helm/v4/cmd/helm
 LINT ?= $(GO) run -modfile=scripts/tools/go.mod github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 SBOM ?= $(GO) run github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0
 ACTIONLINT ?= $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
@@ -89,25 +88,24 @@ endif
 	scripts/pack-image $(BIN)/picot-image.tar $(IMAGE):$(TAG) $(foreach arch,$(ARCHS),$(arch)=$(BIN)/$(arch)) \
 		--file Dockerfile $(LABELS:%=--label org.opencontainers.image.%)
 
-# bin/install.yaml, bin/uninstall.yaml, and bin/manifests.tar.gz with deploy and examples. They all name that image.
+# The manifests for kubectl, such as bin/install.yaml, and bin/manifests.tar.gz with deploy and examples. They all name
+# that image and its architectures.
 TAR = tar --sort=name --mtime=@$(EPOCH) --owner=0 --group=0 --numeric-owner --mode=go=rX -cz
 manifests:
 	rm -rf $(BIN)/manifests
 	mkdir -p $(BIN)/manifests
 	cp -r deploy examples $(BIN)/manifests
-	rm -r $(BIN)/manifests/deploy/chart $(BIN)/manifests/deploy/packages
-	find $(BIN)/manifests -name '*.yaml' -exec sed -i 's|picot.dev/picot:dev|$(IMAGE):$(TAG)|' {} +
-	cp $(BIN)/manifests/deploy/install.yaml $(BIN)/manifests/deploy/uninstall/uninstall.yaml $(BIN)
+	rm -r $(BIN)/manifests/deploy/packages
+	find $(BIN)/manifests -name '*.yaml' -exec sed -i -e 's|picot.dev/picot:dev|$(IMAGE):$(TAG)|' \
+		-e "s|\[amd64, arm64]|[$$(echo $(ARCHS) | sed 's/ /, /g')]|" {} +
+	sed -i 's|repository: picot.dev/picot|repository: $(IMAGE)|; s|tag: dev|tag: $(TAG)|' $(BIN)/manifests/deploy/chart/values.yaml
+	cp $(BIN)/manifests/deploy/*.yaml $(BIN)
 	$(TAR) -f $(BIN)/manifests.tar.gz -C $(BIN)/manifests deploy examples
 
-# The Helm chart, from the same manifests: bin/picot-VERSION.tgz.
+# The Helm chart, with the same image: bin/picot-VERSION.tgz.
 chart: manifests
-	rm -rf $(BIN)/chart
-	cp -r deploy/chart $(BIN)
-	cp $(BIN)/install.yaml deploy/monitoring/podmonitor.yaml deploy/monitoring/rules.yaml $(BIN)/chart
-	sed -i 's|repository: picot.dev/picot|repository: $(IMAGE)|; s|tag: dev|tag: $(TAG)|' $(BIN)/chart/values.yaml
-	find $(BIN)/chart -exec touch -d @$(EPOCH) {} +
-	$(HELM) package $(BIN)/chart -d $(BIN) --version $(or $(VERSION),0.0.0) --app-version $(TAG)
+	find $(BIN)/manifests/deploy/chart -exec touch -d @$(EPOCH) {} +
+	scripts/helm package $(BIN)/manifests/deploy/chart -d $(BIN) --version $(or $(VERSION),0.0.0) --app-version $(TAG)
 
 # Packages for Debian and Red Hat, bin/picot_*.deb and bin/picot-*.rpm, with a systemd unit and man pages.
 packages: man $(ARCHS:%=build-%)
@@ -139,7 +137,7 @@ cluster: needs-cluster
 	test/lab/cluster/cluster up $(UNDERLAY)
 	CGO_ENABLED=0 scripts/go-build -o $(dir $(KUBECTL)) ./cmd/kubectl-picot
 	test/lab/cluster/cluster load bin/picot-image.tar
-	$(KUBECTL) apply -f bin/install.yaml
+	$(KUBECTL) apply -f bin/data.yaml -f bin/install.yaml
 	$(KUBECTL) -n picot-system rollout status daemonset/picot-agent --timeout=5m
 
 cluster-down:

@@ -17,7 +17,7 @@ import (
 	"picot.dev/picot/internal/lab/testnet"
 )
 
-const monitoring = "../deploy/monitoring"
+const monitoring = "../deploy/chart/monitoring"
 
 // groups is a rule file of Prometheus.
 type groups struct {
@@ -29,7 +29,7 @@ type group struct {
 	Rules []map[string]any `json:"rules"`
 }
 
-// alerts returns the rule file that deploy/monitoring gives to the Prometheus Operator.
+// alerts returns the rule file that deploy/chart/monitoring gives to the Prometheus Operator.
 func alerts(t *testing.T) groups {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(monitoring, "rules.yaml"))

@@ -97,7 +97,7 @@ func TestOwnedCPUsAreFoundAfterTheyWereReserved(t *testing.T) {
 }
 
 func TestDaemonSetPassesTheCPURequest(t *testing.T) {
-	manifest, err := os.ReadFile("../../deploy/base/daemonset.yaml")
+	manifest, err := os.ReadFile("../../deploy/chart/templates/daemonset.yaml")
 	if !regexp.MustCompile(cpuRequestKey + `.*\n.*resource: requests.cpu, divisor: 1m`).Match(manifest) {
 		t.Errorf("the DaemonSet does not set %s to the CPU request in thousandths (%v)", cpuRequestKey, err)
 	}

@@ -11,7 +11,7 @@ import (
 
 // The kubelet does not start a container whose required ConfigMap or key is missing.
 func TestAgentContainerNeedsNoConfigMap(t *testing.T) {
-	body, err := os.ReadFile("../../deploy/base/daemonset.yaml")
+	body, err := os.ReadFile("../../deploy/chart/templates/daemonset.yaml")
 	references := regexp.MustCompile(`configMap\w*: {.*`).FindAllString(string(body), -1)
 	if len(references) == 0 {
 		t.Fatalf("no reference to a ConfigMap: %v", err)
@@ -26,7 +26,7 @@ func TestAgentContainerNeedsNoConfigMap(t *testing.T) {
 // The default AppArmor profiles of container runtimes forbid writing below /sys and /proc, also in a volume.
 // test/e2e/apparmor.sh runs the containers under containerd's profile.
 func TestNoVolumeIsMountedWhereAppArmorForbidsWrites(t *testing.T) {
-	for _, file := range []string{"install.yaml", "uninstall/uninstall.yaml", "gateway/kustomization.yaml"} {
+	for _, file := range []string{"install.yaml", "uninstall.yaml", "chart/templates/daemonset.yaml"} {
 		body, err := os.ReadFile("../../deploy/" + file)
 		if mount := regexp.MustCompile(`mountPath: /(sys|proc)\b.*`).Find(body); err != nil || mount != nil {
 			t.Errorf("deploy/%s: %s, %v", file, mount, err)

@@ -3,22 +3,32 @@ image:
   tag: dev
   # If this is empty, Kubernetes chooses the policy.
   pullPolicy: ""
-# These Secrets must be in the namespace picot-system, for example [{name: registry}].
+  # The architectures that the image was built for. Other nodes get no pod of picot.
+  architectures: [amd64, arm64]
+# These Secrets must be in the release's namespace, for example [{name: registry}].
 imagePullSecrets: []
 
 # Pods can use picot's networks only on nodes that run an agent.
-nodeSelector: {}
+nodeSelector: {kubernetes.io/os: linux}
 tolerations:
 - operator: Exists
-# The resources of the agent's container. During an upgrade a node runs two agents. A CPU limit makes the agent lose
-# frames.
+# The resources of the agent's container. On a busy node the agent gets little more CPU time than it requests, and frames
+# are lost while its worker waits: alongside pods that take all of two CPUs 0.4 % of 8,000 frames/s with 200m, 0.03 % with
+# 500m. A CPU limit also makes the agent lose frames.
 resources:
   requests: {cpu: 500m, memory: 450Mi}
 
+upgrade:
+  # With true, a new agent starts alongside the old one, and no frame is lost. If a node has no room for both, Kubernetes
+  # ends pods of lower priority; "kubectl picot status" names such nodes. With false, the old agent ends first: no other
+  # pod ends, but picot's networks on that node pause until the new agent runs.
+  surge: true
+
 controller:
   replicas: 2
-  # These two are added to the defaults. Root on a replica's node can read the controller's token (docs/security.md).
-  nodeSelector: {}
+  # Root on a replica's node can read the controller's token (docs/security.md).
+  nodeSelector: {kubernetes.io/os: linux}
+  # These are added to the tolerations in templates/controller.yaml.
   tolerations: []
   resources:
     requests: {cpu: 20m, memory: 64Mi}
@@ -39,15 +49,30 @@ cni:
   # Set this to true if Multus runs picot's plugin. Otherwise picot chains it behind the cluster's own plugin.
   multus: false
 
+# Lets picot's pods use the SecurityContextConstraints "privileged", and gives the agents the SELinux type spc_t.
+openshift: false
+
+# Adds the OVN gateway to the agents' pods (docs/gateway.md).
+gateway:
+  enabled: false
+  args: [--enable-network-segmentation, --disable-udn-arp-ndp-flood]
+  resources:
+    requests: {cpu: 50m, memory: 100Mi}
+
 metrics:
-  # The agents serve Prometheus metrics on port 9415 of each node, and the controller on port 9417.
+  # The agents serve Prometheus metrics on port 9415 of each node, the OVN gateway on 9416, and the controller on 9417.
   enabled: false
   # These two add objects for the Prometheus Operator. The PodMonitor also enables the metrics.
   podMonitor: false
   alerts: false
   # The labels by which your Prometheus selects those objects, for example {release: prometheus}.
   labels: {}
+  # Adds a ConfigMap with the dashboard, for Grafana's sidecar.
+  dashboard: false
 
 # The settings of the agents and the controller, by the names of their flags (docs/cli.md). No setting is required.
-settings:
-  log-level: info
+# If you set none here, you can edit the ConfigMap picot instead, and the chart keeps its content.
+settings: {}
+
+# Only for "helm template": adds templates/cleanup.yaml, which removes picot from the nodes (docs/install.md).
+cleanup: false

@@ -1,3 +1,7 @@
+# An addition to install.yaml (docs/cni.md).
+# Generated from deploy/chart by scripts/render-chart. DO NOT EDIT.
+---
+# Source: picot/templates/options/evict-pods.yaml
 # The right that the setting evict-pods needs (docs/cni.md). An Eviction does not name the
 # pod's node, so no policy can hold an agent to its own: with this file the token of any
 # agent can evict any pod, within the PodDisruptionBudgets.
@@ -10,6 +14,7 @@ rules:
   resources: [pods/eviction]
   verbs: [create]
 ---
+# Source: picot/templates/options/evict-pods.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:

@@ -1,3 +1,31 @@
+# An addition to install.yaml (docs/cni.md).
+# Generated from deploy/chart by scripts/render-chart. DO NOT EDIT.
+---
+# Source: picot/templates/options/startup-taint.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: picot-startup-taint
+rules:
+- apiGroups: [""]
+  resources: [nodes]
+  verbs: [patch]
+---
+# Source: picot/templates/options/startup-taint.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: picot-startup-taint
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: picot-startup-taint
+subjects:
+- kind: ServiceAccount
+  name: picot-agent
+  namespace: picot-system
+---
+# Source: picot/templates/options/startup-taint.yaml
 # The right that the setting remove-startup-taint needs (docs/cni.md), and a policy that
 # limits it to removing that taint from the agent's own node.
 apiVersion: admissionregistration.k8s.io/v1
@@ -30,6 +58,7 @@ spec:
       object.metadata.?ownerReferences == oldObject.metadata.?ownerReferences
     message: an agent only removes the taint picot.dev/agent-not-ready of a Node
 ---
+# Source: picot/templates/options/startup-taint.yaml
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
@@ -37,25 +66,3 @@ metadata:
 spec:
   policyName: picot-startup-taint
   validationActions: [Deny]
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRole
-metadata:
-  name: picot-startup-taint
-rules:
-- apiGroups: [""]
-  resources: [nodes]
-  verbs: [patch]
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRoleBinding
-metadata:
-  name: picot-startup-taint
-roleRef:
-  apiGroup: rbac.authorization.k8s.io
-  kind: ClusterRole
-  name: picot-startup-taint
-subjects:
-- kind: ServiceAccount
-  name: picot-agent
-  namespace: picot-system

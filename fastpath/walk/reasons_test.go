@@ -34,7 +34,7 @@ func TestEveryReasonIsExplained(t *testing.T) {
 }
 
 func TestOnlyFaultsRaiseTheAlert(t *testing.T) {
-	const path = "../../deploy/monitoring/rules.yaml"
+	const path = "../../deploy/chart/monitoring/rules.yaml"
 	rules, err := os.ReadFile(path)
 	testnet.Must(t, err)
 	selector := regexp.MustCompile(`picot_drops_total\{reason!~"(.*?)"`).FindSubmatch(rules)

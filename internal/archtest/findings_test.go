@@ -80,7 +80,7 @@ func TestEachCodeIsMadeInOnePackage(t *testing.T) {
 
 // An alert about a code that was renamed would stay silent.
 func TestAlertsUseCodesThatExist(t *testing.T) {
-	rules, err := os.ReadFile(filepath.Join(root(), "deploy/monitoring/rules.yaml"))
+	rules, err := os.ReadFile(filepath.Join(root(), "deploy/chart/monitoring/rules.yaml"))
 	selectors := regexp.MustCompile(`code[=!~]+"(.*?)"`).FindAllSubmatch(rules, -1)
 	if len(selectors) == 0 {
 		t.Fatalf("no alert selects a code (%v)", err)

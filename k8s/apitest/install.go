@@ -6,9 +6,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
-	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -26,25 +23,11 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
-// install creates the objects of deploy/crd and deploy/rbac, and waits until the server serves picot's kinds.
+// install creates picot's CRDs, roles and policies, and waits until the server serves picot's kinds.
 func (s *Server) install(t testing.TB) {
 	t.Helper()
-	for _, dir := range []string{"crd", "rbac"} {
-		files, err := filepath.Glob(filepath.Join(Root(), "deploy", dir, "*.yaml"))
-		testnet.Must(t, err)
-		// Apply agent.yaml first, because it creates the namespace that the other manifests need.
-		slices.SortFunc(files, func(a, b string) int {
-			return strings.Compare(strings.Replace(a, "agent.yaml", "0", 1), strings.Replace(b, "agent.yaml", "0", 1))
-		})
-		for _, f := range files {
-			if strings.HasSuffix(f, "kustomization.yaml") {
-				continue
-			}
-			b, err := os.ReadFile(f)
-			testnet.Must(t, err)
-			s.Apply(t, string(b))
-		}
-	}
+	s.Apply(t, Manifest(t, "data.yaml"))
+	s.Apply(t, Rendered(t, "rbac/"))
 	s.waitServed(t, picotPaths()...)
 	s.waitPolicies(t)
 }
@@ -133,12 +116,10 @@ func (s *Server) Apply(t testing.TB, text string) {
 	}
 }
 
-// Overwrite creates or updates the objects of a YAML file, like "kubectl apply --server-side --force-conflicts".
-func (s *Server) Overwrite(t testing.TB, file string) {
+// Overwrite creates or updates the objects of a YAML text, like "kubectl apply --server-side --force-conflicts".
+func (s *Server) Overwrite(t testing.TB, text string) {
 	t.Helper()
-	text, err := os.ReadFile(file)
-	testnet.Must(t, err)
-	for doc := range strings.SplitSeq(string(text), "\n---") {
+	for doc := range strings.SplitSeq(text, "\n---") {
 		var o metav1.PartialObjectMetadata
 		testnet.Must(t, sigsyaml.Unmarshal([]byte(doc), &o))
 		testnet.Must(t, s.raw(t).Patch(types.ApplyPatchType).AbsPath(pathOf(&o), o.Name).

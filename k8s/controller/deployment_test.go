@@ -3,7 +3,6 @@
 package controller
 
 import (
-	"os"
 	"slices"
 	"testing"
 
@@ -11,16 +10,15 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/k8s/apitest"
 )
 
 // Without a toleration of its own, a pod stays on a dead node for five minutes. That node may have both replicas.
 func TestReplicasLeaveADeadNodeSoon(t *testing.T) {
-	text, err := os.ReadFile("../../deploy/base/controller.yaml")
-	testnet.Must(t, err)
 	var deployment struct {
 		Spec struct{ Template corev1.PodTemplateSpec }
 	}
-	testnet.Must(t, yaml.Unmarshal(text, &deployment))
+	testnet.Must(t, yaml.Unmarshal([]byte(apitest.Rendered(t, "controller.yaml")), &deployment))
 	tolerations := deployment.Spec.Template.Spec.Tolerations
 	if !slices.ContainsFunc(tolerations, func(x corev1.Toleration) bool {
 		return x.Key == corev1.TaintNodeUnreachable && x.Effect == corev1.TaintEffectNoExecute && x.TolerationSeconds != nil && *x.TolerationSeconds <= 30

@@ -10,7 +10,7 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"path/filepath"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -126,12 +126,14 @@ func TestElectionSurvivesTheServer(t *testing.T) {
 	untilActive(t, a, b)
 }
 
-// In earlier versions one of the agents did the controller's work. Applying deploy/rbac over such an installation
+// In earlier versions one of the agents did the controller's work. Applying install.yaml over such an installation
 // deletes no object. It must still take the rights from the agents, and pass the Lease to the controller.
 func TestUpgradeTakesRightsAndLeaseFromTheAgents(t *testing.T) {
 	t.Parallel()
 	s := server(t)
-	s.Overwrite(t, "testdata/rights-before-controller.yaml")
+	rights, err := os.ReadFile("testdata/rights-before-controller.yaml")
+	testnet.Must(t, err)
+	s.Overwrite(t, string(rights))
 	s.Delete(t, "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings/picot-lease")
 	agent := agentClient(t, s, "node-a")
 	// RBAC is checked first, so a request that it allows fails only because its object does not exist.
@@ -168,7 +170,7 @@ func TestUpgradeTakesRightsAndLeaseFromTheAgents(t *testing.T) {
 
 	r := startController(t, s, controller.Options{})
 	for _, file := range []string{"agent.yaml", "controller.yaml", "policy.yaml"} {
-		s.Overwrite(t, filepath.Join(apitest.Root(), "deploy", "rbac", file))
+		s.Overwrite(t, apitest.Rendered(t, "rbac/"+file))
 	}
 	testnet.Until(t, "the controller to be active", r.Active)
 	if acting.Load() || allowed() != 0 {
@@ -199,7 +201,7 @@ func TestMissingRightOfTheControllerIsOneFinding(t *testing.T) {
 			}
 			return nil
 		})
-		s.Overwrite(t, filepath.Join(apitest.Root(), "deploy", "rbac", "controller.yaml"))
+		s.Overwrite(t, apitest.Rendered(t, "rbac/controller.yaml"))
 		testnet.Until(t, "the finding to clear", func() bool { return r.Active() && len(r.Findings()) == 0 })
 		r.end()
 	}

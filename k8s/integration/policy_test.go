@@ -75,6 +75,9 @@ func failsOpen(p *admissionv1.ValidatingAdmissionPolicy) bool {
 func policiesOf(t *testing.T) (policies []admissionv1.ValidatingAdmissionPolicy, bindings []admissionv1.ValidatingAdmissionPolicyBinding) {
 	t.Helper()
 	testnet.Must(t, filepath.WalkDir(filepath.Join(apitest.Root(), "deploy"), func(path string, d fs.DirEntry, err error) error {
+		if err == nil && d.Name() == "chart" {
+			return fs.SkipDir // the other files hold its rendered policies
+		}
 		if err != nil || d.IsDir() || filepath.Ext(path) != ".yaml" {
 			return err
 		}

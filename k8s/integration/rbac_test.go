@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -25,7 +24,7 @@ import (
 )
 
 // TestGrantedVerbsAreUsed runs two nodes and the controller under an audit log: the
-// verbs that deploy/rbac grants to each account are the verbs it uses, no more.
+// verbs that the chart grants to each account are the verbs it uses, no more.
 func TestGrantedVerbsAreUsed(t *testing.T) {
 	t.Parallel()
 	r := &rig{s: apitest.Start(t, apitest.Options{AuditPolicy: "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Metadata}]\n"})}
@@ -165,13 +164,11 @@ func sorted(set map[string]bool) []string {
 	return list
 }
 
-// grantedVerbs returns "verb resource" of every role in a program's file in deploy/rbac.
+// grantedVerbs returns "verb resource" of every role in a program's template.
 func grantedVerbs(t *testing.T, program string) []string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(apitest.Root(), "deploy", "rbac", program+".yaml"))
-	testnet.Must(t, err)
 	set := map[string]bool{}
-	for _, doc := range strings.Split(string(text), "\n---") {
+	for _, doc := range strings.Split(apitest.Rendered(t, "rbac/"+program+".yaml"), "\n---") {
 		var role struct {
 			Rules []struct{ Resources, Verbs []string }
 		}

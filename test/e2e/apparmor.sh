@@ -46,7 +46,7 @@ confined() {
 }
 
 for name in old new; do
-	confined $name deploy/base/daemonset.yaml agent --node-name=node1 --manifests=/manifests --max-ports=4 \
+	confined $name deploy/chart/templates/daemonset.yaml agent --node-name=node1 --manifests=/manifests --max-ports=4 \
 		--transport=native --uplink=uplink --takeover=always &
 	await "ctr task exec --exec-id ready $name /picot probe ready"
 	grep -F '(enforce)' "/proc/$(ctr task ls | awk -v name=$name '$1 == name { print $2 }')/attr/current"
@@ -55,6 +55,6 @@ done
 ctr task exec --exec-id doctor new /picot doctor >/tmp/doctor.log
 ctr task kill new
 await "! ctr container info old && ! ctr container info new"
-confined cleanup deploy/uninstall/uninstall.yaml cleanup --node-name=node1
+confined cleanup deploy/uninstall.yaml cleanup --node-name=node1
 [ ! -e /sys/fs/bpf/picot ]
 echo "FACT containerd's default AppArmor profile: works"

@@ -117,7 +117,7 @@ func (c *cluster) removeKind(resource string) {
 // installKind puts it back.
 func (c *cluster) installKind(resource string) {
 	c.t.Helper()
-	text, err := os.ReadFile(filepath.Join(apitest.Root(), "deploy", "crd", v1alpha1.Group+"_"+resource+".yaml"))
+	text, err := os.ReadFile(filepath.Join(apitest.Root(), "deploy/chart/templates/crd", v1alpha1.Group+"_"+resource+".yaml"))
 	testnet.Must(c.t, err)
 	c.server.Apply(c.t, string(text))
 	c.eventually(30*time.Second, resource+" to be served", func() error { return c.listKind(resource) })

@@ -54,7 +54,7 @@ func TestDashboardAndAlerts(t *testing.T) {
 		testnet.Must(t, err)
 	}
 
-	text, err := os.ReadFile("../../deploy/monitoring/dashboard.json")
+	text, err := os.ReadFile("../../deploy/chart/monitoring/dashboard.json")
 	testnet.Must(t, err)
 	var dashboard struct {
 		Panels []struct {
@@ -101,7 +101,7 @@ func TestDashboardAndAlerts(t *testing.T) {
 
 // quickRules returns the alerts as a rule file of Prometheus, with seconds instead of minutes.
 func quickRules(t *testing.T) string {
-	text, err := os.ReadFile("../../deploy/monitoring/rules.yaml")
+	text, err := os.ReadFile("../../deploy/chart/monitoring/rules.yaml")
 	testnet.Must(t, err)
 	_, rules, _ := strings.Cut(string(text), "\nspec:\n")
 	return regexp.MustCompile(`for: \w+`).ReplaceAllString(strings.ReplaceAll(rules, "[5m]", "[25s]"), "for: 1s")

@@ -11,7 +11,7 @@ import (
 
 // Grafana's own types read the dashboard strictly: no unknown field, none missing, no value out of range.
 func TestDashboardFitsGrafanasSchema(t *testing.T) {
-	text, err := os.ReadFile("../../deploy/monitoring/dashboard.json")
+	text, err := os.ReadFile("../../deploy/chart/monitoring/dashboard.json")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -78,7 +78,7 @@ func TestPackages(t *testing.T) {
 	}
 }
 
-// withMetrics prints the install file with the flag that deploy/monitoring adds.
+// withMetrics prints the install file with the flag that deploy/chart/monitoring adds.
 const withMetrics = `sed '/^kind: DaemonSet/,/^---/s/^        - --node-name=.*/&\n        - --metrics-addr=:9415/
 	/^kind: Deployment/,/^---/s/^        - --config=.*/&\n        - --metrics-addr=:9417/' deploy/install.yaml`
 
@@ -124,7 +124,7 @@ func TestChart(t *testing.T) {
 				s/^      topologySpreadConstraints:/      - key: safe\n&/' deploy/install.yaml`},
 		{"--set metrics.enabled=true", withMetrics},
 		{"--set metrics.podMonitor=true,metrics.alerts=true,metrics.labels.release=p", withMetrics + `
-			for file in podmonitor rules; do echo ---; sed 's/^metadata: {/&labels: {release: p}, /' deploy/monitoring/$file.yaml; done`},
+			for file in podmonitor rules; do echo ---; sed 's/^metadata: {/&labels: {release: p}, /' deploy/chart/monitoring/$file.yaml; done`},
 	} {
 		got := objects(t, run(t, bin, "helm template picot $BIN/picot-*.tgz "+c.values))
 		want := objects(t, run(t, bin, c.want))

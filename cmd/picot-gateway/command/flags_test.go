@@ -73,26 +73,15 @@ func TestGatewayFlagsReachTheConfig(t *testing.T) {
 }
 
 // The OVN gateway's container sees every directory in which the gateway looks for a database.
-func TestGatewayOverlayMountsTheDatabases(t *testing.T) {
-	overlay, err := os.ReadFile("../../../deploy/gateway/kustomization.yaml")
+func TestGatewayContainerMountsTheDatabases(t *testing.T) {
+	template, err := os.ReadFile("../../../deploy/chart/templates/daemonset.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, socket := range gateway.DefaultConfig().NB.Endpoints {
 		dir := filepath.Dir(strings.TrimPrefix(socket, "unix:"))
-		if !strings.Contains(string(overlay), "mountPath: "+dir+"}") || !strings.Contains(string(overlay), "path: "+strings.TrimPrefix(dir, "/var")+",") {
+		if !strings.Contains(string(template), "mountPath: "+dir+"}") || !strings.Contains(string(template), "path: "+strings.TrimPrefix(dir, "/var")+",") {
 			t.Errorf("%s is not mounted", dir)
 		}
-	}
-}
-
-// Users name their image in deploy/base, which does not rename the image of a container that is added later.
-func TestGatewayOverlayUsesTheAgentsImage(t *testing.T) {
-	overlay, err := os.ReadFile("../../../deploy/gateway/kustomization.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if text := string(overlay); strings.Contains(text, " image: ") || !strings.Contains(text, "from: /spec/template/spec/containers/0/image") {
-		t.Error("the container gateway must copy the image of the container agent")
 	}
 }

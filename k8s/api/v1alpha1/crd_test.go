@@ -19,7 +19,7 @@ type field struct {
 }
 
 func TestEveryFieldIsExplainedByItsJSONName(t *testing.T) {
-	files, _ := filepath.Glob("../../../deploy/crd/picot.dev_*.yaml")
+	files, _ := filepath.Glob("../../../deploy/chart/templates/crd/picot.dev_*.yaml")
 	if len(files) == 0 {
 		t.Fatal("no CRDs found")
 	}

@@ -28,5 +28,5 @@
 // +groupName=picot.dev
 package v1alpha1
 
-//go:generate go run sigs.k8s.io/controller-tools/cmd/controller-gen@v0.23.0 object crd paths=. output:object:dir=. output:crd:dir=../../../deploy/crd
-//go:generate ../../../scripts/kustomize build ../../../deploy/overlays/plain -o ../../../deploy/install.yaml
+//go:generate go run sigs.k8s.io/controller-tools/cmd/controller-gen@v0.23.0 object crd paths=. output:object:dir=. output:crd:dir=../../../deploy/chart/templates/crd
+//go:generate ../../../scripts/render-chart

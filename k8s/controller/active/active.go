@@ -26,7 +26,7 @@ import (
 )
 
 const (
-	// LeaseName is the Lease that the active replica holds. deploy/rbac/controller.yaml explains the name.
+	// LeaseName is the Lease that the active replica holds. deploy/chart/templates/rbac/controller.yaml explains the name.
 	LeaseName = "picot-reclaimer"
 	// findingsAnnotation holds the findings of the active replica, as JSON, on the controller's Lease.
 	findingsAnnotation = "picot.dev/findings"

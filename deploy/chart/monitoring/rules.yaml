@@ -1,0 +1,102 @@
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata: {name: picot}
+spec:
+  groups:
+  - name: picot
+    rules:
+    # These three alerts only filter findings (docs/findings.md). The others watch rates and trends.
+    - alert: PicotNotReady
+      expr: sum by (instance) (picot_findings{severity="unready"}) > 0
+      for: 5m
+      labels: {severity: critical}
+      annotations:
+        summary: picot on {{ $labels.instance }} is not ready.
+        description: '"kubectl picot status" has the cause and the remedy.'
+    - alert: PicotNodeUnreachable
+      expr: sum by (instance) (picot_findings{severity="problem", code=~"NodeSilent|PathOneWay|PathFiltered|PathUnrouted|PathLoops|NoRouteToNode|RouteAvoidsUplink|UnderlayNextHopSilent|NodeAddressUnusable|UDPSecretMissing"}) > 0
+      for: 5m
+      labels: {severity: critical}
+      annotations:
+        summary: "{{ $labels.instance }} does not reach {{ $value }} other nodes."
+        description: Frames to those nodes are lost. "kubectl picot status" has the cause and the remedy.
+    - alert: PicotHasProblems
+      # Many nodes may report the same object, so the instance is left out.
+      expr: count by (code) (picot_findings{severity="problem", code!~"NodeSilent|PathOneWay|PathFiltered|PathUnrouted|PathLoops|NoRouteToNode|RouteAvoidsUplink|UnderlayNextHopSilent|NodeAddressUnusable|UDPSecretMissing"})
+      for: 5m
+      labels: {severity: warning}
+      annotations:
+        summary: "{{ $value }} instances of picot report {{ $labels.code }}."
+        description: '"kubectl picot status" has each object with the cause and the remedy.'
+    - alert: PicotUnderlayLosesPackets
+      expr: >-
+        sum without (result) (rate(picot_node_probes_total{result="lost"}[30m]))
+        / sum without (result) (rate(picot_node_probes_total[30m])) > 0.05 < 1
+      for: 15m
+      labels: {severity: warning}
+      annotations:
+        summary: "{{ $value | humanizePercentage }} of the probes between {{ $labels.instance }} and {{ $labels.node }} are lost."
+        description: Workloads lose as many packets. Check the links, switches and routers between the two nodes; one of several paths may be down.
+    - alert: PicotDropsFrames
+      # A workload's broadcast and multicast, its requests for absent hosts and its frames beyond a rate limit
+      # are losses, but not faults. Consumed frames are not in this metric.
+      expr: sum by (instance, network, reason) (rate(picot_drops_total{reason!~"not_flooded_.*|unanswered_.*|egress_rate_limit|ingress_rate_limit|outer_rate_limit|external_resolving|external_rate_limit"}[5m])) > 100
+      for: 10m
+      labels: {severity: warning}
+      annotations:
+        summary: picot drops {{ $value | humanize }} frames per second on {{ $labels.instance }}, network {{ $labels.network }}, for {{ $labels.reason }}.
+        description: docs/drop-reasons.md explains the reason and what to check.
+    - alert: PicotLosesFrames
+      expr: sum by (instance, device, cause) (rate(picot_socket_losses_total[5m])) > 100
+      for: 10m
+      labels: {severity: warning}
+      annotations:
+        summary: "{{ $labels.device }} on {{ $labels.instance }} loses {{ $value | humanize }} frames per second: {{ $labels.cause }}."
+        description: The workload sends faster than the agent's worker forwards. Give the agent more CPU time or more workers.
+    - alert: PicotFramePoolLow
+      expr: picot_port_fill_chunks < 64
+      for: 10m
+      labels: {severity: warning}
+      annotations:
+        summary: "{{ $labels.device }} on {{ $labels.instance }} has memory for only {{ $value }} frames."
+        description: Longer bursts are lost. "kubectl picot show workers" shows where the chunks are; a higher --max-ports adds more.
+    - alert: PicotNoController
+      # A controller that does not run cannot report this finding itself.
+      expr: absent(picot_controller_active == 1)
+      for: 5m
+      labels: {severity: warning}
+      annotations:
+        summary: No replica of picot's controller is active.
+        description: New Networks and nodes wait, and dead nodes go unnoticed. "kubectl picot status" has the remedy.
+    - alert: PicotAddressPoolLow
+      # Only the active replica of the controller has the metric, so the instance is left out.
+      expr: >-
+        max by (network, family) (picot_pool_addresses{state="free"})
+        <= max by (network, family) (picot_pool_addresses{state="allocated"}) / 19
+      for: 5m
+      labels: {severity: warning}
+      annotations:
+        summary: Network {{ $labels.network }} has {{ $value }} free {{ $labels.family }} addresses, at most 5 % of its pool.
+        description: Pods do not start once it has none. Delete endpoints, or add to the Network's spec.allocation.ranges or spec.prefixes.
+    - alert: PicotWritesWait
+      expr: sum by (instance) (picot_api_queued) > 100 or sum by (instance) (picot_learning_refreshes_waiting) > 100
+      for: 15m
+      labels: {severity: warning}
+      annotations:
+        summary: "{{ $value }} writes of {{ $labels.instance }} wait for the write budget or the API server."
+        description: Other nodes learn of new addresses late. Check the API server's load, and "kubectl picot show moves" for addresses that flap.
+    - alert: PicotGatewayDown
+      # An OVN gateway that has never started cannot report a finding.
+      expr: up{container="gateway", job=~".*picot.*"} == 0
+      for: 10m
+      labels: {severity: warning}
+      annotations:
+        summary: picot's OVN gateway on {{ $labels.instance }} does not run.
+        description: Read the log of its container. Networks may lose new neighbours outside; the L2 networks are not affected.
+    - alert: PicotVersionsDiffer
+      expr: count(count by (version) (go_build_info{path="picot.dev/picot"})) > 1
+      for: 2h
+      labels: {severity: warning}
+      annotations:
+        summary: The nodes run {{ $value }} versions of picot.
+        description: An upgrade did not finish. "kubectl picot status" has the reason.

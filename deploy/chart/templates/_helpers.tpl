@@ -1,0 +1,37 @@
+{{- /* The image of a container. */}}
+{{- define "picot.image" -}}
+image: {{ .Values.image.repository }}:{{ toJson .Values.image.tag | trimAll "\"" }}
+{{- with .Values.image.pullPolicy }}
+imagePullPolicy: {{ . }}
+{{- end }}
+{{- end }}
+
+{{- /* The nodes on which the image can run. A pod on any other node would block every rollout. */}}
+{{- define "picot.supportedNodes" -}}
+- {key: kubernetes.io/arch, operator: In, values: [{{ join ", " .Values.image.architectures }}]}
+# Virtual nodes have no host network.
+- {key: type, operator: NotIn, values: [virtual-kubelet]}
+- {key: eks.amazonaws.com/compute-type, operator: NotIn, values: [fargate]}
+{{- end }}
+
+{{- define "picot.rollingUpdate" -}}
+{{- if .Values.upgrade.surge -}}
+{maxSurge: 1, maxUnavailable: 0}
+{{- else -}}
+{maxSurge: 0, maxUnavailable: 1}
+{{- end }}
+{{- end }}
+
+{{- /*
+The text of agent.yaml. If the values have no settings, the ConfigMap keeps those that were written by hand or that an
+uninstalled release left. Only an upgrade that removes the last setting from the values empties it.
+*/}}
+{{- define "picot.settings" -}}
+{{- $existing := lookup "v1" "ConfigMap" .Release.Namespace "picot" }}
+{{- $fromValues := eq "true" (dig "metadata" "annotations" "picot.dev/from-values" "false" $existing) }}
+{{- if or .Values.settings (and .Release.IsUpgrade $fromValues) }}
+{{- toYaml .Values.settings | printf "%s\n" }}
+{{- else }}
+{{- dig "data" "agent.yaml" "{}\n" $existing }}
+{{- end }}
+{{- end }}

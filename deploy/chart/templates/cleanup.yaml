@@ -1,0 +1,161 @@
+{{- if .Values.cleanup }}
+{{- if lookup "v1" "Namespace" "" "kube-system" }}
+{{- fail "the value cleanup is only for helm template: remove it, and see Uninstall in docs/install.md" }}
+{{- end }}
+{{- /* Pull secrets work only in their own namespace. */}}
+{{- $namespace := .Release.Namespace }}
+{{- if not .Values.imagePullSecrets }}
+{{- $namespace = "picot-cleanup" }}
+# The cleanup has a namespace of its own, so it also works after everything else was deleted.
+apiVersion: v1
+kind: Namespace
+metadata:
+  name: picot-cleanup
+  labels: # The pods use the node's network and directories, which only this Pod Security level allows.
+    pod-security.kubernetes.io/enforce: privileged
+    pod-security.kubernetes.io/audit: privileged
+    pod-security.kubernetes.io/warn: privileged
+{{- end }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: picot-cleanup
+  namespace: {{ $namespace }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: picot-cleanup
+rules:
+- apiGroups: [picot.dev]
+  resources: [networks, networkendpoints, fdbentries, neighbors, srv6nodes]
+  verbs: [get, list, patch, delete]
+- apiGroups: [coordination.k8s.io]
+  resources: [leases]
+  verbs: [list, delete]
+{{- if .Values.openshift }}
+- apiGroups: [security.openshift.io]
+  resources: [securitycontextconstraints]
+  resourceNames: [privileged]
+  verbs: [use]
+{{- end }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: picot-cleanup
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: picot-cleanup
+subjects:
+- kind: ServiceAccount
+  name: picot-cleanup
+  namespace: {{ $namespace }}
+---
+# Once: bindings, finalizers and Leases in the API server. It fails, and is run again, until the agents' Leases
+# have expired.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: picot-cleanup
+  namespace: {{ $namespace }}
+spec:
+  backoffLimit: 20
+  template:
+    spec:
+      serviceAccountName: picot-cleanup
+      hostNetwork: true
+      restartPolicy: OnFailure
+      {{- with .Values.imagePullSecrets }}
+      imagePullSecrets: {{- toYaml . | nindent 6 }}
+      {{- end }}
+      {{- if .Values.openshift }}
+      securityContext:
+        seLinuxOptions: {type: spc_t} # SELinux denies ordinary containers the node's directories and BPF
+      {{- end }}
+      nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
+      tolerations: {{- toYaml .Values.tolerations | nindent 8 }}
+      affinity:
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms:
+            - matchExpressions:
+              {{- include "picot.supportedNodes" . | nindent 14 }}
+      containers:
+      - name: cleanup
+        {{- include "picot.image" . | nindent 8 }}
+        args: [cleanup, --cluster, --in-cluster]
+---
+# On each node: the CNI plugin, then XDP programs, pins, routes, rules and sockets.
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: picot-cleanup
+  namespace: {{ $namespace }}
+spec:
+  selector:
+    matchLabels: {app.kubernetes.io/name: picot-cleanup}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: picot-cleanup}
+    spec:
+      hostNetwork: true
+      serviceAccountName: picot-cleanup
+      automountServiceAccountToken: false
+      # The pod has no priority class, so that it never preempts a workload.
+      {{- with .Values.imagePullSecrets }}
+      imagePullSecrets: {{- toYaml . | nindent 6 }}
+      {{- end }}
+      {{- if .Values.openshift }}
+      securityContext:
+        seLinuxOptions: {type: spc_t} # SELinux denies ordinary containers the node's directories and BPF
+      {{- end }}
+      nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
+      tolerations: {{- toYaml .Values.tolerations | nindent 8 }}
+      affinity:
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms:
+            - matchExpressions:
+              {{- include "picot.supportedNodes" . | nindent 14 }}
+      initContainers:
+      - name: uninstall-cni
+        {{- include "picot.image" . | nindent 8 }}
+        args: [cni, uninstall, --bin-dir=/host/opt/cni/bin, --conf-dir=/host/etc/cni/net.d]
+        volumeMounts:
+        - {name: cni-bin, mountPath: /host/opt/cni/bin}
+        - {name: cni-conf, mountPath: /host/etc/cni/net.d}
+      - name: cleanup
+        {{- include "picot.image" . | nindent 8 }}
+        args: [cleanup, --node-name=$(NODE_NAME), --run-dir=/host/run/picot, --state-dir=/host/var/lib/picot]
+        env:
+        - name: NODE_NAME
+          valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+        securityContext:
+          capabilities: {drop: [ALL], add: [SYS_ADMIN, NET_ADMIN, NET_RAW]}
+        volumeMounts:
+        - {name: run, mountPath: /host/run}
+        - {name: state, mountPath: /host/var/lib}
+        - {name: bpffs, mountPath: /host/sys/fs/bpf, mountPropagation: HostToContainer}
+        - {name: sysctls, mountPath: /host/proc/sys/net}
+      containers:
+      # A DaemonSet's pods may not end, so this one waits when all is done.
+      - name: done
+        {{- include "picot.image" . | nindent 8 }}
+        args: [cni, uninstall, --wait]
+      volumes:
+      - name: run
+        hostPath: {path: /run, type: Directory}
+      - name: state
+        hostPath: {path: /var/lib, type: Directory}
+      - name: bpffs
+        hostPath: {path: /sys/fs/bpf, type: Directory}
+      - name: sysctls
+        hostPath: {path: /proc/sys/net, type: Directory}
+      - name: cni-bin
+        hostPath: {path: {{ .Values.cni.binDir }}, type: DirectoryOrCreate}
+      - name: cni-conf
+        hostPath: {path: {{ .Values.cni.confDir }}, type: Directory}
+{{- end }}

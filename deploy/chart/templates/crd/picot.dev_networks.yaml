@@ -1,0 +1,946 @@
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    controller-gen.kubebuilder.io/version: v0.23.0
+    helm.sh/resource-policy: keep
+  name: networks.picot.dev
+spec:
+  group: picot.dev
+  names:
+    categories:
+    - picot
+    kind: Network
+    listKind: NetworkList
+    plural: networks
+    shortNames:
+    - pnet
+    singular: network
+  scope: Cluster
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .status.id
+      name: ID
+      type: integer
+    - jsonPath: .spec.prefixes
+      name: Prefixes
+      type: string
+    - jsonPath: .status.pools[0].allocated
+      name: Allocated
+      type: integer
+    - jsonPath: .status.pools[0].free
+      name: Free
+      type: integer
+    - jsonPath: .status.mtu
+      name: MTU
+      type: integer
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
+      priority: 1
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="InUse")].status
+      name: In-Use
+      priority: 1
+      type: string
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: |-
+          Network is an L2 network that spans all nodes. A pod joins it with the annotation
+          picot.dev/networks. Its name is a DNS label.
+        properties:
+          apiVersion:
+            description: |-
+              APIVersion defines the versioned schema of this representation of an object.
+              Servers should convert recognized schemas to the latest internal value, and
+              may reject unrecognized values.
+              More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#resources
+            type: string
+          kind:
+            description: |-
+              Kind is a string value representing the REST resource this object represents.
+              Servers may infer this from the endpoint the client submits requests to.
+              Cannot be updated.
+              In CamelCase.
+              More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#types-kinds
+            type: string
+          metadata:
+            type: object
+          spec:
+            description: spec is the configuration of the network.
+            properties:
+              allocation:
+                description: |-
+                  allocation limits which addresses picot allocates to pods that request no specific
+                  address. If it is unset, picot allocates from all prefixes. It never allocates the
+                  gateway's addresses, the first address of a prefix, or an IPv4 broadcast address. With
+                  an external port it also limits the addresses that pods can request, and without ranges
+                  picot allocates none.
+                properties:
+                  exclude:
+                    description: |-
+                      exclude lists prefixes that are never allocated, such as 10.0.0.0/28 or 10.0.0.53/32.
+                      Use it for the addresses of routers or of another DHCP server.
+                    items:
+                      description: Prefix is an IPv4 or IPv6 prefix in CIDR form whose
+                        host bits are zero.
+                      maxLength: 43
+                      type: string
+                      x-kubernetes-validations:
+                      - message: want a prefix such as 10.0.0.0/24 or fd00::/64, host
+                          bits zero
+                        rule: isCIDR(self) && cidr(self) == cidr(self).masked()
+                      - message: want a prefix of unicast addresses, not loopback
+                          or multicast
+                        rule: '!isCIDR(self) || !(cidr(self).ip().isLoopback() ||
+                          cidr(''224.0.0.0/4'').containsIP(cidr(self).ip()) || cidr(''ff00::/8'').containsIP(cidr(self).ip()))'
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: set
+                  ranges:
+                    description: |-
+                      ranges are the prefixes to allocate from, such as 10.0.0.128/25. Each must be inside one
+                      of spec.prefixes. An address family without a range gets no addresses. If there are no
+                      ranges at all, picot allocates from all prefixes.
+                    items:
+                      description: Prefix is an IPv4 or IPv6 prefix in CIDR form whose
+                        host bits are zero.
+                      maxLength: 43
+                      type: string
+                      x-kubernetes-validations:
+                      - message: want a prefix such as 10.0.0.0/24 or fd00::/64, host
+                          bits zero
+                        rule: isCIDR(self) && cidr(self) == cidr(self).masked()
+                      - message: want a prefix of unicast addresses, not loopback
+                          or multicast
+                        rule: '!isCIDR(self) || !(cidr(self).ip().isLoopback() ||
+                          cidr(''224.0.0.0/4'').containsIP(cidr(self).ip()) || cidr(''ff00::/8'').containsIP(cidr(self).ip()))'
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: set
+                type: object
+              bandwidth:
+                description: |-
+                  bandwidth is the default rate limit of each of the network's endpoints. A pod can
+                  ask for a lower limit, but not for a higher one. If it is unset, there is no limit.
+                properties:
+                  egress:
+                    description: |-
+                      egress limits what the workload sends, in bits per second from 1k to 1P, such as 100M or
+                      2.5G. picot drops the frames beyond it.
+                    maxLength: 34
+                    type: string
+                    x-kubernetes-validations:
+                    - message: write bits per second from 1k to 1P, such as 100M or
+                        2.5G
+                      rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
+                        && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
+                  ingress:
+                    description: |-
+                      ingress limits what the workload receives, in bits per second from 1k to 1P, such as
+                      100M or 2.5G. picot drops the frames beyond it.
+                    maxLength: 34
+                    type: string
+                    x-kubernetes-validations:
+                    - message: write bits per second from 1k to 1P, such as 100M or
+                        2.5G
+                      rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
+                        && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
+                type: object
+              dhcp:
+                description: |-
+                  dhcp controls how guests get their addresses, routes and name servers. If it is
+                  unset, picot answers DHCP and sends Router Advertisements, without name servers.
+                properties:
+                  dnsServers:
+                    description: |-
+                      dnsServers are the name servers that picot gives to guests. DHCPv4 carries the
+                      IPv4 addresses; DHCPv6 and Router Advertisements carry the IPv6 addresses.
+                    items:
+                      description: |-
+                        IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
+                        written as IPv4, not IPv4-mapped.
+                      maxLength: 39
+                      type: string
+                      x-kubernetes-validations:
+                      - message: want an IPv4 or IPv6 address, without zone, not IPv4-mapped
+                        rule: isIP(self)
+                      - message: 'want the address of one host: not unspecified, loopback,
+                          multicast or broadcast'
+                        rule: '!isIP(self) || ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast()'
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  leaseSeconds:
+                    default: 3600
+                    description: |-
+                      leaseSeconds is the duration of picot's leases in seconds: at least 20, by default 3600.
+                      A guest renews its lease after half of this time, and then gets any changed settings.
+                    format: int32
+                    minimum: 20
+                    type: integer
+                  routerAdvertisements:
+                    default: picot
+                    description: |-
+                      routerAdvertisements selects who sends Router Advertisements. With picot, the default,
+                      each node sends them to its endpoints that have spec.autoconfigureIPv6. With network,
+                      picot forwards solicitations to the endpoints that have the role router.
+                    enum:
+                    - picot
+                    - network
+                    type: string
+                  searchDomains:
+                    description: |-
+                      searchDomains is the DNS search list that picot gives to guests, in lower case and
+                      without a dot at the end. The first entry is also their domain name.
+                    items:
+                      description: DomainName is a DNS name in lower case, without
+                        a dot at the end.
+                      maxLength: 128
+                      type: string
+                      x-kubernetes-validations:
+                      - message: write a domain such as example.com, in lower case
+                          and without a dot at the end
+                        rule: self.matches('^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?([.][a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$')
+                    maxItems: 6
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  server:
+                    default: picot
+                    description: |-
+                      server selects who answers DHCPv4 and DHCPv6. With picot, the default, each node
+                      gives its endpoints their own addresses. With network, picot forwards the
+                      requests to the endpoints that have the role dhcpServer.
+                    enum:
+                    - picot
+                    - network
+                    type: string
+                type: object
+              external:
+                description: |-
+                  external connects the network to a physical link, through one node at a time. It needs
+                  learning. In a network with prefixes it also needs spec.allocation.ranges, or the value
+                  network in spec.dhcp.server.
+                properties:
+                  device:
+                    description: |-
+                      device is the name of a network card or a bond on the selected nodes. Without a
+                      VLAN, picot refuses a device that the node itself uses.
+                    maxLength: 15
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - message: 'give the name of a device, without spaces, / and :'
+                      rule: self.matches('^[^/:[:space:]]+$') && self != '.' && self
+                        != '..'
+                  nodeSelector:
+                    description: |-
+                      nodeSelector selects the nodes whose device is connected to the link. If it is
+                      unset, all nodes are selected.
+                    properties:
+                      matchExpressions:
+                        description: matchExpressions is a list of label selector
+                          requirements. The requirements are ANDed.
+                        items:
+                          description: |-
+                            A label selector requirement is a selector that contains values, a key, and an operator that
+                            relates the key and values.
+                          properties:
+                            key:
+                              description: key is the label key that the selector
+                                applies to.
+                              type: string
+                            operator:
+                              description: |-
+                                operator represents a key's relationship to a set of values.
+                                Valid operators are In, NotIn, Exists and DoesNotExist.
+                              type: string
+                            values:
+                              description: |-
+                                values is an array of string values. If the operator is In or NotIn,
+                                the values array must be non-empty. If the operator is Exists or DoesNotExist,
+                                the values array must be empty. This array is replaced during a strategic
+                                merge patch.
+                              items:
+                                type: string
+                              type: array
+                              x-kubernetes-list-type: atomic
+                          required:
+                          - key
+                          - operator
+                          type: object
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      matchLabels:
+                        additionalProperties:
+                          type: string
+                        description: |-
+                          matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels
+                          map is equivalent to an element of matchExpressions, whose key field is "key", the
+                          operator is "In", and the values array contains only "value". The requirements are ANDed.
+                        type: object
+                    type: object
+                    x-kubernetes-map-type: atomic
+                    x-kubernetes-validations:
+                    - message: want the operator In or NotIn with values, or Exists
+                        or DoesNotExist without
+                      rule: '!has(self.matchExpressions) || self.matchExpressions.all(e,
+                        has(e.values) && e.values.size() > 0 ? e.operator == ''In''
+                        || e.operator == ''NotIn'' : e.operator == ''Exists'' || e.operator
+                        == ''DoesNotExist'')'
+                  segment:
+                    description: |-
+                      segment is the segment of the outside hosts, for spec.isolation. It defaults to 0, which
+                      means no segment.
+                    format: int32
+                    maximum: 16777214
+                    minimum: 0
+                    type: integer
+                  vlan:
+                    description: |-
+                      vlan is the VLAN ID of the link, from 1 to 4094. picot creates the VLAN device itself.
+                      If it is unset, picot uses the whole device and adds no tag.
+                    format: int32
+                    maximum: 4094
+                    minimum: 1
+                    type: integer
+                required:
+                - device
+                type: object
+              gateway:
+                description: |-
+                  gateway is a router that picot provides on every node. It forwards between the network's
+                  prefixes, and to the next hops of spec.routes. If it is unset, the network has no
+                  gateway.
+                properties:
+                  addresses:
+                    description: |-
+                      addresses are the gateway's IP addresses. Each must be inside a prefix of the
+                      network, or IPv6 link-local.
+                    items:
+                      description: |-
+                        IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
+                        written as IPv4, not IPv4-mapped.
+                      maxLength: 39
+                      type: string
+                      x-kubernetes-validations:
+                      - message: want an IPv4 or IPv6 address, without zone, not IPv4-mapped
+                        rule: isIP(self)
+                      - message: 'want the address of one host: not unspecified, loopback,
+                          multicast or broadcast'
+                        rule: '!isIP(self) || ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast()'
+                    maxItems: 8
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: set
+                  mac:
+                    default: 02:70:69:63:6f:74
+                    description: mac is the gateway's Ethernet address, by default
+                      02:70:69:63:6f:74.
+                    maxLength: 17
+                    pattern: ^[0-9a-f][02468ace](:[0-9a-f]{2}){5}$
+                    type: string
+                    x-kubernetes-validations:
+                    - message: the zero address is not a workload address
+                      rule: self != '00:00:00:00:00:00'
+                required:
+                - addresses
+                type: object
+              id:
+                description: |-
+                  id identifies the network on the wire, from 1 to 16777215. It is immutable. If it is
+                  unset, picot allocates an ID and shows it in status.id. If two networks have the same
+                  ID, only the network that had it first is in effect.
+                format: int32
+                maximum: 16777215
+                minimum: 1
+                type: integer
+              isolation:
+                description: |-
+                  isolation restricts which segments may send to which. If it is unset, all endpoints may
+                  send to each other. With rules or the default deny, endpoints in segment 0 can neither
+                  send nor receive.
+                properties:
+                  default:
+                    description: |-
+                      default is allow or deny. It applies to the pairs of segments that no rule covers, also
+                      to traffic within one segment.
+                    enum:
+                    - allow
+                    - deny
+                    type: string
+                  rules:
+                    description: |-
+                      rules are the exceptions to the default: they allow traffic if it is deny, and deny
+                      traffic if it is allow. A rule covers one direction.
+                    items:
+                      description: IsolationRule matches traffic from any segment
+                        in From to any segment in To.
+                      properties:
+                        from:
+                          description: from lists the sending segments, from 1 to
+                            16777214.
+                          items:
+                            description: |-
+                              Segment is a number that groups the endpoints of a network for the isolation
+                              rules. 0 means no segment.
+                            format: int32
+                            maximum: 16777214
+                            minimum: 1
+                            type: integer
+                          maxItems: 1024
+                          minItems: 1
+                          type: array
+                          x-kubernetes-list-type: set
+                        to:
+                          description: to lists the receiving segments, from 1 to
+                            16777214.
+                          items:
+                            description: |-
+                              Segment is a number that groups the endpoints of a network for the isolation
+                              rules. 0 means no segment.
+                            format: int32
+                            maximum: 16777214
+                            minimum: 1
+                            type: integer
+                          maxItems: 1024
+                          minItems: 1
+                          type: array
+                          x-kubernetes-list-type: set
+                      required:
+                      - from
+                      - to
+                      type: object
+                    maxItems: 1024
+                    type: array
+                    x-kubernetes-list-type: atomic
+                required:
+                - default
+                type: object
+              learning:
+                description: |-
+                  learning controls how picot learns MACs and addresses from traffic, as far as port
+                  security allows. If it is unset, learning is enabled.
+                properties:
+                  enabled:
+                    default: true
+                    description: |-
+                      enabled turns learning on, and defaults to true. If it is false, the network has only
+                      static bindings.
+                    type: boolean
+                  limits:
+                    description: limits restricts how much picot learns from one endpoint.
+                    properties:
+                      addressesPerMAC:
+                        description: addressesPerMAC is the maximum number of learned
+                          IP addresses per MAC. It defaults to 64.
+                        format: int32
+                        maximum: 65535
+                        minimum: 1
+                        type: integer
+                      macs:
+                        description: macs is the maximum number of learned MACs per
+                          endpoint. It defaults to 256.
+                        format: int32
+                        maximum: 65535
+                        minimum: 1
+                        type: integer
+                      observationsPerSecond:
+                        description: |-
+                          observationsPerSecond is the maximum number of frames per second per endpoint from which
+                          picot learns. It defaults to 1000.
+                        format: int32
+                        maximum: 1000000
+                        minimum: 1
+                        type: integer
+                    type: object
+                type: object
+              mtu:
+                description: |-
+                  mtu is the size in bytes of the largest IP packet that a workload may send: at least 68,
+                  or 1280 with an IPv6 prefix. If it is unset, picot chooses one that fits every transport
+                  of every node: 1386 on an underlay with an MTU of 1500. status.mtu shows the result. A
+                  change applies only to new pods.
+                format: int32
+                maximum: 65535
+                minimum: 68
+                type: integer
+              namespaceSelector:
+                description: |-
+                  namespaceSelector selects the namespaces whose pods and NetworkEndpoints may join the
+                  network; {} selects all. Select by kubernetes.io/metadata.name if tenants may edit their
+                  Namespace. Endpoints that have joined stay connected when the selector changes.
+                properties:
+                  matchExpressions:
+                    description: matchExpressions are requirements that the labels
+                      of the Namespace must all meet.
+                    items:
+                      description: |-
+                        A label selector requirement is a selector that contains values, a key, and an operator that
+                        relates the key and values.
+                      properties:
+                        key:
+                          description: key is the label key that the selector applies
+                            to.
+                          type: string
+                        operator:
+                          description: |-
+                            operator represents a key's relationship to a set of values.
+                            Valid operators are In, NotIn, Exists and DoesNotExist.
+                          type: string
+                        values:
+                          description: |-
+                            values is an array of string values. If the operator is In or NotIn,
+                            the values array must be non-empty. If the operator is Exists or DoesNotExist,
+                            the values array must be empty. This array is replaced during a strategic
+                            merge patch.
+                          items:
+                            type: string
+                          type: array
+                          x-kubernetes-list-type: atomic
+                      required:
+                      - key
+                      - operator
+                      type: object
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  matchLabels:
+                    additionalProperties:
+                      type: string
+                    description: matchLabels are labels that the Namespace must have.
+                    type: object
+                type: object
+                x-kubernetes-map-type: atomic
+                x-kubernetes-validations:
+                - message: want the operator In or NotIn with values, or Exists or
+                    DoesNotExist without
+                  rule: '!has(self.matchExpressions) || self.matchExpressions.all(e,
+                    has(e.values) && e.values.size() > 0 ? e.operator == ''In'' ||
+                    e.operator == ''NotIn'' : e.operator == ''Exists'' || e.operator
+                    == ''DoesNotExist'')'
+              offloads:
+                description: |-
+                  offloads lets the network's pods keep TCP and UDP segmentation offload, so that picot
+                  forwards packets of up to 64 KiB as a whole. Their ports then use the driver af_packet,
+                  which is faster for bulk TCP. It defaults to false, and the driver af_xdp, which is
+                  faster for small packets.
+                type: boolean
+              portSecurity:
+                description: |-
+                  portSecurity restricts the source addresses of endpoints that have no setting of their
+                  own. mac+ip allows only the endpoint's MAC and IP addresses, mac allows any IP address,
+                  and "off" (with quotes in YAML) allows everything. If it is unset, interfaces that the
+                  CNI plugin creates get mac+ip, or mac if the network has no prefixes or its own DHCP
+                  server. Other devices get "off".
+                enum:
+                - "off"
+                - mac
+                - mac+ip
+                type: string
+              prefixes:
+                description: |-
+                  prefixes are the network's IPv4 and IPv6 subnets, such as 10.0.0.0/24 or fd00::/64.
+                  picot allocates addresses from them, and answers ARP and NDP only for addresses inside
+                  them. A network with an IPv6 prefix also includes fe80::/10. Without prefixes, pods get
+                  no addresses.
+                items:
+                  description: Prefix is an IPv4 or IPv6 prefix in CIDR form whose
+                    host bits are zero.
+                  maxLength: 43
+                  type: string
+                  x-kubernetes-validations:
+                  - message: want a prefix such as 10.0.0.0/24 or fd00::/64, host
+                      bits zero
+                    rule: isCIDR(self) && cidr(self) == cidr(self).masked()
+                  - message: want a prefix of unicast addresses, not loopback or multicast
+                    rule: '!isCIDR(self) || !(cidr(self).ip().isLoopback() || cidr(''224.0.0.0/4'').containsIP(cidr(self).ip())
+                      || cidr(''ff00::/8'').containsIP(cidr(self).ip()))'
+                maxItems: 32
+                type: array
+                x-kubernetes-list-type: set
+                x-kubernetes-validations:
+                - message: list each prefix once
+                  rule: self.all(p, !isCIDR(p) || self.exists_one(q, isCIDR(q) &&
+                    cidr(p) == cidr(q)))
+              routerNamespaces:
+                description: |-
+                  routerNamespaces are the namespaces whose pods and virtual machines may have the address
+                  of a next hop in spec.routes. They can then read and forge the traffic of its routes. By
+                  default no namespace may.
+                items:
+                  maxLength: 63
+                  pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                  type: string
+                maxItems: 64
+                type: array
+                x-kubernetes-list-type: set
+              routes:
+                description: |-
+                  routes tell the gateway where to send packets for destinations outside the
+                  network's prefixes. The route with the longest matching prefix applies. Each
+                  route needs a gateway address of its family.
+                items:
+                  description: NetworkRoute is a route of a network's gateway.
+                  properties:
+                    to:
+                      description: |-
+                        to is the destination, such as 192.168.0.0/16. 0.0.0.0/0 and ::/0 are the default
+                        routes.
+                      maxLength: 43
+                      type: string
+                      x-kubernetes-validations:
+                      - message: want a prefix such as 10.0.0.0/24 or fd00::/64, host
+                          bits zero
+                        rule: isCIDR(self) && cidr(self) == cidr(self).masked()
+                      - message: want a prefix of unicast addresses, not loopback
+                          or multicast
+                        rule: '!isCIDR(self) || !(cidr(self).ip().isLoopback() ||
+                          cidr(''224.0.0.0/4'').containsIP(cidr(self).ip()) || cidr(''ff00::/8'').containsIP(cidr(self).ip()))'
+                    via:
+                      description: |-
+                        via lists the next hops: addresses of hosts in the network. The gateway spreads the
+                        flows over those that are alive.
+                      items:
+                        description: |-
+                          IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
+                          written as IPv4, not IPv4-mapped.
+                        maxLength: 39
+                        type: string
+                        x-kubernetes-validations:
+                        - message: want an IPv4 or IPv6 address, without zone, not
+                            IPv4-mapped
+                          rule: isIP(self)
+                        - message: 'want the address of one host: not unspecified,
+                            loopback, multicast or broadcast'
+                          rule: '!isIP(self) || ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast()'
+                      maxItems: 16
+                      minItems: 1
+                      type: array
+                      x-kubernetes-list-type: set
+                  required:
+                  - to
+                  - via
+                  type: object
+                  x-kubernetes-validations:
+                  - fieldPath: .via
+                    message: give next hops of the same address family as the destination
+                    rule: self.via.all(a, a.contains(':') == self.to.contains(':'))
+                maxItems: 10000
+                type: array
+                x-kubernetes-list-type: atomic
+              segments:
+                description: |-
+                  segments assigns segments to namespaces. A segment is a number that groups endpoints for
+                  spec.isolation. A pod uses the first entry that selects its namespace. Pods of other
+                  namespaces are in segment 0, which means no segment.
+                items:
+                  description: |-
+                    NamespaceSegments lists the segments that the pods of the selected namespaces
+                    may use.
+                  properties:
+                    ids:
+                      description: |-
+                        ids are the segments that a pod may choose with the annotation picot.dev/segment. A pod
+                        that chooses none is in the first segment of the list.
+                      items:
+                        description: |-
+                          Segment is a number that groups the endpoints of a network for the isolation
+                          rules. 0 means no segment.
+                        format: int32
+                        maximum: 16777214
+                        minimum: 0
+                        type: integer
+                      maxItems: 1024
+                      minItems: 1
+                      type: array
+                      x-kubernetes-list-type: atomic
+                    namespaceSelector:
+                      description: namespaceSelector selects the namespaces; {} selects
+                        all.
+                      properties:
+                        matchExpressions:
+                          description: matchExpressions are requirements that the
+                            labels of the Namespace must all meet.
+                          items:
+                            description: |-
+                              A label selector requirement is a selector that contains values, a key, and an operator that
+                              relates the key and values.
+                            properties:
+                              key:
+                                description: key is the label key that the selector
+                                  applies to.
+                                type: string
+                              operator:
+                                description: |-
+                                  operator represents a key's relationship to a set of values.
+                                  Valid operators are In, NotIn, Exists and DoesNotExist.
+                                type: string
+                              values:
+                                description: |-
+                                  values is an array of string values. If the operator is In or NotIn,
+                                  the values array must be non-empty. If the operator is Exists or DoesNotExist,
+                                  the values array must be empty. This array is replaced during a strategic
+                                  merge patch.
+                                items:
+                                  type: string
+                                type: array
+                                x-kubernetes-list-type: atomic
+                            required:
+                            - key
+                            - operator
+                            type: object
+                          maxItems: 64
+                          type: array
+                          x-kubernetes-list-type: atomic
+                        matchLabels:
+                          additionalProperties:
+                            type: string
+                          description: matchLabels are labels that the Namespace must
+                            have.
+                          type: object
+                      type: object
+                      x-kubernetes-map-type: atomic
+                      x-kubernetes-validations:
+                      - message: want the operator In or NotIn with values, or Exists
+                          or DoesNotExist without
+                        rule: '!has(self.matchExpressions) || self.matchExpressions.all(e,
+                          has(e.values) && e.values.size() > 0 ? e.operator == ''In''
+                          || e.operator == ''NotIn'' : e.operator == ''Exists'' ||
+                          e.operator == ''DoesNotExist'')'
+                  required:
+                  - ids
+                  - namespaceSelector
+                  type: object
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: atomic
+            required:
+            - namespaceSelector
+            type: object
+            x-kubernetes-validations:
+            - message: a network with IPv6 prefixes needs an mtu of at least 1280
+                (RFC 8200 section 5)
+              rule: '!has(self.mtu) || self.mtu >= 1280 || !has(self.prefixes) ||
+                !self.prefixes.exists(p, p.contains('':''))'
+            - message: each range of allocation must be inside one of the network's
+                prefixes
+              rule: '!has(self.allocation) || !has(self.allocation.ranges) || self.allocation.ranges.all(r,
+                has(self.prefixes) && self.prefixes.exists(p, cidr(p).containsCIDR(r)))'
+            - fieldPath: .gateway.addresses
+              message: each address must be inside one of the network's prefixes,
+                or IPv6 link-local in a network with an IPv6 prefix
+              rule: '!has(self.gateway) || self.gateway.addresses.all(a, !isIP(a)
+                || has(self.prefixes) && self.prefixes.exists(p, !isCIDR(p) || cidr(p).containsIP(a)
+                || p.contains('':'') && cidr(''fe80::/10'').containsIP(a)))'
+            - fieldPath: .external
+              message: 'an external port needs learning to find the outside hosts:
+                remove learning.enabled, or external'
+              rule: '!has(self.external) || self.?learning.?enabled.orValue(true)'
+            - fieldPath: .allocation.ranges
+              message: 'a network with an external port shares its prefixes with physical
+                hosts: list the addresses that only picot uses, or set dhcp.server
+                to network'
+              rule: '!has(self.external) || !has(self.prefixes) || self.prefixes.size()
+                == 0 || self.?allocation.?ranges.orValue([]).size() > 0 || self.?dhcp.?server.orValue(''picot'')
+                == ''network'''
+            - fieldPath: .gateway.addresses
+              message: 'picot answers for its gateway on the physical link too, so
+                each address must be inside allocation.ranges: to use a physical router,
+                name it in routes[].via'
+              rule: '!has(self.external) || !has(self.gateway) || self.gateway.addresses.all(a,
+                !isIP(a) || has(self.allocation) && has(self.allocation.ranges) &&
+                self.allocation.ranges.exists(r, !isCIDR(r) || cidr(r).containsIP(a)))'
+          status:
+            description: status is the state of the network. The controller writes
+              it.
+            properties:
+              conditions:
+                description: |-
+                  conditions describe the network's state. Ready is true if the spec is valid and the
+                  network has an ID of its own. InUse is true while it has endpoints or reservations, and
+                  protects it from deletion. PoolFull is true if an address family has no free address.
+                  ExternalPort is true while a node holds the external port. Two warnings exist only while
+                  they are true: Overlap, if a prefix overlaps the addresses of nodes, pods or Services,
+                  and MTUTooLarge, if a node cannot carry the MTU.
+                items:
+                  description: Condition contains details for one aspect of the current
+                    state of this API Resource.
+                  properties:
+                    lastTransitionTime:
+                      description: |-
+                        lastTransitionTime is the last time the condition transitioned from one status to another.
+                        This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
+                      format: date-time
+                      type: string
+                    message:
+                      description: |-
+                        message is a human readable message indicating details about the transition.
+                        This may be an empty string.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: |-
+                        observedGeneration represents the .metadata.generation that the condition was set based upon.
+                        For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date
+                        with respect to the current state of the instance.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: |-
+                        reason contains a programmatic identifier indicating the reason for the condition's last transition.
+                        Producers of specific condition types may define expected values and meanings for this field,
+                        and whether the values are considered a guaranteed API.
+                        The value should be a CamelCase string.
+                        This field may not be empty.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
+                      type: string
+                    status:
+                      description: status of the condition, one of True, False, Unknown.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      maxLength: 316
+                      pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              defaultMTU:
+                description: |-
+                  defaultMTU is the MTU in bytes that picot chose for a network without spec.mtu. Nodes
+                  that join or change later do not change it. Remove it to let picot choose again.
+                format: int32
+                maximum: 65535
+                minimum: 68
+                type: integer
+              external:
+                description: |-
+                  external is the state of the external port. It names the device and the VLAN that this
+                  network owns. No other network can take them.
+                properties:
+                  activeNode:
+                    description: |-
+                      activeNode is the node that holds the port. If there is none, the condition
+                      ExternalPort gives the reason.
+                    maxLength: 253
+                    type: string
+                  device:
+                    description: |-
+                      device is the name of a network card or a bond on the selected nodes. Without a
+                      VLAN, picot refuses a device that the node itself uses.
+                    maxLength: 15
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - message: 'give the name of a device, without spaces, / and :'
+                      rule: self.matches('^[^/:[:space:]]+$') && self != '.' && self
+                        != '..'
+                  vlan:
+                    description: |-
+                      vlan is the VLAN ID of the link, from 1 to 4094. picot creates the VLAN device itself.
+                      If it is unset, picot uses the whole device and adds no tag.
+                    format: int32
+                    maximum: 4094
+                    minimum: 1
+                    type: integer
+                required:
+                - device
+                type: object
+              id:
+                description: |-
+                  id is the network's ID: spec.id, or the one that picot allocated. It never
+                  changes, and no other network can take it.
+                format: int32
+                maximum: 16777215
+                minimum: 1
+                type: integer
+              mtu:
+                description: 'mtu is the MTU in bytes that new pods get: spec.mtu,
+                  or else status.defaultMTU.'
+                format: int32
+                type: integer
+              pools:
+                description: |-
+                  pools count the addresses of each family that the network allocates, IPv4
+                  first. They are updated at most every ten seconds.
+                items:
+                  description: PoolStatus is the usage of the addresses of one family.
+                  properties:
+                    allocated:
+                      description: allocated is the number of addresses that endpoints
+                        have or that are reserved for them.
+                      format: int64
+                      type: integer
+                    family:
+                      description: family is IPv4 or IPv6.
+                      enum:
+                      - IPv4
+                      - IPv6
+                      type: string
+                    free:
+                      description: |-
+                        free is the number of addresses that can still be allocated to endpoints; it
+                        includes learned addresses. At most 2^32 addresses of each range are counted.
+                      format: int64
+                      type: integer
+                  required:
+                  - allocated
+                  - family
+                  - free
+                  type: object
+                maxItems: 2
+                type: array
+                x-kubernetes-list-type: atomic
+              prefixesInUse:
+                description: |-
+                  prefixesInUse are the prefixes in which an endpoint has an address. They are protected
+                  against removal.
+                items:
+                  maxLength: 43
+                  type: string
+                maxItems: 32
+                type: array
+                x-kubernetes-list-type: atomic
+            type: object
+        required:
+        - spec
+        type: object
+        x-kubernetes-validations:
+        - message: 'a network''s name is a DNS label: at most 63 of a-z, 0-9 and -'
+          rule: self.metadata.name.size() <= 63 && self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
+        - fieldPath: .spec.id
+          message: 'id is immutable: make a new network'
+          rule: 'has(self.status) && has(self.status.id) ? !has(self.spec.id) || self.spec.id
+            == self.status.id : self.spec.?id == oldSelf.spec.?id'
+        - fieldPath: .status.id
+          message: 'id is immutable: make a new network'
+          rule: '!has(oldSelf.status) || !has(oldSelf.status.id) || has(self.status)
+            && self.status.?id == oldSelf.status.?id'
+    served: true
+    storage: true
+    subresources:
+      status: {}

@@ -1,0 +1,224 @@
+{{- /* With dedicated.enabled, the loop makes a second DaemonSet for the nodes with dedicated cores. */}}
+{{- range $dedicated := list false .Values.dedicated.enabled | uniq }}
+{{- with $ }}
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: picot-agent{{ if $dedicated }}-dedicated{{ end }}
+  namespace: {{ .Release.Namespace }}
+spec:
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: picot-agent
+      {{- if $dedicated }}
+      picot.dev/dedicated-cores: "true"
+      {{- end }}
+  # The old pod of a node stays, and can start again, until the new one has been ready for this long.
+  minReadySeconds: 10
+  updateStrategy:
+    # With a surge, the new agent starts alongside the old one and takes over its sockets: no frame is lost.
+    type: RollingUpdate
+    rollingUpdate: {{ include "picot.rollingUpdate" . }}
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: picot-agent
+        {{- if $dedicated }}
+        picot.dev/dedicated-cores: "true"
+        {{- end }}
+      annotations:
+        checksum/settings: {{ include "picot.settings" . | sha256sum }}
+    spec:
+      serviceAccountName: picot-agent
+      hostNetwork: true
+      priorityClassName: system-node-critical
+      {{- with .Values.imagePullSecrets }}
+      imagePullSecrets: {{- toYaml . | nindent 6 }}
+      {{- end }}
+      {{- if .Values.openshift }}
+      securityContext:
+        seLinuxOptions: {type: spc_t} # SELinux denies ordinary containers the node's directories and BPF
+      {{- end }}
+      nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
+      tolerations: {{- toYaml .Values.tolerations | nindent 8 }}
+      affinity:
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms:
+            - matchExpressions:
+              {{- include "picot.supportedNodes" . | nindent 14 }}
+              {{- if .Values.dedicated.enabled }}
+              - {key: picot.dev/dedicated-cores, operator: {{ ternary "Exists" "DoesNotExist" $dedicated }}}
+              {{- end }}
+      {{- if .Values.gateway.enabled }}
+      # A gateway without a successor removes its static bindings before it ends.
+      terminationGracePeriodSeconds: 90
+      {{- end }}
+      initContainers:
+      # Runs alongside the agent, and keeps the CNI files of the node up to date.
+      - name: install-cni
+        {{- include "picot.image" . | nindent 8 }}
+        restartPolicy: Always
+        args: [cni, install, --watch, --conf-dir={{ .Values.cni.confDir }}, --chain={{ not .Values.cni.multus }}, --bin-dir={{ .Values.cni.binDir }}]
+        env:
+        - name: NODE_NAME
+          valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+        readinessProbe:
+          exec: {command: [/picot, cni, check]}
+          periodSeconds: 5
+          timeoutSeconds: 10
+        securityContext:
+          allowPrivilegeEscalation: false
+          readOnlyRootFilesystem: true
+          seccompProfile: {type: RuntimeDefault}
+          capabilities: {drop: [ALL]}
+        {{- if $dedicated }}
+        # The kubelet gives exclusive CPUs only to a pod in which every container has limits that equal its requests.
+        resources:
+          requests: {cpu: 200m, memory: 256Mi}
+          limits: {cpu: 200m, memory: 256Mi}
+        {{- end }}
+        volumeMounts:
+        # Both CNI directories must have the same paths as on the node.
+        - {name: cni-bin, mountPath: {{ .Values.cni.binDir }}}
+        - {name: cni-conf, mountPath: {{ .Values.cni.confDir }}}
+        - {name: containerd, mountPath: /run/containerd, readOnly: true, mountPropagation: HostToContainer}
+        - {name: settings, mountPath: /var/lib/picot-pod} # the agent reads this container's findings here
+      containers:
+      - name: agent
+        {{- include "picot.image" . | nindent 8 }}
+        args:
+        - agent
+        - --in-cluster
+        - --config=/etc/picot/agent.yaml
+        - --keep-settings=/var/lib/picot-pod/settings.yaml
+        - --takeover=always
+        - --node-name=$(NODE_NAME)
+        {{- if or .Values.metrics.enabled .Values.metrics.podMonitor }}
+        - --metrics-addr=:9415
+        {{- end }}
+        {{- if $dedicated }}
+        - --polling
+        - --huge-pages
+        {{- end }}
+        env:
+        - name: NODE_NAME
+          valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+        - name: PICOT_CPU_REQUEST # from this the agent finds out whether it has its CPUs to itself
+          valueFrom: {resourceFieldRef: {resource: requests.cpu, divisor: 1m}}
+        securityContext:
+          allowPrivilegeEscalation: false
+          readOnlyRootFilesystem: true
+          seccompProfile: {type: RuntimeDefault}
+          capabilities:
+            drop: [ALL]
+            add:
+            - SYS_ADMIN # netlink sockets, and opening the old agent's programs by ID: BPF and PERFMON do not suffice
+            - NET_ADMIN # attach programs, set devices, write routes and rules
+            - NET_RAW   # AF_XDP sockets
+            - IPC_LOCK  # lock the frames' memory also where the runtime sets a limit
+            - SYS_NICE  # schedule workers before other threads; the agent also runs without it
+        startupProbe:
+          exec: {command: [/picot, probe, live]}
+          periodSeconds: 2
+          timeoutSeconds: 10
+          failureThreshold: 60
+        livenessProbe:
+          exec: {command: [/picot, probe, live]}
+          periodSeconds: 20
+          timeoutSeconds: 15
+        readinessProbe:
+          exec: {command: [/picot, probe, ready]}
+          periodSeconds: 5
+          timeoutSeconds: 10
+          failureThreshold: 6 # a restart of the agent must not let a rollout pass this node
+        {{- if $dedicated }}
+        resources:
+          requests: {{- toYaml .Values.dedicated.resources | nindent 12 }}
+          limits: {{- toYaml .Values.dedicated.resources | nindent 12 }}
+        {{- else }}
+        resources: {{- toYaml .Values.resources | nindent 10 }}
+        {{- end }}
+        volumeMounts:
+        - {name: config, mountPath: /etc/picot, readOnly: true}
+        - {name: settings, mountPath: /var/lib/picot-pod}
+        - {name: state, mountPath: /var/lib/picot}
+        - {name: run, mountPath: /run/picot}
+        # The runtime's default AppArmor profile forbids writing below /sys.
+        - {name: bpffs, mountPath: /host/sys/fs/bpf, mountPropagation: HostToContainer}
+        - {name: sysctls, mountPath: /host/proc/sys/net}
+        - {name: tmp, mountPath: /tmp}
+      {{- if .Values.gateway.enabled }}
+      # This container has no probes, and restarts a crashed gateway itself: a pod that is not ready
+      # would be deleted in a rollout before the new agent has taken over its ports.
+      - name: gateway
+        {{- include "picot.image" . | nindent 8 }}
+        command: [/picot-gateway]
+        args:
+        - --in-cluster
+        - --node-name=$(NODE_NAME)
+        {{- range .Values.gateway.args }}
+        - {{ quote . }}
+        {{- end }}
+        {{- if or .Values.metrics.enabled .Values.metrics.podMonitor }}
+        - --metrics-addr=:9416
+        {{- end }}
+        env:
+        - name: NODE_NAME
+          valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+        securityContext:
+          allowPrivilegeEscalation: false
+          readOnlyRootFilesystem: true
+          seccompProfile: {type: RuntimeDefault}
+          capabilities:
+            drop: [ALL]
+            add: [DAC_OVERRIDE] # the sockets may belong to the user openvswitch
+        {{- if $dedicated }}
+        resources:
+          requests: {cpu: 500m, memory: 512Mi}
+          limits: {cpu: 500m, memory: 512Mi}
+        {{- else }}
+        resources: {{- toYaml .Values.gateway.resources | nindent 10 }}
+        {{- end }}
+        volumeMounts:
+        - {name: gateway-run, mountPath: /run/picot/gateway}
+        - {name: openvswitch, mountPath: /var/run/openvswitch}
+        - {name: ovn, mountPath: /var/run/ovn}
+        - {name: ovn-ic, mountPath: /var/run/ovn-ic}
+      {{- end }}
+      volumes:
+      - name: cni-bin
+        hostPath: {path: {{ .Values.cni.binDir }}, type: DirectoryOrCreate}
+      - name: cni-conf
+        hostPath: {path: {{ .Values.cni.confDir }}, type: Directory}
+      # install-cni asks containerd where it looks for plugins. A plugin in the wrong directory would stop all pods.
+      - name: containerd
+        hostPath: {path: /run/containerd, type: DirectoryOrCreate}
+      - name: config # without the ConfigMap the agent starts with the settings that last worked
+        configMap: {name: picot, optional: true}
+      - name: settings # outlives restarts and reboots, but not the pod
+        emptyDir: {}
+      - name: state # the settings that last worked on the node, for a new pod with wrong ones
+        hostPath: {path: /var/lib/picot, type: DirectoryOrCreate}
+      - name: run
+        hostPath: {path: /run/picot, type: DirectoryOrCreate}
+      - name: bpffs
+        hostPath: {path: /sys/fs/bpf, type: Directory}
+      # A container's own /proc/sys is read-only; the agent switches IPv6 off on the node's side of a pod's device.
+      - name: sysctls
+        hostPath: {path: /proc/sys/net, type: Directory}
+      - name: tmp # for picot doctor and the probes
+        emptyDir: {medium: Memory, sizeLimit: 1Mi}
+      {{- if .Values.gateway.enabled }}
+      - name: gateway-run # the gateway's lock and control socket, without the agent's sockets
+        hostPath: {path: /run/picot/gateway, type: DirectoryOrCreate}
+      - name: openvswitch
+        hostPath: {path: /run/openvswitch, type: Directory}
+      - name: ovn # the databases are in this directory or in the next
+        hostPath: {path: /run/ovn, type: DirectoryOrCreate}
+      - name: ovn-ic
+        hostPath: {path: /run/ovn-ic, type: DirectoryOrCreate}
+      {{- end }}
+{{- end }}
+{{- end }}

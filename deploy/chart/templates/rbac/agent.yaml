@@ -1,0 +1,99 @@
+# What an agent may do. Which objects of these kinds it may touch is for the
+# admission policy in policy.yaml to say: those of its own node.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: picot-agent
+  namespace: {{ .Release.Namespace }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: picot-agent
+rules:
+- apiGroups: [picot.dev]
+  resources: [srv6nodes]
+  verbs: [list, watch]
+- apiGroups: [picot.dev]
+  resources: [networks]
+  verbs: [get, list, watch]
+- apiGroups: [picot.dev]
+  resources: [networkendpoints]
+  verbs: [get, list, watch, patch]
+- apiGroups: [picot.dev]
+  resources: [networkendpoints/status, srv6nodes/status]
+  verbs: [patch]
+- apiGroups: [picot.dev]
+  resources: [fdbentries, neighbors]
+  verbs: [get, list, watch, create, patch, delete]
+- apiGroups: [""]
+  resources: [namespaces, nodes]
+  verbs: [list, watch]
+- apiGroups: [""]
+  resources: [events]
+  verbs: [create, patch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: picot-agent
+  namespace: {{ .Release.Namespace }}
+rules:
+- apiGroups: [coordination.k8s.io]
+  resources: [leases] # one for each external port
+  verbs: [get, list, watch, create, update]
+- apiGroups: [""]
+  resources: [secrets]
+  resourceNames: [picot-udp]
+  verbs: [list, watch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: picot-agent
+  namespace: {{ .Release.Namespace }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: picot-agent
+subjects:
+- kind: ServiceAccount
+  name: picot-agent
+  namespace: {{ .Release.Namespace }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: picot-agent
+  namespace: picot-nodes
+rules:
+- apiGroups: [coordination.k8s.io]
+  resources: [leases]
+  verbs: [get, create, update]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: picot-agent
+  namespace: picot-nodes
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: picot-agent
+subjects:
+- kind: ServiceAccount
+  name: picot-agent
+  namespace: {{ .Release.Namespace }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: picot-agent
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: picot-agent
+subjects:
+- kind: ServiceAccount
+  name: picot-agent
+  namespace: {{ .Release.Namespace }}

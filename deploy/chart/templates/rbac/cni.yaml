@@ -1,0 +1,118 @@
+# What an agent may do besides for the CNI plugin: make and delete the
+# NetworkEndpoints of its node's pods, and name the devices that it makes ports. The
+# policy picot-agent (policy.yaml) holds it to its node. An agent with --cni=false
+# needs none of this.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: picot-cni
+rules:
+- apiGroups: [picot.dev]
+  resources: [networkendpoints]
+  verbs: [get, create, delete, setinterface, setidentity]
+- apiGroups: [""]
+  resources: [namespaces]
+  verbs: [get]
+- apiGroups: [""]
+  resources: [pods]
+  verbs: [get, list, watch]
+- apiGroups: [""]
+  resources: [pods/status]
+  verbs: [patch]
+- apiGroups: [k8s.cni.cncf.io]
+  resources: [network-attachment-definitions, ipamclaims]
+  verbs: [get]
+- apiGroups: [k8s.cni.cncf.io]
+  resources: [ipamclaims/status]
+  verbs: [patch]
+# The agent checks that the VM which a pod names as its owner exists.
+- apiGroups: [kubevirt.io]
+  resources: [virtualmachines, virtualmachineinstances]
+  verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: picot-cni
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: picot-cni
+subjects:
+- kind: ServiceAccount
+  name: picot-agent
+  namespace: {{ .Release.Namespace }}
+---
+# picot-pods limits the right to patch pods/status: an agent writes one annotation, on the
+# pods of its own node. It is evaluated for no other client.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: picot-pods
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [""]
+      apiVersions: ["*"]
+      resources: [pods/status]
+      operations: [UPDATE]
+  matchConditions:
+  - name: agent
+    expression: request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:picot-agent'
+  variables:
+  - name: after
+    expression: object.metadata.?annotations.orValue({})
+  - name: before
+    expression: oldObject.metadata.?annotations.orValue({})
+  validations:
+  - expression: >-
+      oldObject.spec.?nodeName.orValue('') in request.userInfo.?extra[?'authentication.kubernetes.io/node-name'].orValue([])
+    message: an agent writes only the pods of its own node
+  - expression: >-
+      object.status == oldObject.status &&
+      object.metadata.?labels == oldObject.metadata.?labels &&
+      object.metadata.?finalizers == oldObject.metadata.?finalizers &&
+      object.metadata.?ownerReferences == oldObject.metadata.?ownerReferences &&
+      object.metadata.?generateName == oldObject.metadata.?generateName &&
+      variables.before.all(k, k in variables.after) &&
+      variables.after.all(k, k == 'k8s.v1.cni.cncf.io/network-status' ||
+      k in variables.before && variables.after[k] == variables.before[k])
+    message: an agent writes only the annotation k8s.v1.cni.cncf.io/network-status of a pod
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: picot-pods
+spec:
+  policyName: picot-pods
+  validationActions: [Deny]
+---
+# picot-ipamclaims keeps an agent from changing the addresses of an IPAMClaim, which may belong to
+# another CNI plugin. It is evaluated for no other client.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: picot-ipamclaims
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [k8s.cni.cncf.io]
+      apiVersions: ["*"]
+      resources: [ipamclaims/status]
+      operations: [UPDATE]
+  matchConditions:
+  - name: agent
+    expression: request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:picot-agent'
+  validations:
+  - expression: oldObject.?status.?ips.orValue([]).size() == 0 || object.?status.?ips == oldObject.?status.?ips
+    message: an agent does not change the addresses of an IPAMClaim
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: picot-ipamclaims
+spec:
+  policyName: picot-ipamclaims
+  validationActions: [Deny]

@@ -1,0 +1,184 @@
+# The account and the rights of the controller.
+#
+# Do not rename the objects called picot-reclaimer. Earlier versions granted these roles to the
+# agents, and kubectl apply deletes nothing, so only overwriting the bindings revokes them. Those
+# agents also used this Lease, which keeps them from acting at the same time as the controller.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: picot-controller
+  namespace: {{ .Release.Namespace }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: picot-reclaimer
+rules:
+- apiGroups: [picot.dev]
+  resources: [networks]
+  verbs: [list, watch]
+- apiGroups: [picot.dev]
+  resources: [networks/status, srv6nodes/status]
+  verbs: [patch]
+- apiGroups: [picot.dev]
+  resources: [srv6nodes, neighbors]
+  verbs: [list, watch, create, patch, delete]
+- apiGroups: [picot.dev]
+  resources: [fdbentries]
+  verbs: [list, create, patch, delete]
+- apiGroups: [picot.dev]
+  resources: [networkendpoints]
+  verbs: [get, list, watch, patch]
+- apiGroups: [""]
+  resources: [nodes]
+  verbs: [list, watch]
+- apiGroups: [""]
+  resources: [pods] # a deleted endpoint of a dead node keeps its addresses while its Pod exists
+  verbs: [get]
+- apiGroups: [""]
+  resources: [events]
+  verbs: [create, patch]
+- apiGroups: [networking.k8s.io]
+  resources: [servicecidrs]
+  verbs: [list]
+# This rule is here so that a controller which loses this role, as in a rollback, also loses its Lease.
+- apiGroups: [coordination.k8s.io]
+  resources: [leases]
+  resourceNames: [picot-reclaimer]
+  verbs: [get, update]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: picot-reclaimer
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: picot-reclaimer
+subjects:
+- kind: ServiceAccount
+  name: picot-controller
+  namespace: {{ .Release.Namespace }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: picot-reclaimer
+  namespace: picot-nodes
+rules:
+- apiGroups: [coordination.k8s.io]
+  resources: [leases]
+  verbs: [list, watch, delete]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: picot-reclaimer
+  namespace: picot-nodes
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: picot-reclaimer
+subjects:
+- kind: ServiceAccount
+  name: picot-controller
+  namespace: {{ .Release.Namespace }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: picot-controller
+  namespace: {{ .Release.Namespace }}
+rules:
+- apiGroups: [coordination.k8s.io]
+  resources: [leases] # it watches those of the external ports, and recreates its own
+  verbs: [list, watch, create]
+- apiGroups: [""]
+  resources: [secrets]
+  resourceNames: [picot-udp]
+  verbs: [list, watch, update]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: picot-controller
+  namespace: {{ .Release.Namespace }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: picot-controller
+subjects:
+- kind: ServiceAccount
+  name: picot-controller
+  namespace: {{ .Release.Namespace }}
+---
+# The replica that holds this Lease is the active one. An uninstall keeps it: the ending controller
+# would create it again, and Helm would then refuse the next installation.
+apiVersion: coordination.k8s.io/v1
+kind: Lease
+metadata:
+  name: picot-reclaimer
+  namespace: {{ .Release.Namespace }}
+  annotations:
+    helm.sh/resource-policy: keep
+---
+# The secret of the UDP transport. The controller fills it. It has no data here, so
+# applying this file again keeps the value. The controller may not create Secrets.
+apiVersion: v1
+kind: Secret
+metadata:
+  name: picot-udp
+  namespace: {{ .Release.Namespace }}
+  annotations:
+    helm.sh/resource-policy: keep
+---
+# picot-controller narrows the controller's rights to the fields and objects that it manages.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: picot-controller
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [picot.dev]
+      apiVersions: ["*"]
+      resources: [fdbentries, neighbors, networkendpoints]
+      operations: [CREATE, UPDATE]
+    - apiGroups: [picot.dev]
+      apiVersions: ["*"]
+      resources: [srv6nodes, srv6nodes/status]
+      operations: [CREATE, UPDATE, DELETE]
+  matchConditions:
+  - name: controller
+    expression: request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:picot-controller'
+  validations:
+  - expression: >-
+      !(request.resource.resource in ['fdbentries', 'neighbors']) ||
+      object.?status.?reservation.hasValue() && !object.status.?endpoint.?uid.hasValue()
+    message: the controller writes a binding only to reserve it
+  - expression: >-
+      request.resource.resource != 'networkendpoints' || object.spec == oldObject.spec &&
+      object.metadata.?labels == oldObject.metadata.?labels &&
+      object.metadata.?annotations == oldObject.metadata.?annotations &&
+      object.metadata.?ownerReferences == oldObject.metadata.?ownerReferences &&
+      object.metadata.?finalizers.orValue([]) == oldObject.metadata.?finalizers.orValue([]).filter(f, f != 'picot.dev/bindings')
+    message: the controller only removes the finalizer picot.dev/bindings of an endpoint
+  - expression: >-
+      request.resource.resource != 'srv6nodes' || request.?subResource.orValue('') == 'status' ||
+      (object == null || object.metadata.?labels[?'app.kubernetes.io/managed-by'].orValue('') == 'picot') &&
+      (oldObject == null || oldObject.metadata.?labels[?'app.kubernetes.io/managed-by'].orValue('') == 'picot')
+    message: the controller writes only the status of an SRv6Node without the label app.kubernetes.io/managed-by=picot
+  # Other nodes send their packets to the addresses in status.receives.
+  - expression: >-
+      request.resource.resource != 'srv6nodes' || request.operation != 'UPDATE' ||
+      object.?status.?receives == oldObject.?status.?receives
+    message: only a node's own agent writes status.receives
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: picot-controller
+spec:
+  policyName: picot-controller
+  validationActions: [Deny]

@@ -1,0 +1,463 @@
+# Rules that neither a CRD nor RBAC can express.
+#
+# picot-bindings applies to all clients: the label by which nodes watch a binding
+# must name the binding's network.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: picot-bindings
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [picot.dev]
+      apiVersions: ["*"]
+      resources: [fdbentries, neighbors]
+      operations: [CREATE, UPDATE]
+  validations:
+  - expression: >-
+      has(object.metadata.labels) && 'picot.dev/network' in object.metadata.labels &&
+      object.metadata.labels['picot.dev/network'] == object.spec.network
+    message: the label picot.dev/network must equal spec.network
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: picot-bindings
+spec:
+  policyName: picot-bindings
+  validationActions: [Deny]
+---
+# No policy here matches an object that is not picot's, in its resource rules or
+# by the namespaces of its selector: a policy that cannot be evaluated must never refuse
+# a write to a foreign object. (picot-pods in cni.yaml matches Pods, but is evaluated for
+# agents only. picot-locator matches Nodes, but ignores its own errors.)
+#
+# picot-agent holds an agent to its node. The node's name is in the agent's
+# token (Kubernetes 1.32 and later put it there for every pod's token); a token
+# without one may write nothing. Of an endpoint an agent writes the status and
+# picot's finalizer only; those of its node's pods it creates and deletes (cni.yaml).
+# It deletes no binding of another node. It takes over a static one only in a live
+# migration: the binding must have an instanceID, and keeps that and its namespace.
+# CEL sees the stored and the new binding only, not whether the
+# endpoint that a claim names exists.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: picot-agent
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [picot.dev]
+      apiVersions: ["*"]
+      resources: [fdbentries, neighbors, networkendpoints, networkendpoints/status, srv6nodes, srv6nodes/status, networks, networks/status]
+      operations: [CREATE, UPDATE, DELETE]
+  matchConditions:
+  - name: agent
+    expression: request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:picot-agent'
+  variables:
+  - name: node
+    expression: >-
+      'authentication.kubernetes.io/node-name' in request.userInfo.extra
+      ? request.userInfo.extra['authentication.kubernetes.io/node-name'][0] : ''
+  - name: binding
+    expression: request.resource.resource in ['fdbentries', 'neighbors']
+  # A reservation belongs to no node, so any agent may create and update it, but not delete it.
+  - name: endpoint
+    expression: >-
+      request.resource.resource == 'networkendpoints' && (request.operation == 'DELETE' ||
+      request.?subResource.orValue('') != '' || !has(object.spec.reservedFor))
+  - name: sameNamespace
+    expression: >-
+      variables.binding && request.operation == 'UPDATE' &&
+      object.?status.?endpoint.?namespace.orValue('') == oldObject.?status.?endpoint.?namespace.orValue('-')
+  # A pod may start on another node than the one that reserved its MAC or address.
+  - name: claimed
+    expression: >-
+      variables.sameNamespace && !has(oldObject.status.endpoint.uid) &&
+      (request.resource.resource == 'neighbors' ? !has(oldObject.status.mac) : has(oldObject.status.reservation)) &&
+      oldObject.status.endpoint.name in [object.status.endpoint.name, object.status.?reservation.orValue('')]
+  # A virtual address moves to the node on which an endpoint of its namespace announces it.
+  - name: shared
+    expression: >-
+      variables.sameNamespace && oldObject.status.?virtual.orValue(false) && object.status.?virtual.orValue(false)
+  validations:
+  - expression: variables.node != ''
+    message: the token names no node
+  - expression: >-
+      !variables.binding || request.operation == 'DELETE' ||
+      (has(object.status) && has(object.status.managingNode) && object.status.managingNode == variables.node)
+    messageExpression: "'node ' + variables.node + ' writes only the bindings it manages or takes over'"
+  - expression: >-
+      !variables.binding || request.operation != 'UPDATE' || oldObject.spec.source != 'static' ||
+      !has(oldObject.status) || !has(oldObject.status.managingNode) || oldObject.status.managingNode == variables.node ||
+      variables.claimed || variables.shared ||
+      (oldObject.status.?instanceID.orValue('') != '' && object.status.?instanceID == oldObject.status.?instanceID &&
+      object.status.?endpoint.?namespace.orValue('') == oldObject.status.?endpoint.?namespace.orValue('-'))
+    messageExpression: "'node ' + variables.node + ' does not take over a static binding of another node'"
+  - expression: >-
+      !variables.endpoint || request.operation != 'UPDATE' || (object.spec == oldObject.spec &&
+      object.metadata.?labels == oldObject.metadata.?labels &&
+      object.metadata.?annotations == oldObject.metadata.?annotations &&
+      object.metadata.?ownerReferences == oldObject.metadata.?ownerReferences &&
+      object.metadata.?finalizers.orValue([]).filter(f, f != 'picot.dev/bindings') ==
+      oldObject.metadata.?finalizers.orValue([]).filter(f, f != 'picot.dev/bindings'))
+    message: an agent writes only the status and the finalizer picot.dev/bindings of an endpoint
+  - expression: >-
+      !variables.endpoint || (request.operation == 'CREATE' ? object : oldObject).spec.?nodeName.orValue('') == variables.node
+    messageExpression: "'node ' + variables.node + ' writes only its own endpoints'"
+  - expression: >-
+      !variables.endpoint || request.operation == 'UPDATE' ||
+      'picot.dev/attachment' in (request.operation == 'CREATE' ? object : oldObject).metadata.?labels.orValue({}) &&
+      (request.operation == 'DELETE' || object.metadata.?ownerReferences.orValue([]).exists(o, o.kind == 'Pod'))
+    message: an agent creates and deletes only the endpoints of pods that its CNI plugin attaches
+  # Any node may hold an external port, and so may delete the learned binding of a host behind it.
+  - expression: >-
+      !variables.binding || request.operation != 'DELETE' || oldObject.?status.?managingNode.orValue('') == variables.node ||
+      oldObject.spec.source == 'learned' && oldObject.?status.?endpoint.?namespace.orValue('') == 'picot.external'
+    messageExpression: "'node ' + variables.node + ' deletes only the bindings that it manages'"
+  # A binding keeps its metadata when another node claims it. With an owner of its choice, an agent could
+  # later make Kubernetes delete that node's binding. With a finalizer it could block the address.
+  - expression: >-
+      !variables.binding || request.operation == 'DELETE' || (request.operation == 'CREATE'
+      ? !has(object.metadata.finalizers) && object.metadata.?ownerReferences.orValue([]).all(o,
+      o.apiVersion.startsWith('picot.dev/') && o.kind == 'Network' && o.name == object.spec.network)
+      : object.metadata.?finalizers == oldObject.metadata.?finalizers &&
+      object.metadata.?ownerReferences == oldObject.metadata.?ownerReferences)
+    message: an agent gives a binding no finalizer, and no owner but its Network
+  - expression: >-
+      !(request.resource.resource in ['networks', 'srv6nodes']) ||
+      request.resource.resource == 'srv6nodes' && request.?subResource.orValue('') == 'status' && object.metadata.name == variables.node &&
+      object.?status.?conditions == oldObject.?status.?conditions && object.?status.?locator == oldObject.?status.?locator
+    messageExpression: "'node ' + variables.node + ' writes only status.underlayMTU and status.receives of its own SRv6Node'"
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: picot-agent
+spec:
+  policyName: picot-agent
+  validationActions: [Deny]
+---
+# picot-locator keeps a kubelet from choosing its node's locator. All hosts make every locator
+# unreachable, so one node could cut the others off from any prefix outside the cluster. The policy
+# also protects the annotations for the node's address, uplink, next hop and transport, so that a kubelet
+# cannot move its node's traffic off a network that the administrator chose, such as an encrypted one.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: picot-locator
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [""]
+      apiVersions: [v1]
+      resources: [nodes, nodes/status]
+      operations: [CREATE, UPDATE]
+  matchConditions:
+  - name: kubelet
+    expression: request.userInfo.username.startsWith('system:node:')
+  validations:
+  - expression: >-
+      ['picot.dev/locator', 'picot.dev/address', 'picot.dev/uplink', 'picot.dev/next-hop', 'picot.dev/transport'].all(key,
+      object.metadata.?annotations[?key].orValue('') ==
+      (oldObject == null ? '' : oldObject.metadata.?annotations[?key].orValue('')))
+    message: "a kubelet may not change the annotations picot.dev/locator, address, uplink, next-hop and transport: set them as an administrator"
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: picot-locator
+spec:
+  policyName: picot-locator
+  validationActions: [Deny]
+---
+# picot-lease lets an agent take a Lease for its own node only, and write only
+# its own node's in picot-nodes. There a holder is the node's name and that of the
+# process, since two of one node share the token during an upgrade. In the Lease of an
+# external port, an agent may annotate another node's unchanged spec to challenge that node.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: picot-lease
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    namespaceSelector:
+      matchExpressions:
+      - key: kubernetes.io/metadata.name
+        operator: In
+        values: [{{ .Release.Namespace }}, picot-nodes]
+    resourceRules:
+    - apiGroups: [coordination.k8s.io]
+      apiVersions: ["*"]
+      resources: [leases]
+      operations: [CREATE, UPDATE]
+  matchConditions:
+  - name: agent
+    expression: request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:picot-agent'
+  variables:
+  - name: node
+    expression: >-
+      'authentication.kubernetes.io/node-name' in request.userInfo.extra
+      ? request.userInfo.extra['authentication.kubernetes.io/node-name'][0] : ''
+  - name: holder
+    expression: "has(object.spec.holderIdentity) ? object.spec.holderIdentity : ''"
+  - name: external
+    expression: object.metadata.namespace == '{{ .Release.Namespace }}' && object.metadata.name.startsWith('picot-external-')
+  validations:
+  - expression: object.metadata.namespace != '{{ .Release.Namespace }}' || variables.external
+    message: in {{ .Release.Namespace }} an agent writes only the leases of external ports
+  - expression: >-
+      !variables.external || variables.holder != '' || oldObject == null ||
+      oldObject.spec.?holderIdentity.orValue('') in ['', variables.node]
+    message: only its holder releases the lease of an external port
+  - expression: >-
+      (variables.external && oldObject != null && object.spec == oldObject.spec) ||
+      variables.holder == '' || (variables.node != '' && (variables.holder == variables.node ||
+      (object.metadata.namespace == 'picot-nodes' && variables.holder.startsWith(variables.node + '/'))))
+    message: an agent holds a lease only in its own node's name
+  - expression: object.metadata.namespace != 'picot-nodes' || object.metadata.name == variables.node
+    message: an agent writes only the lease of its own node
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: picot-lease
+spec:
+  policyName: picot-lease
+  validationActions: [Deny]
+---
+# picot-in-use refuses changes of a Network that would cut off its endpoints. It reads the
+# status that the controller writes. Unlike a finalizer it leaves no half-deleted Network,
+# and it cannot block an uninstall: deleting the CRD deletes its objects without admission.
+# Any change may repair a Network that the agents reject.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: picot-in-use
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [picot.dev]
+      apiVersions: ["*"]
+      resources: [networks]
+      operations: [UPDATE, DELETE]
+  matchConditions:
+  - name: in-use
+    expression: oldObject.?status.?conditions.orValue([]).exists(c, c.type == 'InUse' && c.status == 'True')
+  - name: protected
+    expression: >-
+      (request.operation == 'DELETE' ? oldObject : object).metadata.?annotations[?'picot.dev/allow-disruption'].orValue('') != 'true'
+  - name: no-repair
+    expression: >-
+      request.operation == 'DELETE' || !oldObject.status.conditions.exists(c, c.type == 'Ready' && c.reason == 'Invalid')
+  variables:
+  - name: advice
+    expression: >-
+      oldObject.status.conditions.filter(c, c.type == 'InUse')[0].message +
+      '. Delete their workloads first, or annotate the Network with picot.dev/allow-disruption=true'
+  - name: lostPrefixes
+    expression: >-
+      request.operation == 'DELETE' ? [] : oldObject.status.?prefixesInUse.orValue([]).filter(p,
+      object.spec.?prefixes != oldObject.spec.?prefixes &&
+      !object.spec.?prefixes.orValue([]).exists(q, isCIDR(q) && cidr(q).containsCIDR(string(p))))
+  - name: lostGateways
+    expression: >-
+      request.operation == 'DELETE' ? [] : oldObject.spec.?gateway.?addresses.orValue([]).filter(a,
+      !(a in object.spec.?gateway.?addresses.orValue([])))
+  validations:
+  - expression: request.operation != 'DELETE'
+    messageExpression: "'the Network is in use: ' + variables.advice"
+  - expression: variables.lostPrefixes.size() == 0
+    messageExpression: "'prefix ' + variables.lostPrefixes[0] + ' is in use: ' + variables.advice"
+  - expression: variables.lostGateways.size() == 0
+    messageExpression: "'gateway address ' + variables.lostGateways[0] + ' is in use: ' + variables.advice"
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: picot-in-use
+spec:
+  policyName: picot-in-use
+  validationActions: [Deny]
+---
+# picot-routes refuses routes that contradict the rest of their Network. The CRD cannot hold
+# these rules: the API server would estimate their cost for 10,000 routes, and refuse the CRD.
+# A long list would cost the API server seconds, so only the agents check it.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: picot-routes
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [picot.dev]
+      apiVersions: ["*"]
+      resources: [networks]
+      operations: [CREATE, UPDATE]
+  matchConditions:
+  - name: few-routes
+    expression: has(object.spec.routes) && size(object.spec.routes) <= 256 && (oldObject == null || object.spec != oldObject.spec)
+  variables:
+  - name: routes
+    expression: object.spec.routes
+  - name: prefixes
+    expression: object.spec.?prefixes.orValue([]).map(p, cidr(p))
+  - name: gateways
+    expression: object.spec.?gateway.?addresses.orValue([]).map(a, ip(a))
+  # onLink holds the ranges in which a next hop can be.
+  - name: onLink
+    expression: >-
+      variables.prefixes + (variables.prefixes.exists(p, p.ip().family() == 6) ? [cidr('fe80::/10')] : [])
+  # reserved holds the addresses that no host can have: the gateway's, and the first of each prefix.
+  - name: reserved
+    expression: >-
+      variables.gateways + variables.prefixes.filter(p, p.prefixLength() < (p.ip().family() == 4 ? 31 : 127)).map(p, p.ip())
+  - name: noGateway
+    expression: variables.routes.filter(r, !variables.gateways.exists(a, a.family() == cidr(r.to).ip().family()))
+  - name: notRoutable
+    expression: >-
+      variables.routes.filter(r, cidr(r.to).ip().isLinkLocalUnicast() ||
+      [cidr('0.0.0.0/8'), cidr('::/128')].exists(p, p.containsCIDR(string(r.to))))
+  - name: inside
+    expression: variables.routes.filter(r, variables.prefixes.exists(p, p.containsCIDR(string(r.to))))
+  - name: viaOutside
+    expression: variables.routes.filter(r, r.via.exists(a, !variables.onLink.exists(p, p.containsIP(string(a)))))
+  - name: viaReserved
+    expression: variables.routes.filter(r, r.via.exists(a, ip(a) in variables.reserved))
+  - name: twice
+    expression: variables.routes.filter(r, !variables.routes.exists_one(q, q.to == r.to))
+  validations:
+  - expression: size(variables.noGateway) == 0
+    messageExpression: >-
+      'spec.routes: the route to ' + variables.noGateway[0].to + ' needs a gateway address of its family: ' +
+      'add one to spec.gateway.addresses'
+  - expression: size(variables.notRoutable) == 0
+    messageExpression: >-
+      'spec.routes: routers do not forward packets to ' + variables.notRoutable[0].to + ': ' +
+      'remove the route, or write 0.0.0.0/0 or ::/0 for a default route'
+  - expression: size(variables.inside) == 0
+    messageExpression: >-
+      'spec.routes: ' + variables.inside[0].to + ' is inside a prefix of the network: ' +
+      'remove the route; the gateway reaches the hosts of the network directly'
+  - expression: size(variables.viaOutside) == 0
+    messageExpression: >-
+      'spec.routes: a next hop to ' + variables.viaOutside[0].to + ' is outside spec.prefixes: ' +
+      'give the address that the router has in this network'
+  - expression: size(variables.viaReserved) == 0
+    messageExpression: >-
+      'spec.routes: a next hop to ' + variables.viaReserved[0].to + ' is the gateway itself or the first address of a prefix: ' +
+      'give the address that the router has in this network'
+  - expression: size(variables.twice) == 0
+    messageExpression: >-
+      'spec.routes: ' + variables.twice[0].to + ' is the destination of two routes: list all its next hops in one route'
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: picot-routes
+spec:
+  policyName: picot-routes
+  validationActions: [Deny]
+---
+# picot-interface: spec.interface makes a device of a node a port, so it is not for
+# everyone who may create a NetworkEndpoint in a namespace. It takes the verb
+# "setinterface" on networkendpoints in the whole cluster, which a Role in one
+# namespace cannot grant: bind the ClusterRole below to the service account of the
+# CNI plugin. Cluster administrators have every verb. spec.bandwidth takes the same
+# verb, because it replaces the rate limits that the Network's owner has set. So does
+# changing spec.requestedBandwidth, because each new limit starts with a full burst, and
+# changing spec.mtu, which describes the device.
+#
+# What a workload may claim in a network is not for everyone either: its MAC, its
+# addresses, its segment, which the isolation rules go by, its port security, its
+# roles, and its instanceID, with which it can take over the traffic of a running VM.
+# Who may create an endpoint could take another workload's address before that
+# one comes. These fields take the verb "setidentity", which a Role can grant in one
+# namespace. So does removing the label or the device of a pod's endpoint: the agent
+# finds it by these when the pod has ended, and its addresses would stay taken.
+#
+# An uninstall keeps this policy with the CRDs, because the next agents trust all endpoints that exist.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: picot-interface
+  annotations:
+    helm.sh/resource-policy: keep
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [picot.dev]
+      apiVersions: ["*"]
+      resources: [networkendpoints]
+      operations: [CREATE, UPDATE]
+  variables:
+  - name: device
+    expression: "has(object.spec.interface) ? object.spec.interface : ''"
+  - name: before
+    expression: "oldObject != null && has(oldObject.spec.interface) ? oldObject.spec.interface : ''"
+  validations:
+  - expression: >-
+      variables.device == '' || variables.device == variables.before ||
+      authorizer.group('picot.dev').resource('networkendpoints').check('setinterface').allowed()
+    messageExpression: >-
+      request.userInfo.username + ' may not set spec.interface: leave it to the CNI plugin, or bind the ClusterRole picot-interface-writer'
+  - expression: >-
+      (oldObject == null ? !has(object.spec.bandwidth) : object.spec.?bandwidth == oldObject.spec.?bandwidth &&
+      object.spec.?requestedBandwidth == oldObject.spec.?requestedBandwidth && object.spec.?mtu == oldObject.spec.?mtu) ||
+      authorizer.group('picot.dev').resource('networkendpoints').check('setinterface').allowed()
+    messageExpression: >-
+      request.userInfo.username + ' may not change the rate limits of an endpoint, or its MTU: ask for a lower limit in the Pod, or bind the ClusterRole picot-interface-writer'
+  - expression: >-
+      (oldObject == null
+      ? !has(object.spec.mac) && !has(object.spec.addresses) && !has(object.spec.virtualAddresses) && !has(object.spec.segment) &&
+      !has(object.spec.portSecurity) && !has(object.spec.roles) && !has(object.spec.instanceID)
+      : object.spec.?mac == oldObject.spec.?mac && object.spec.?addresses == oldObject.spec.?addresses &&
+      object.spec.?virtualAddresses == oldObject.spec.?virtualAddresses &&
+      object.spec.?segment == oldObject.spec.?segment && object.spec.?portSecurity == oldObject.spec.?portSecurity &&
+      object.spec.?roles == oldObject.spec.?roles && object.spec.?instanceID == oldObject.spec.?instanceID) ||
+      authorizer.group('picot.dev').resource('networkendpoints').namespace(object.metadata.namespace).check('setidentity').allowed()
+    messageExpression: >-
+      request.userInfo.username + ' may not set mac, addresses, segment, portSecurity, roles or instanceID: leave them to the CNI plugin, or grant the verb setidentity on networkendpoints in this namespace'
+  - expression: >-
+      oldObject == null || !oldObject.metadata.?labels[?'picot.dev/attachment'].hasValue() ||
+      variables.device == variables.before &&
+      object.metadata.?labels[?'picot.dev/attachment'] == oldObject.metadata.?labels[?'picot.dev/attachment'] ||
+      authorizer.group('picot.dev').resource('networkendpoints').namespace(object.metadata.namespace).check('setidentity').allowed()
+    message: the label picot.dev/attachment and spec.interface tie this endpoint to its pod; delete the Pod instead
+  # A reservation keeps its Network from being deleted, and no node checks whether its namespace may join.
+  - expression: >-
+      oldObject != null || !has(object.spec.reservedFor) ||
+      authorizer.group('picot.dev').resource('networkendpoints').check('setinterface').allowed()
+    messageExpression: >-
+      request.userInfo.username + ' may not create a reservation: leave it to the CNI plugin, or bind the ClusterRole picot-interface-writer'
+  - expression: >-
+      object.spec.?reservation.orValue('') == (oldObject == null ? '' : oldObject.spec.?reservation.orValue('')) ||
+      authorizer.group('picot.dev').resource('networkendpoints').namespace(object.metadata.namespace).check('setidentity').allowed()
+    messageExpression: >-
+      request.userInfo.username + ' may not set spec.reservation: leave it to the CNI plugin, or grant the verb setidentity on networkendpoints in this namespace'
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: picot-interface
+  annotations:
+    helm.sh/resource-policy: keep
+spec:
+  policyName: picot-interface
+  validationActions: [Deny]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: picot-interface-writer
+rules:
+- apiGroups: [picot.dev]
+  resources: [networkendpoints]
+  verbs: [setinterface, setidentity]

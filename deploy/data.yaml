@@ -1,0 +1,2456 @@
+# picot's CRDs, namespaces and Secret. Deleting these deletes all Networks and settings (docs/install.md).
+# Generated from deploy/chart by scripts/render-chart. DO NOT EDIT.
+apiVersion: v1
+kind: Namespace
+metadata:
+  name: picot-system
+  labels: # The pods use the node's network and directories, which only this Pod Security level allows.
+    pod-security.kubernetes.io/enforce: privileged
+    pod-security.kubernetes.io/audit: privileged
+    pod-security.kubernetes.io/warn: privileged
+---
+# Source: picot/templates/namespaces.yaml
+# The Leases of the nodes, and nothing else.
+apiVersion: v1
+kind: Namespace
+metadata:
+  name: picot-nodes
+  annotations:
+    helm.sh/resource-policy: keep
+---
+# Source: picot/templates/rbac/controller.yaml
+# The secret of the UDP transport. The controller fills it. It has no data here, so
+# applying this file again keeps the value. The controller may not create Secrets.
+apiVersion: v1
+kind: Secret
+metadata:
+  name: picot-udp
+  namespace: picot-system
+  annotations:
+    helm.sh/resource-policy: keep
+---
+# Source: picot/templates/crd/picot.dev_fdbentries.yaml
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    controller-gen.kubebuilder.io/version: v0.23.0
+    helm.sh/resource-policy: keep
+  name: fdbentries.picot.dev
+spec:
+  group: picot.dev
+  names:
+    categories:
+    - picot
+    kind: FDBEntry
+    listKind: FDBEntryList
+    plural: fdbentries
+    shortNames:
+    - fdb
+    singular: fdbentry
+  scope: Cluster
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.network
+      name: Network
+      type: string
+    - jsonPath: .spec.mac
+      name: MAC
+      type: string
+    - jsonPath: .spec.source
+      name: Source
+      type: string
+    - jsonPath: .status.managingNode
+      name: Node
+      type: string
+    - jsonPath: .status.endpoint.namespace
+      name: Namespace
+      type: string
+    - jsonPath: .status.endpoint.name
+      name: Endpoint
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: |-
+          FDBEntry binds a MAC in a network to the node and endpoint that own it. Its name
+          is <network>.<mac>, with dashes for the colons of the MAC, and its label
+          picot.dev/network equals spec.network. An entry without a status has no effect
+          yet. picot creates and deletes FDBEntries itself.
+        properties:
+          apiVersion:
+            description: |-
+              APIVersion defines the versioned schema of this representation of an object.
+              Servers should convert recognized schemas to the latest internal value, and
+              may reject unrecognized values.
+              More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#resources
+            type: string
+          kind:
+            description: |-
+              Kind is a string value representing the REST resource this object represents.
+              Servers may infer this from the endpoint the client submits requests to.
+              Cannot be updated.
+              In CamelCase.
+              More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#types-kinds
+            type: string
+          metadata:
+            type: object
+          spec:
+            description: spec identifies the binding and records how it was created.
+            properties:
+              mac:
+                description: mac is the Ethernet address that the entry binds. It
+                  is immutable.
+                maxLength: 17
+                pattern: ^[0-9a-f][02468ace](:[0-9a-f]{2}){5}$
+                type: string
+                x-kubernetes-validations:
+                - message: 'mac is immutable: it is part of the key'
+                  rule: self == oldSelf
+                - message: the zero address is not a workload address
+                  rule: self != '00:00:00:00:00:00'
+              network:
+                description: network is the name of the Network that the MAC belongs
+                  to. It is immutable.
+                maxLength: 63
+                minLength: 1
+                pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                type: string
+                x-kubernetes-validations:
+                - message: 'network is immutable: it is part of the key'
+                  rule: self == oldSelf
+              source:
+                description: |-
+                  source is static if an endpoint or an administrator declared the binding, and learned if
+                  picot saw it in traffic. It can change only from learned to static.
+                enum:
+                - learned
+                - static
+                type: string
+                x-kubernetes-validations:
+                - message: source goes only from learned to static
+                  rule: self == oldSelf || (oldSelf == 'learned' && self == 'static')
+            required:
+            - mac
+            - network
+            - source
+            type: object
+          status:
+            description: |-
+              status names the owner. It is not a subresource, so that one write creates the binding
+              with its owner.
+            properties:
+              autoconfigureIPv6:
+                description: |-
+                  autoconfigureIPv6 is spec.autoconfigureIPv6 of the owning endpoint, if the binding is
+                  static. Other nodes need it to relay Router Advertisements to the endpoint.
+                type: boolean
+              conditions:
+                description: |-
+                  conditions are empty unless the binding is invalid and therefore ignored. The managing
+                  node then sets the condition Ready to False, with the reason.
+                items:
+                  description: Condition contains details for one aspect of the current
+                    state of this API Resource.
+                  properties:
+                    lastTransitionTime:
+                      description: |-
+                        lastTransitionTime is the last time the condition transitioned from one status to another.
+                        This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
+                      format: date-time
+                      type: string
+                    message:
+                      description: |-
+                        message is a human readable message indicating details about the transition.
+                        This may be an empty string.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: |-
+                        observedGeneration represents the .metadata.generation that the condition was set based upon.
+                        For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date
+                        with respect to the current state of the instance.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: |-
+                        reason contains a programmatic identifier indicating the reason for the condition's last transition.
+                        Producers of specific condition types may define expected values and meanings for this field,
+                        and whether the values are considered a guaranteed API.
+                        The value should be a CamelCase string.
+                        This field may not be empty.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
+                      type: string
+                    status:
+                      description: status of the condition, one of True, False, Unknown.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      maxLength: 316
+                      pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              endpoint:
+                description: endpoint is the NetworkEndpoint that owns the MAC.
+                properties:
+                  name:
+                    description: name is the name of the NetworkEndpoint.
+                    maxLength: 253
+                    type: string
+                  namespace:
+                    description: |-
+                      namespace is the namespace of the NetworkEndpoint. For a host behind an external port it
+                      is picot.external.
+                    maxLength: 63
+                    type: string
+                  uid:
+                    description: |-
+                      uid is the metadata.uid of the NetworkEndpoint. It tells the endpoint apart from a
+                      later one with the same name. Leave it empty when you write a binding by hand.
+                    maxLength: 64
+                    type: string
+                required:
+                - name
+                - namespace
+                type: object
+              frozenUntil:
+                description: |-
+                  frozenUntil is the time until which the binding cannot move, because it moved too often
+                  (RFC 7432 section 15.1).
+                format: date-time
+                type: string
+              instanceID:
+                description: |-
+                  instanceID is spec.instanceID of the owning endpoint. An endpoint of the same namespace
+                  with the same instanceID may take over the static binding.
+                maxLength: 253
+                type: string
+              lastObserved:
+                description: |-
+                  lastObserved is when the managing node last saw the binding in traffic.
+                  Only learned bindings have it, and it is for information only.
+                format: date-time
+                type: string
+              managingNode:
+                description: |-
+                  managingNode is the node that owns the binding. Other nodes send the traffic for
+                  the MAC to this node, and only this node refreshes and deletes the binding.
+                maxLength: 253
+                type: string
+              moves:
+                description: moves counts the changes of owner since status.movesSince.
+                format: int32
+                minimum: 0
+                type: integer
+              movesSince:
+                description: movesSince is the start of the time window in which status.moves
+                  is counted.
+                format: date-time
+                type: string
+              reservation:
+                description: |-
+                  reservation is spec.reservation of the owning endpoint. When that endpoint is deleted,
+                  the binding stays and reserves the MAC: status.endpoint then names the reservation,
+                  without a UID, and the binding is not used for forwarding.
+                maxLength: 253
+                type: string
+              roles:
+                description: |-
+                  roles are the roles of the owning endpoint, if the binding is static. Other nodes need them to
+                  relay DHCP requests and Router Solicitations to the endpoint. An endpoint that was
+                  written by hand with the address of a next hop also has the role router here.
+                items:
+                  description: Role is a service that a workload may offer in its
+                    network.
+                  enum:
+                  - router
+                  - dhcpServer
+                  type: string
+                maxItems: 2
+                type: array
+                x-kubernetes-list-type: set
+              segment:
+                description: |-
+                  segment is the segment of the owning endpoint. Sending nodes need it to apply
+                  the isolation rules.
+                format: int32
+                maximum: 16777214
+                minimum: 0
+                type: integer
+            type: object
+        required:
+        - spec
+        type: object
+        x-kubernetes-validations:
+        - message: the name must be <network>.<mac>, the MAC's colons as dashes
+          rule: self.metadata.name == self.spec.network + '.' + self.spec.mac.replace(':',
+            '-')
+        - message: a static binding keeps its managingNode, but for the claim of another
+            endpoint
+          rule: oldSelf.spec.source != 'static' || !has(oldSelf.status) || !has(oldSelf.status.managingNode)
+            || (has(self.status) && has(self.status.managingNode) && self.status.managingNode
+            == oldSelf.status.managingNode) || (has(self.status) && has(self.status.endpoint)
+            && has(self.status.endpoint.uid) && (!has(oldSelf.status.endpoint) ||
+            !has(oldSelf.status.endpoint.uid) || self.status.endpoint.uid != oldSelf.status.endpoint.uid))
+    selectableFields:
+    - jsonPath: .status.managingNode
+    served: true
+    storage: true
+    subresources: {}
+---
+# Source: picot/templates/crd/picot.dev_neighbors.yaml
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    controller-gen.kubebuilder.io/version: v0.23.0
+    helm.sh/resource-policy: keep
+  name: neighbors.picot.dev
+spec:
+  group: picot.dev
+  names:
+    categories:
+    - picot
+    kind: Neighbor
+    listKind: NeighborList
+    plural: neighbors
+    shortNames:
+    - neigh
+    singular: neighbor
+  scope: Cluster
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.network
+      name: Network
+      type: string
+    - jsonPath: .spec.ip
+      name: IP
+      type: string
+    - jsonPath: .status.mac
+      name: MAC
+      type: string
+    - jsonPath: .spec.source
+      name: Source
+      type: string
+    - jsonPath: .status.managingNode
+      name: Node
+      type: string
+    - jsonPath: .status.endpoint.namespace
+      name: Namespace
+      type: string
+    - jsonPath: .status.endpoint.name
+      name: Endpoint
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: |-
+          Neighbor binds an IP address in a network to a MAC. Agents answer ARP and NDP
+          from Neighbors. Its name is <network>.<ip>, with an IPv6 address as 8 groups of
+          4 hex digits joined by dashes, and its label picot.dev/network equals
+          spec.network. A Neighbor without a MAC is not used for answers; if it is static
+          and names an endpoint, it reserves the address for that endpoint. picot creates and
+          deletes Neighbors itself.
+        properties:
+          apiVersion:
+            description: |-
+              APIVersion defines the versioned schema of this representation of an object.
+              Servers should convert recognized schemas to the latest internal value, and
+              may reject unrecognized values.
+              More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#resources
+            type: string
+          kind:
+            description: |-
+              Kind is a string value representing the REST resource this object represents.
+              Servers may infer this from the endpoint the client submits requests to.
+              Cannot be updated.
+              In CamelCase.
+              More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#types-kinds
+            type: string
+          metadata:
+            type: object
+          spec:
+            description: spec identifies the binding and records how it was created.
+            properties:
+              ip:
+                description: ip is the address that is bound, in its canonical text
+                  form (RFC 5952). It is immutable.
+                maxLength: 39
+                type: string
+                x-kubernetes-validations:
+                - message: 'ip is immutable: it is part of the key'
+                  rule: self == oldSelf
+                - message: want the canonical text form (RFC 5952)
+                  rule: isIP(self) && ip.isCanonical(self)
+                - message: want an IPv4 or IPv6 address, without zone, not IPv4-mapped
+                  rule: isIP(self)
+                - message: 'want the address of one host: not unspecified, loopback,
+                    multicast or broadcast'
+                  rule: '!isIP(self) || ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast()'
+              network:
+                description: network is the name of the Network that the address belongs
+                  to. It is immutable.
+                maxLength: 63
+                minLength: 1
+                pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                type: string
+                x-kubernetes-validations:
+                - message: 'network is immutable: it is part of the key'
+                  rule: self == oldSelf
+              source:
+                description: |-
+                  source is static if an endpoint or an administrator declared the binding, and learned if
+                  picot saw it in traffic. It can change only from learned to static.
+                enum:
+                - learned
+                - static
+                type: string
+                x-kubernetes-validations:
+                - message: source goes only from learned to static
+                  rule: self == oldSelf || (oldSelf == 'learned' && self == 'static')
+            required:
+            - ip
+            - network
+            - source
+            type: object
+          status:
+            description: |-
+              status names the owner. It is not a subresource, so that one write creates the binding
+              with its owner.
+            properties:
+              conditions:
+                description: |-
+                  conditions are empty unless the binding is invalid and therefore ignored. The managing
+                  node then sets the condition Ready to False, with the reason.
+                items:
+                  description: Condition contains details for one aspect of the current
+                    state of this API Resource.
+                  properties:
+                    lastTransitionTime:
+                      description: |-
+                        lastTransitionTime is the last time the condition transitioned from one status to another.
+                        This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
+                      format: date-time
+                      type: string
+                    message:
+                      description: |-
+                        message is a human readable message indicating details about the transition.
+                        This may be an empty string.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: |-
+                        observedGeneration represents the .metadata.generation that the condition was set based upon.
+                        For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date
+                        with respect to the current state of the instance.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: |-
+                        reason contains a programmatic identifier indicating the reason for the condition's last transition.
+                        Producers of specific condition types may define expected values and meanings for this field,
+                        and whether the values are considered a guaranteed API.
+                        The value should be a CamelCase string.
+                        This field may not be empty.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
+                      type: string
+                    status:
+                      description: status of the condition, one of True, False, Unknown.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      maxLength: 316
+                      pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              endpoint:
+                description: endpoint is the NetworkEndpoint that owns the address.
+                properties:
+                  name:
+                    description: name is the name of the NetworkEndpoint.
+                    maxLength: 253
+                    type: string
+                  namespace:
+                    description: |-
+                      namespace is the namespace of the NetworkEndpoint. For a host behind an external port it
+                      is picot.external.
+                    maxLength: 63
+                    type: string
+                  uid:
+                    description: |-
+                      uid is the metadata.uid of the NetworkEndpoint. It tells the endpoint apart from a
+                      later one with the same name. Leave it empty when you write a binding by hand.
+                    maxLength: 64
+                    type: string
+                required:
+                - name
+                - namespace
+                type: object
+              frozenUntil:
+                description: |-
+                  frozenUntil is the time until which the binding cannot move, because it moved too often
+                  (RFC 7432 section 15.1).
+                format: date-time
+                type: string
+              instanceID:
+                description: |-
+                  instanceID is spec.instanceID of the owning endpoint. An endpoint of the same namespace
+                  with the same instanceID may take over the static binding.
+                maxLength: 253
+                type: string
+              lastObserved:
+                description: |-
+                  lastObserved is when the managing node last saw the binding in traffic.
+                  Only learned bindings have it, and it is for information only.
+                format: date-time
+                type: string
+              mac:
+                description: mac is the Ethernet address that the IP address resolves
+                  to.
+                maxLength: 17
+                pattern: ^[0-9a-f][02468ace](:[0-9a-f]{2}){5}$
+                type: string
+                x-kubernetes-validations:
+                - message: the zero address is not a workload address
+                  rule: self != '00:00:00:00:00:00'
+              managingNode:
+                description: |-
+                  managingNode is the node that owns the binding. Only this node refreshes and
+                  deletes the binding.
+                maxLength: 253
+                type: string
+              moves:
+                description: moves counts the changes of owner since status.movesSince.
+                format: int32
+                minimum: 0
+                type: integer
+              movesSince:
+                description: movesSince is the start of the time window in which status.moves
+                  is counted.
+                format: date-time
+                type: string
+              reservation:
+                description: |-
+                  reservation is spec.reservation of the owning endpoint. When that endpoint is deleted,
+                  the binding stays and reserves the address: status.endpoint then names the reservation,
+                  without a UID, and the binding is not used for forwarding.
+                maxLength: 253
+                type: string
+              router:
+                description: |-
+                  router is the Router flag of the owner's Neighbor Advertisements. It is unset if the
+                  flag is not known.
+                type: boolean
+              virtual:
+                description: |-
+                  virtual is true for an address in spec.virtualAddresses of an endpoint. Another
+                  endpoint of the same namespace that lists it there may take it over.
+                type: boolean
+            type: object
+        required:
+        - spec
+        type: object
+        x-kubernetes-validations:
+        - message: the name must be <network>.<ip>, IPv6 as 8 groups of 4 hex digits
+            joined by dashes
+          rule: self.metadata.name == self.spec.network + '.' + self.spec.ip || (self.spec.ip.contains(':')
+            && self.metadata.name.size() == self.spec.network.size() + 40 && self.metadata.name.startsWith(self.spec.network
+            + '.') && self.metadata.name.substring(self.spec.network.size() + 1).matches('^([0-9a-f]{4}-){7}[0-9a-f]{4}$')
+            && ip(self.metadata.name.substring(self.spec.network.size() + 1).replace('-',
+            ':')) == ip(self.spec.ip))
+        - message: a static binding keeps its managingNode, but for the claim of another
+            endpoint
+          rule: oldSelf.spec.source != 'static' || !has(oldSelf.status) || !has(oldSelf.status.managingNode)
+            || (has(self.status) && has(self.status.managingNode) && self.status.managingNode
+            == oldSelf.status.managingNode) || (has(self.status) && has(self.status.endpoint)
+            && has(self.status.endpoint.uid) && (!has(oldSelf.status.endpoint) ||
+            !has(oldSelf.status.endpoint.uid) || self.status.endpoint.uid != oldSelf.status.endpoint.uid))
+    selectableFields:
+    - jsonPath: .status.managingNode
+    served: true
+    storage: true
+    subresources: {}
+---
+# Source: picot/templates/crd/picot.dev_networkendpoints.yaml
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    controller-gen.kubebuilder.io/version: v0.23.0
+    helm.sh/resource-policy: keep
+  name: networkendpoints.picot.dev
+spec:
+  group: picot.dev
+  names:
+    categories:
+    - picot
+    kind: NetworkEndpoint
+    listKind: NetworkEndpointList
+    plural: networkendpoints
+    shortNames:
+    - nep
+    singular: networkendpoint
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.network
+      name: Network
+      type: string
+    - jsonPath: .spec['nodeName','reservedFor']
+      name: Node/Owner
+      type: string
+    - jsonPath: .spec.mac
+      name: MAC
+      type: string
+    - jsonPath: .spec.addresses
+      name: Addresses
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
+      priority: 1
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Conflict")].status
+      name: Conflict
+      priority: 1
+      type: string
+    - jsonPath: .spec.interface
+      name: Interface
+      priority: 1
+      type: string
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: |-
+          NetworkEndpoint is the attachment of one pod or VM to one network. picot creates it
+          for each interface of a pod. A NetworkEndpoint with spec.reservedFor is a reservation
+          instead: it has no node and no status, and stores the MAC and addresses of a workload
+          that keeps them while it has no pod.
+        properties:
+          apiVersion:
+            description: |-
+              APIVersion defines the versioned schema of this representation of an object.
+              Servers should convert recognized schemas to the latest internal value, and
+              may reject unrecognized values.
+              More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#resources
+            type: string
+          kind:
+            description: |-
+              Kind is a string value representing the REST resource this object represents.
+              Servers may infer this from the endpoint the client submits requests to.
+              Cannot be updated.
+              In CamelCase.
+              More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#types-kinds
+            type: string
+          metadata:
+            type: object
+          spec:
+            description: spec describes the workload and its device.
+            properties:
+              addresses:
+                description: |-
+                  addresses are the workload's IP addresses, without a prefix length. Each becomes a
+                  static Neighbor. They need spec.mac.
+                items:
+                  description: |-
+                    IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
+                    written as IPv4, not IPv4-mapped.
+                  maxLength: 39
+                  type: string
+                  x-kubernetes-validations:
+                  - message: want an IPv4 or IPv6 address, without zone, not IPv4-mapped
+                    rule: isIP(self)
+                  - message: 'want the address of one host: not unspecified, loopback,
+                      multicast or broadcast'
+                    rule: '!isIP(self) || ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast()'
+                maxItems: 64
+                type: array
+                x-kubernetes-list-type: set
+                x-kubernetes-validations:
+                - message: list each address once
+                  rule: self.all(a, !isIP(a) || self.exists_one(b, isIP(b) && ip(a)
+                    == ip(b)))
+              autoconfigureIPv6:
+                description: |-
+                  autoconfigureIPv6 makes picot answer the workload's DHCPv6 requests and send it Router
+                  Advertisements. It defaults to false; the CNI plugin sets it for virtual machines. A
+                  plain pod would get a second default route from it. DHCPv4 does not depend on this
+                  field.
+                type: boolean
+              bandwidth:
+                description: |-
+                  bandwidth replaces the Network's rate limits for this endpoint, in each direction
+                  that it names. Only a user who may set spec.interface may change it.
+                properties:
+                  egress:
+                    description: |-
+                      egress limits what the workload sends, in bits per second from 1k to 1P, such as 100M or
+                      2.5G. picot drops the frames beyond it.
+                    maxLength: 34
+                    type: string
+                    x-kubernetes-validations:
+                    - message: write bits per second from 1k to 1P, such as 100M or
+                        2.5G
+                      rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
+                        && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
+                  ingress:
+                    description: |-
+                      ingress limits what the workload receives, in bits per second from 1k to 1P, such as
+                      100M or 2.5G. picot drops the frames beyond it.
+                    maxLength: 34
+                    type: string
+                    x-kubernetes-validations:
+                    - message: write bits per second from 1k to 1P, such as 100M or
+                        2.5G
+                      rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
+                        && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
+                type: object
+              gro:
+                description: |-
+                  gro lets the workload receive several TCP or UDP segments as one packet that is
+                  longer than its MTU. It defaults to true. Set it to false for a workload that
+                  reads raw frames and cannot handle such packets.
+                type: boolean
+              hostname:
+                description: hostname is the host name that picot's DHCP server gives
+                  to the workload.
+                maxLength: 63
+                type: string
+                x-kubernetes-validations:
+                - message: 'write a DNS label: at most 63 of a-z, 0-9 and -'
+                  rule: self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')
+              instanceID:
+                description: |-
+                  instanceID identifies one run of a virtual machine, and allows its live migration.
+                  Endpoints of one namespace with the same instanceID may have the same MAC and addresses.
+                  Frames go to one of them, and move to another when the guest announces itself there. For
+                  a KubeVirt VM, picot sets the UID of the VirtualMachineInstance.
+                maxLength: 253
+                pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                type: string
+              interface:
+                description: |-
+                  interface is the name of the device on the node, not of the one in the pod: a veth, tap
+                  or SR-IOV representor. The endpoint is not ready without it. Setting it needs the verb
+                  setinterface on networkendpoints.
+                maxLength: 15
+                pattern: ^[!-.0-9;-~]+$
+                type: string
+                x-kubernetes-validations:
+                - message: want the name of a device
+                  rule: self != '.' && self != '..'
+              mac:
+                description: |-
+                  mac is the workload's Ethernet address in lower case, such as 02:00:00:00:00:0a. It
+                  becomes a static FDBEntry, and is immutable except in a reservation. If it is unset, the
+                  endpoint has only learned MACs.
+                maxLength: 17
+                pattern: ^[0-9a-f][02468ace](:[0-9a-f]{2}){5}$
+                type: string
+                x-kubernetes-validations:
+                - message: 'picot itself uses this MAC: give another one'
+                  rule: self != '02:70:69:63:6f:74'
+                - message: the zero address is not a workload address
+                  rule: self != '00:00:00:00:00:00'
+              mtu:
+                description: |-
+                  mtu is the MTU in bytes of the workload's interface, if it is lower than that of
+                  spec.interface. picot delivers no larger packet to the workload. The CNI plugin gives
+                  the node's device a high MTU, so that a guest's long packets reach picot and get an ICMP
+                  error.
+                format: int32
+                maximum: 65535
+                minimum: 68
+                type: integer
+              network:
+                description: network is the name of the Network that the endpoint
+                  joins. It is immutable.
+                maxLength: 63
+                minLength: 1
+                pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                type: string
+                x-kubernetes-validations:
+                - message: 'network is immutable: make a new endpoint'
+                  rule: self == oldSelf
+              nodeName:
+                description: |-
+                  nodeName is the node that has the device. It is immutable, and required except in a
+                  reservation.
+                maxLength: 253
+                minLength: 1
+                pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                type: string
+                x-kubernetes-validations:
+                - message: 'nodeName is immutable: make a new endpoint'
+                  rule: self == oldSelf
+              portSecurity:
+                description: |-
+                  portSecurity restricts the source addresses of the endpoint's frames. mac+ip allows only
+                  its MAC and IP addresses, mac allows any IP address, and "off" (with quotes in YAML)
+                  allows everything. It defaults to spec.portSecurity of the Network.
+                enum:
+                - "off"
+                - mac
+                - mac+ip
+                type: string
+              requestedBandwidth:
+                description: |-
+                  requestedBandwidth holds the rate limits that the pod asked for. Each applies only
+                  if it is lower than the limit that the endpoint would have without it.
+                properties:
+                  egress:
+                    description: |-
+                      egress limits what the workload sends, in bits per second from 1k to 1P, such as 100M or
+                      2.5G. picot drops the frames beyond it.
+                    maxLength: 34
+                    type: string
+                    x-kubernetes-validations:
+                    - message: write bits per second from 1k to 1P, such as 100M or
+                        2.5G
+                      rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
+                        && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
+                  ingress:
+                    description: |-
+                      ingress limits what the workload receives, in bits per second from 1k to 1P, such as
+                      100M or 2.5G. picot drops the frames beyond it.
+                    maxLength: 34
+                    type: string
+                    x-kubernetes-validations:
+                    - message: write bits per second from 1k to 1P, such as 100M or
+                        2.5G
+                      rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
+                        && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
+                type: object
+              reservation:
+                description: |-
+                  reservation names the reservation in this namespace whose MAC and addresses the
+                  endpoint uses. When the endpoint is deleted, they stay reserved.
+                maxLength: 253
+                pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                type: string
+              reservedFor:
+                description: |-
+                  reservedFor makes this object a reservation, and names its owner as Kind/name. picot
+                  creates a reservation when a VM first starts, and Kubernetes deletes it with its
+                  owner. Delete it earlier to release the MAC and addresses.
+                maxLength: 320
+                minLength: 1
+                type: string
+              roles:
+                description: |-
+                  roles lists the services that the workload may offer in its network. With port
+                  security mac or mac+ip, only a router may send Router Advertisements and
+                  Redirects, and only a dhcpServer may send to DHCP clients.
+                items:
+                  description: Role is a service that a workload may offer in its
+                    network.
+                  enum:
+                  - router
+                  - dhcpServer
+                  type: string
+                maxItems: 2
+                type: array
+                x-kubernetes-list-type: set
+              routes:
+                description: |-
+                  routes are further routes that picot gives to the workload by DHCPv4 and Router
+                  Advertisements. An advertisement cannot name another router, so the workload gets
+                  no IPv6 route whose next hop is not the network's gateway.
+                items:
+                  description: Route is a route that picot gives to a guest.
+                  properties:
+                    to:
+                      description: |-
+                        to is the destination, such as 192.168.0.0/16. 0.0.0.0/0 and ::/0 replace the default
+                        route.
+                      maxLength: 43
+                      type: string
+                      x-kubernetes-validations:
+                      - message: want a prefix such as 10.0.0.0/24 or fd00::/64, host
+                          bits zero
+                        rule: isCIDR(self) && cidr(self) == cidr(self).masked()
+                      - message: want a prefix of unicast addresses, not loopback
+                          or multicast
+                        rule: '!isCIDR(self) || !(cidr(self).ip().isLoopback() ||
+                          cidr(''224.0.0.0/4'').containsIP(cidr(self).ip()) || cidr(''ff00::/8'').containsIP(cidr(self).ip()))'
+                    via:
+                      description: |-
+                        via is the next hop. It defaults to the network's gateway. Without a gateway, the
+                        guest then reaches the destination directly.
+                      maxLength: 39
+                      type: string
+                      x-kubernetes-validations:
+                      - message: want an IPv4 or IPv6 address, without zone, not IPv4-mapped
+                        rule: isIP(self)
+                      - message: 'want the address of one host: not unspecified, loopback,
+                          multicast or broadcast'
+                        rule: '!isIP(self) || ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast()'
+                  required:
+                  - to
+                  type: object
+                  x-kubernetes-validations:
+                  - message: give a next hop of the same address family as the destination
+                    rule: '!has(self.via) || self.via.contains('':'') == self.to.contains('':'')'
+                maxItems: 64
+                type: array
+                x-kubernetes-list-type: atomic
+              segment:
+                description: |-
+                  segment is the group that the endpoint belongs to in the Network's spec.isolation, up to
+                  16777214. It defaults to 0, which means no segment.
+                format: int32
+                maximum: 16777214
+                minimum: 0
+                type: integer
+              virtualAddresses:
+                description: |-
+                  virtualAddresses are IP addresses that the workload shares with other endpoints
+                  of its namespace, as keepalived and kube-vip do. Each may send from such an
+                  address. The address resolves to the endpoint that announced it last, by
+                  gratuitous ARP or an unsolicited Neighbor Advertisement.
+                items:
+                  description: |-
+                    IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
+                    written as IPv4, not IPv4-mapped.
+                  maxLength: 39
+                  type: string
+                  x-kubernetes-validations:
+                  - message: want an IPv4 or IPv6 address, without zone, not IPv4-mapped
+                    rule: isIP(self)
+                  - message: 'want the address of one host: not unspecified, loopback,
+                      multicast or broadcast'
+                    rule: '!isIP(self) || ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast()'
+                maxItems: 16
+                type: array
+                x-kubernetes-list-type: set
+            required:
+            - network
+            type: object
+            x-kubernetes-validations:
+            - message: 'mac is immutable: make a new endpoint'
+              rule: has(self.mac) == has(oldSelf.mac) && (!has(self.mac) || self.mac
+                == oldSelf.mac || has(self.reservedFor))
+            - message: 'nodeName is immutable: make a new endpoint'
+              rule: has(self.nodeName) == has(oldSelf.nodeName)
+            - message: nodeName is required, except in a reservation, which has reservedFor
+                instead
+              rule: has(self.nodeName) != has(self.reservedFor)
+            - message: a reservation needs a mac, and cannot name another reservation
+              rule: '!has(self.reservedFor) || has(self.mac) && !has(self.reservation)'
+            - message: addresses need a mac to be bound to
+              rule: has(self.mac) || !has(self.addresses) || self.addresses.size()
+                == 0
+            - message: virtualAddresses need a mac to be bound to
+              rule: has(self.mac) || !has(self.virtualAddresses) || self.virtualAddresses.size()
+                == 0
+            - message: list an address in addresses or in virtualAddresses, not in
+                both
+              rule: '!has(self.addresses) || !has(self.virtualAddresses) || self.virtualAddresses.all(a,
+                !(a in self.addresses))'
+          status:
+            description: status is the state of the endpoint. The agent of its node
+              writes it.
+            properties:
+              conditions:
+                description: |-
+                  conditions describe the endpoint's state. Ready is true if it is connected. Conflict is
+                  true if it did not get its MAC or an address, because another object has it or it is
+                  outside the network. Accepted exists only while it is false: the endpoint then keeps an
+                  earlier state, because its spec is invalid or its namespace is no longer selected.
+                items:
+                  description: Condition contains details for one aspect of the current
+                    state of this API Resource.
+                  properties:
+                    lastTransitionTime:
+                      description: |-
+                        lastTransitionTime is the last time the condition transitioned from one status to another.
+                        This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
+                      format: date-time
+                      type: string
+                    message:
+                      description: |-
+                        message is a human readable message indicating details about the transition.
+                        This may be an empty string.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: |-
+                        observedGeneration represents the .metadata.generation that the condition was set based upon.
+                        For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date
+                        with respect to the current state of the instance.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: |-
+                        reason contains a programmatic identifier indicating the reason for the condition's last transition.
+                        Producers of specific condition types may define expected values and meanings for this field,
+                        and whether the values are considered a guaranteed API.
+                        The value should be a CamelCase string.
+                        This field may not be empty.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
+                      type: string
+                    status:
+                      description: status of the condition, one of True, False, Unknown.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      maxLength: 316
+                      pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              port:
+                description: |-
+                  port is the device that the agent has attached for the endpoint. It is unset while there
+                  is none.
+                maxLength: 64
+                type: string
+            type: object
+        required:
+        - spec
+        type: object
+    selectableFields:
+    - jsonPath: .spec.nodeName
+    - jsonPath: .spec.network
+    - jsonPath: .spec.reservation
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
+# Source: picot/templates/crd/picot.dev_networks.yaml
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    controller-gen.kubebuilder.io/version: v0.23.0
+    helm.sh/resource-policy: keep
+  name: networks.picot.dev
+spec:
+  group: picot.dev
+  names:
+    categories:
+    - picot
+    kind: Network
+    listKind: NetworkList
+    plural: networks
+    shortNames:
+    - pnet
+    singular: network
+  scope: Cluster
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .status.id
+      name: ID
+      type: integer
+    - jsonPath: .spec.prefixes
+      name: Prefixes
+      type: string
+    - jsonPath: .status.pools[0].allocated
+      name: Allocated
+      type: integer
+    - jsonPath: .status.pools[0].free
+      name: Free
+      type: integer
+    - jsonPath: .status.mtu
+      name: MTU
+      type: integer
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
+      priority: 1
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="InUse")].status
+      name: In-Use
+      priority: 1
+      type: string
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: |-
+          Network is an L2 network that spans all nodes. A pod joins it with the annotation
+          picot.dev/networks. Its name is a DNS label.
+        properties:
+          apiVersion:
+            description: |-
+              APIVersion defines the versioned schema of this representation of an object.
+              Servers should convert recognized schemas to the latest internal value, and
+              may reject unrecognized values.
+              More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#resources
+            type: string
+          kind:
+            description: |-
+              Kind is a string value representing the REST resource this object represents.
+              Servers may infer this from the endpoint the client submits requests to.
+              Cannot be updated.
+              In CamelCase.
+              More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#types-kinds
+            type: string
+          metadata:
+            type: object
+          spec:
+            description: spec is the configuration of the network.
+            properties:
+              allocation:
+                description: |-
+                  allocation limits which addresses picot allocates to pods that request no specific
+                  address. If it is unset, picot allocates from all prefixes. It never allocates the
+                  gateway's addresses, the first address of a prefix, or an IPv4 broadcast address. With
+                  an external port it also limits the addresses that pods can request, and without ranges
+                  picot allocates none.
+                properties:
+                  exclude:
+                    description: |-
+                      exclude lists prefixes that are never allocated, such as 10.0.0.0/28 or 10.0.0.53/32.
+                      Use it for the addresses of routers or of another DHCP server.
+                    items:
+                      description: Prefix is an IPv4 or IPv6 prefix in CIDR form whose
+                        host bits are zero.
+                      maxLength: 43
+                      type: string
+                      x-kubernetes-validations:
+                      - message: want a prefix such as 10.0.0.0/24 or fd00::/64, host
+                          bits zero
+                        rule: isCIDR(self) && cidr(self) == cidr(self).masked()
+                      - message: want a prefix of unicast addresses, not loopback
+                          or multicast
+                        rule: '!isCIDR(self) || !(cidr(self).ip().isLoopback() ||
+                          cidr(''224.0.0.0/4'').containsIP(cidr(self).ip()) || cidr(''ff00::/8'').containsIP(cidr(self).ip()))'
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: set
+                  ranges:
+                    description: |-
+                      ranges are the prefixes to allocate from, such as 10.0.0.128/25. Each must be inside one
+                      of spec.prefixes. An address family without a range gets no addresses. If there are no
+                      ranges at all, picot allocates from all prefixes.
+                    items:
+                      description: Prefix is an IPv4 or IPv6 prefix in CIDR form whose
+                        host bits are zero.
+                      maxLength: 43
+                      type: string
+                      x-kubernetes-validations:
+                      - message: want a prefix such as 10.0.0.0/24 or fd00::/64, host
+                          bits zero
+                        rule: isCIDR(self) && cidr(self) == cidr(self).masked()
+                      - message: want a prefix of unicast addresses, not loopback
+                          or multicast
+                        rule: '!isCIDR(self) || !(cidr(self).ip().isLoopback() ||
+                          cidr(''224.0.0.0/4'').containsIP(cidr(self).ip()) || cidr(''ff00::/8'').containsIP(cidr(self).ip()))'
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: set
+                type: object
+              bandwidth:
+                description: |-
+                  bandwidth is the default rate limit of each of the network's endpoints. A pod can
+                  ask for a lower limit, but not for a higher one. If it is unset, there is no limit.
+                properties:
+                  egress:
+                    description: |-
+                      egress limits what the workload sends, in bits per second from 1k to 1P, such as 100M or
+                      2.5G. picot drops the frames beyond it.
+                    maxLength: 34
+                    type: string
+                    x-kubernetes-validations:
+                    - message: write bits per second from 1k to 1P, such as 100M or
+                        2.5G
+                      rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
+                        && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
+                  ingress:
+                    description: |-
+                      ingress limits what the workload receives, in bits per second from 1k to 1P, such as
+                      100M or 2.5G. picot drops the frames beyond it.
+                    maxLength: 34
+                    type: string
+                    x-kubernetes-validations:
+                    - message: write bits per second from 1k to 1P, such as 100M or
+                        2.5G
+                      rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
+                        && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
+                type: object
+              dhcp:
+                description: |-
+                  dhcp controls how guests get their addresses, routes and name servers. If it is
+                  unset, picot answers DHCP and sends Router Advertisements, without name servers.
+                properties:
+                  dnsServers:
+                    description: |-
+                      dnsServers are the name servers that picot gives to guests. DHCPv4 carries the
+                      IPv4 addresses; DHCPv6 and Router Advertisements carry the IPv6 addresses.
+                    items:
+                      description: |-
+                        IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
+                        written as IPv4, not IPv4-mapped.
+                      maxLength: 39
+                      type: string
+                      x-kubernetes-validations:
+                      - message: want an IPv4 or IPv6 address, without zone, not IPv4-mapped
+                        rule: isIP(self)
+                      - message: 'want the address of one host: not unspecified, loopback,
+                          multicast or broadcast'
+                        rule: '!isIP(self) || ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast()'
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  leaseSeconds:
+                    default: 3600
+                    description: |-
+                      leaseSeconds is the duration of picot's leases in seconds: at least 20, by default 3600.
+                      A guest renews its lease after half of this time, and then gets any changed settings.
+                    format: int32
+                    minimum: 20
+                    type: integer
+                  routerAdvertisements:
+                    default: picot
+                    description: |-
+                      routerAdvertisements selects who sends Router Advertisements. With picot, the default,
+                      each node sends them to its endpoints that have spec.autoconfigureIPv6. With network,
+                      picot forwards solicitations to the endpoints that have the role router.
+                    enum:
+                    - picot
+                    - network
+                    type: string
+                  searchDomains:
+                    description: |-
+                      searchDomains is the DNS search list that picot gives to guests, in lower case and
+                      without a dot at the end. The first entry is also their domain name.
+                    items:
+                      description: DomainName is a DNS name in lower case, without
+                        a dot at the end.
+                      maxLength: 128
+                      type: string
+                      x-kubernetes-validations:
+                      - message: write a domain such as example.com, in lower case
+                          and without a dot at the end
+                        rule: self.matches('^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?([.][a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$')
+                    maxItems: 6
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  server:
+                    default: picot
+                    description: |-
+                      server selects who answers DHCPv4 and DHCPv6. With picot, the default, each node
+                      gives its endpoints their own addresses. With network, picot forwards the
+                      requests to the endpoints that have the role dhcpServer.
+                    enum:
+                    - picot
+                    - network
+                    type: string
+                type: object
+              external:
+                description: |-
+                  external connects the network to a physical link, through one node at a time. It needs
+                  learning. In a network with prefixes it also needs spec.allocation.ranges, or the value
+                  network in spec.dhcp.server.
+                properties:
+                  device:
+                    description: |-
+                      device is the name of a network card or a bond on the selected nodes. Without a
+                      VLAN, picot refuses a device that the node itself uses.
+                    maxLength: 15
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - message: 'give the name of a device, without spaces, / and :'
+                      rule: self.matches('^[^/:[:space:]]+$') && self != '.' && self
+                        != '..'
+                  nodeSelector:
+                    description: |-
+                      nodeSelector selects the nodes whose device is connected to the link. If it is
+                      unset, all nodes are selected.
+                    properties:
+                      matchExpressions:
+                        description: matchExpressions is a list of label selector
+                          requirements. The requirements are ANDed.
+                        items:
+                          description: |-
+                            A label selector requirement is a selector that contains values, a key, and an operator that
+                            relates the key and values.
+                          properties:
+                            key:
+                              description: key is the label key that the selector
+                                applies to.
+                              type: string
+                            operator:
+                              description: |-
+                                operator represents a key's relationship to a set of values.
+                                Valid operators are In, NotIn, Exists and DoesNotExist.
+                              type: string
+                            values:
+                              description: |-
+                                values is an array of string values. If the operator is In or NotIn,
+                                the values array must be non-empty. If the operator is Exists or DoesNotExist,
+                                the values array must be empty. This array is replaced during a strategic
+                                merge patch.
+                              items:
+                                type: string
+                              type: array
+                              x-kubernetes-list-type: atomic
+                          required:
+                          - key
+                          - operator
+                          type: object
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      matchLabels:
+                        additionalProperties:
+                          type: string
+                        description: |-
+                          matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels
+                          map is equivalent to an element of matchExpressions, whose key field is "key", the
+                          operator is "In", and the values array contains only "value". The requirements are ANDed.
+                        type: object
+                    type: object
+                    x-kubernetes-map-type: atomic
+                    x-kubernetes-validations:
+                    - message: want the operator In or NotIn with values, or Exists
+                        or DoesNotExist without
+                      rule: '!has(self.matchExpressions) || self.matchExpressions.all(e,
+                        has(e.values) && e.values.size() > 0 ? e.operator == ''In''
+                        || e.operator == ''NotIn'' : e.operator == ''Exists'' || e.operator
+                        == ''DoesNotExist'')'
+                  segment:
+                    description: |-
+                      segment is the segment of the outside hosts, for spec.isolation. It defaults to 0, which
+                      means no segment.
+                    format: int32
+                    maximum: 16777214
+                    minimum: 0
+                    type: integer
+                  vlan:
+                    description: |-
+                      vlan is the VLAN ID of the link, from 1 to 4094. picot creates the VLAN device itself.
+                      If it is unset, picot uses the whole device and adds no tag.
+                    format: int32
+                    maximum: 4094
+                    minimum: 1
+                    type: integer
+                required:
+                - device
+                type: object
+              gateway:
+                description: |-
+                  gateway is a router that picot provides on every node. It forwards between the network's
+                  prefixes, and to the next hops of spec.routes. If it is unset, the network has no
+                  gateway.
+                properties:
+                  addresses:
+                    description: |-
+                      addresses are the gateway's IP addresses. Each must be inside a prefix of the
+                      network, or IPv6 link-local.
+                    items:
+                      description: |-
+                        IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
+                        written as IPv4, not IPv4-mapped.
+                      maxLength: 39
+                      type: string
+                      x-kubernetes-validations:
+                      - message: want an IPv4 or IPv6 address, without zone, not IPv4-mapped
+                        rule: isIP(self)
+                      - message: 'want the address of one host: not unspecified, loopback,
+                          multicast or broadcast'
+                        rule: '!isIP(self) || ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast()'
+                    maxItems: 8
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: set
+                  mac:
+                    default: 02:70:69:63:6f:74
+                    description: mac is the gateway's Ethernet address, by default
+                      02:70:69:63:6f:74.
+                    maxLength: 17
+                    pattern: ^[0-9a-f][02468ace](:[0-9a-f]{2}){5}$
+                    type: string
+                    x-kubernetes-validations:
+                    - message: the zero address is not a workload address
+                      rule: self != '00:00:00:00:00:00'
+                required:
+                - addresses
+                type: object
+              id:
+                description: |-
+                  id identifies the network on the wire, from 1 to 16777215. It is immutable. If it is
+                  unset, picot allocates an ID and shows it in status.id. If two networks have the same
+                  ID, only the network that had it first is in effect.
+                format: int32
+                maximum: 16777215
+                minimum: 1
+                type: integer
+              isolation:
+                description: |-
+                  isolation restricts which segments may send to which. If it is unset, all endpoints may
+                  send to each other. With rules or the default deny, endpoints in segment 0 can neither
+                  send nor receive.
+                properties:
+                  default:
+                    description: |-
+                      default is allow or deny. It applies to the pairs of segments that no rule covers, also
+                      to traffic within one segment.
+                    enum:
+                    - allow
+                    - deny
+                    type: string
+                  rules:
+                    description: |-
+                      rules are the exceptions to the default: they allow traffic if it is deny, and deny
+                      traffic if it is allow. A rule covers one direction.
+                    items:
+                      description: IsolationRule matches traffic from any segment
+                        in From to any segment in To.
+                      properties:
+                        from:
+                          description: from lists the sending segments, from 1 to
+                            16777214.
+                          items:
+                            description: |-
+                              Segment is a number that groups the endpoints of a network for the isolation
+                              rules. 0 means no segment.
+                            format: int32
+                            maximum: 16777214
+                            minimum: 1
+                            type: integer
+                          maxItems: 1024
+                          minItems: 1
+                          type: array
+                          x-kubernetes-list-type: set
+                        to:
+                          description: to lists the receiving segments, from 1 to
+                            16777214.
+                          items:
+                            description: |-
+                              Segment is a number that groups the endpoints of a network for the isolation
+                              rules. 0 means no segment.
+                            format: int32
+                            maximum: 16777214
+                            minimum: 1
+                            type: integer
+                          maxItems: 1024
+                          minItems: 1
+                          type: array
+                          x-kubernetes-list-type: set
+                      required:
+                      - from
+                      - to
+                      type: object
+                    maxItems: 1024
+                    type: array
+                    x-kubernetes-list-type: atomic
+                required:
+                - default
+                type: object
+              learning:
+                description: |-
+                  learning controls how picot learns MACs and addresses from traffic, as far as port
+                  security allows. If it is unset, learning is enabled.
+                properties:
+                  enabled:
+                    default: true
+                    description: |-
+                      enabled turns learning on, and defaults to true. If it is false, the network has only
+                      static bindings.
+                    type: boolean
+                  limits:
+                    description: limits restricts how much picot learns from one endpoint.
+                    properties:
+                      addressesPerMAC:
+                        description: addressesPerMAC is the maximum number of learned
+                          IP addresses per MAC. It defaults to 64.
+                        format: int32
+                        maximum: 65535
+                        minimum: 1
+                        type: integer
+                      macs:
+                        description: macs is the maximum number of learned MACs per
+                          endpoint. It defaults to 256.
+                        format: int32
+                        maximum: 65535
+                        minimum: 1
+                        type: integer
+                      observationsPerSecond:
+                        description: |-
+                          observationsPerSecond is the maximum number of frames per second per endpoint from which
+                          picot learns. It defaults to 1000.
+                        format: int32
+                        maximum: 1000000
+                        minimum: 1
+                        type: integer
+                    type: object
+                type: object
+              mtu:
+                description: |-
+                  mtu is the size in bytes of the largest IP packet that a workload may send: at least 68,
+                  or 1280 with an IPv6 prefix. If it is unset, picot chooses one that fits every transport
+                  of every node: 1386 on an underlay with an MTU of 1500. status.mtu shows the result. A
+                  change applies only to new pods.
+                format: int32
+                maximum: 65535
+                minimum: 68
+                type: integer
+              namespaceSelector:
+                description: |-
+                  namespaceSelector selects the namespaces whose pods and NetworkEndpoints may join the
+                  network; {} selects all. Select by kubernetes.io/metadata.name if tenants may edit their
+                  Namespace. Endpoints that have joined stay connected when the selector changes.
+                properties:
+                  matchExpressions:
+                    description: matchExpressions are requirements that the labels
+                      of the Namespace must all meet.
+                    items:
+                      description: |-
+                        A label selector requirement is a selector that contains values, a key, and an operator that
+                        relates the key and values.
+                      properties:
+                        key:
+                          description: key is the label key that the selector applies
+                            to.
+                          type: string
+                        operator:
+                          description: |-
+                            operator represents a key's relationship to a set of values.
+                            Valid operators are In, NotIn, Exists and DoesNotExist.
+                          type: string
+                        values:
+                          description: |-
+                            values is an array of string values. If the operator is In or NotIn,
+                            the values array must be non-empty. If the operator is Exists or DoesNotExist,
+                            the values array must be empty. This array is replaced during a strategic
+                            merge patch.
+                          items:
+                            type: string
+                          type: array
+                          x-kubernetes-list-type: atomic
+                      required:
+                      - key
+                      - operator
+                      type: object
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  matchLabels:
+                    additionalProperties:
+                      type: string
+                    description: matchLabels are labels that the Namespace must have.
+                    type: object
+                type: object
+                x-kubernetes-map-type: atomic
+                x-kubernetes-validations:
+                - message: want the operator In or NotIn with values, or Exists or
+                    DoesNotExist without
+                  rule: '!has(self.matchExpressions) || self.matchExpressions.all(e,
+                    has(e.values) && e.values.size() > 0 ? e.operator == ''In'' ||
+                    e.operator == ''NotIn'' : e.operator == ''Exists'' || e.operator
+                    == ''DoesNotExist'')'
+              offloads:
+                description: |-
+                  offloads lets the network's pods keep TCP and UDP segmentation offload, so that picot
+                  forwards packets of up to 64 KiB as a whole. Their ports then use the driver af_packet,
+                  which is faster for bulk TCP. It defaults to false, and the driver af_xdp, which is
+                  faster for small packets.
+                type: boolean
+              portSecurity:
+                description: |-
+                  portSecurity restricts the source addresses of endpoints that have no setting of their
+                  own. mac+ip allows only the endpoint's MAC and IP addresses, mac allows any IP address,
+                  and "off" (with quotes in YAML) allows everything. If it is unset, interfaces that the
+                  CNI plugin creates get mac+ip, or mac if the network has no prefixes or its own DHCP
+                  server. Other devices get "off".
+                enum:
+                - "off"
+                - mac
+                - mac+ip
+                type: string
+              prefixes:
+                description: |-
+                  prefixes are the network's IPv4 and IPv6 subnets, such as 10.0.0.0/24 or fd00::/64.
+                  picot allocates addresses from them, and answers ARP and NDP only for addresses inside
+                  them. A network with an IPv6 prefix also includes fe80::/10. Without prefixes, pods get
+                  no addresses.
+                items:
+                  description: Prefix is an IPv4 or IPv6 prefix in CIDR form whose
+                    host bits are zero.
+                  maxLength: 43
+                  type: string
+                  x-kubernetes-validations:
+                  - message: want a prefix such as 10.0.0.0/24 or fd00::/64, host
+                      bits zero
+                    rule: isCIDR(self) && cidr(self) == cidr(self).masked()
+                  - message: want a prefix of unicast addresses, not loopback or multicast
+                    rule: '!isCIDR(self) || !(cidr(self).ip().isLoopback() || cidr(''224.0.0.0/4'').containsIP(cidr(self).ip())
+                      || cidr(''ff00::/8'').containsIP(cidr(self).ip()))'
+                maxItems: 32
+                type: array
+                x-kubernetes-list-type: set
+                x-kubernetes-validations:
+                - message: list each prefix once
+                  rule: self.all(p, !isCIDR(p) || self.exists_one(q, isCIDR(q) &&
+                    cidr(p) == cidr(q)))
+              routerNamespaces:
+                description: |-
+                  routerNamespaces are the namespaces whose pods and virtual machines may have the address
+                  of a next hop in spec.routes. They can then read and forge the traffic of its routes. By
+                  default no namespace may.
+                items:
+                  maxLength: 63
+                  pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                  type: string
+                maxItems: 64
+                type: array
+                x-kubernetes-list-type: set
+              routes:
+                description: |-
+                  routes tell the gateway where to send packets for destinations outside the
+                  network's prefixes. The route with the longest matching prefix applies. Each
+                  route needs a gateway address of its family.
+                items:
+                  description: NetworkRoute is a route of a network's gateway.
+                  properties:
+                    to:
+                      description: |-
+                        to is the destination, such as 192.168.0.0/16. 0.0.0.0/0 and ::/0 are the default
+                        routes.
+                      maxLength: 43
+                      type: string
+                      x-kubernetes-validations:
+                      - message: want a prefix such as 10.0.0.0/24 or fd00::/64, host
+                          bits zero
+                        rule: isCIDR(self) && cidr(self) == cidr(self).masked()
+                      - message: want a prefix of unicast addresses, not loopback
+                          or multicast
+                        rule: '!isCIDR(self) || !(cidr(self).ip().isLoopback() ||
+                          cidr(''224.0.0.0/4'').containsIP(cidr(self).ip()) || cidr(''ff00::/8'').containsIP(cidr(self).ip()))'
+                    via:
+                      description: |-
+                        via lists the next hops: addresses of hosts in the network. The gateway spreads the
+                        flows over those that are alive.
+                      items:
+                        description: |-
+                          IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
+                          written as IPv4, not IPv4-mapped.
+                        maxLength: 39
+                        type: string
+                        x-kubernetes-validations:
+                        - message: want an IPv4 or IPv6 address, without zone, not
+                            IPv4-mapped
+                          rule: isIP(self)
+                        - message: 'want the address of one host: not unspecified,
+                            loopback, multicast or broadcast'
+                          rule: '!isIP(self) || ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast()'
+                      maxItems: 16
+                      minItems: 1
+                      type: array
+                      x-kubernetes-list-type: set
+                  required:
+                  - to
+                  - via
+                  type: object
+                  x-kubernetes-validations:
+                  - fieldPath: .via
+                    message: give next hops of the same address family as the destination
+                    rule: self.via.all(a, a.contains(':') == self.to.contains(':'))
+                maxItems: 10000
+                type: array
+                x-kubernetes-list-type: atomic
+              segments:
+                description: |-
+                  segments assigns segments to namespaces. A segment is a number that groups endpoints for
+                  spec.isolation. A pod uses the first entry that selects its namespace. Pods of other
+                  namespaces are in segment 0, which means no segment.
+                items:
+                  description: |-
+                    NamespaceSegments lists the segments that the pods of the selected namespaces
+                    may use.
+                  properties:
+                    ids:
+                      description: |-
+                        ids are the segments that a pod may choose with the annotation picot.dev/segment. A pod
+                        that chooses none is in the first segment of the list.
+                      items:
+                        description: |-
+                          Segment is a number that groups the endpoints of a network for the isolation
+                          rules. 0 means no segment.
+                        format: int32
+                        maximum: 16777214
+                        minimum: 0
+                        type: integer
+                      maxItems: 1024
+                      minItems: 1
+                      type: array
+                      x-kubernetes-list-type: atomic
+                    namespaceSelector:
+                      description: namespaceSelector selects the namespaces; {} selects
+                        all.
+                      properties:
+                        matchExpressions:
+                          description: matchExpressions are requirements that the
+                            labels of the Namespace must all meet.
+                          items:
+                            description: |-
+                              A label selector requirement is a selector that contains values, a key, and an operator that
+                              relates the key and values.
+                            properties:
+                              key:
+                                description: key is the label key that the selector
+                                  applies to.
+                                type: string
+                              operator:
+                                description: |-
+                                  operator represents a key's relationship to a set of values.
+                                  Valid operators are In, NotIn, Exists and DoesNotExist.
+                                type: string
+                              values:
+                                description: |-
+                                  values is an array of string values. If the operator is In or NotIn,
+                                  the values array must be non-empty. If the operator is Exists or DoesNotExist,
+                                  the values array must be empty. This array is replaced during a strategic
+                                  merge patch.
+                                items:
+                                  type: string
+                                type: array
+                                x-kubernetes-list-type: atomic
+                            required:
+                            - key
+                            - operator
+                            type: object
+                          maxItems: 64
+                          type: array
+                          x-kubernetes-list-type: atomic
+                        matchLabels:
+                          additionalProperties:
+                            type: string
+                          description: matchLabels are labels that the Namespace must
+                            have.
+                          type: object
+                      type: object
+                      x-kubernetes-map-type: atomic
+                      x-kubernetes-validations:
+                      - message: want the operator In or NotIn with values, or Exists
+                          or DoesNotExist without
+                        rule: '!has(self.matchExpressions) || self.matchExpressions.all(e,
+                          has(e.values) && e.values.size() > 0 ? e.operator == ''In''
+                          || e.operator == ''NotIn'' : e.operator == ''Exists'' ||
+                          e.operator == ''DoesNotExist'')'
+                  required:
+                  - ids
+                  - namespaceSelector
+                  type: object
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: atomic
+            required:
+            - namespaceSelector
+            type: object
+            x-kubernetes-validations:
+            - message: a network with IPv6 prefixes needs an mtu of at least 1280
+                (RFC 8200 section 5)
+              rule: '!has(self.mtu) || self.mtu >= 1280 || !has(self.prefixes) ||
+                !self.prefixes.exists(p, p.contains('':''))'
+            - message: each range of allocation must be inside one of the network's
+                prefixes
+              rule: '!has(self.allocation) || !has(self.allocation.ranges) || self.allocation.ranges.all(r,
+                has(self.prefixes) && self.prefixes.exists(p, cidr(p).containsCIDR(r)))'
+            - fieldPath: .gateway.addresses
+              message: each address must be inside one of the network's prefixes,
+                or IPv6 link-local in a network with an IPv6 prefix
+              rule: '!has(self.gateway) || self.gateway.addresses.all(a, !isIP(a)
+                || has(self.prefixes) && self.prefixes.exists(p, !isCIDR(p) || cidr(p).containsIP(a)
+                || p.contains('':'') && cidr(''fe80::/10'').containsIP(a)))'
+            - fieldPath: .external
+              message: 'an external port needs learning to find the outside hosts:
+                remove learning.enabled, or external'
+              rule: '!has(self.external) || self.?learning.?enabled.orValue(true)'
+            - fieldPath: .allocation.ranges
+              message: 'a network with an external port shares its prefixes with physical
+                hosts: list the addresses that only picot uses, or set dhcp.server
+                to network'
+              rule: '!has(self.external) || !has(self.prefixes) || self.prefixes.size()
+                == 0 || self.?allocation.?ranges.orValue([]).size() > 0 || self.?dhcp.?server.orValue(''picot'')
+                == ''network'''
+            - fieldPath: .gateway.addresses
+              message: 'picot answers for its gateway on the physical link too, so
+                each address must be inside allocation.ranges: to use a physical router,
+                name it in routes[].via'
+              rule: '!has(self.external) || !has(self.gateway) || self.gateway.addresses.all(a,
+                !isIP(a) || has(self.allocation) && has(self.allocation.ranges) &&
+                self.allocation.ranges.exists(r, !isCIDR(r) || cidr(r).containsIP(a)))'
+          status:
+            description: status is the state of the network. The controller writes
+              it.
+            properties:
+              conditions:
+                description: |-
+                  conditions describe the network's state. Ready is true if the spec is valid and the
+                  network has an ID of its own. InUse is true while it has endpoints or reservations, and
+                  protects it from deletion. PoolFull is true if an address family has no free address.
+                  ExternalPort is true while a node holds the external port. Two warnings exist only while
+                  they are true: Overlap, if a prefix overlaps the addresses of nodes, pods or Services,
+                  and MTUTooLarge, if a node cannot carry the MTU.
+                items:
+                  description: Condition contains details for one aspect of the current
+                    state of this API Resource.
+                  properties:
+                    lastTransitionTime:
+                      description: |-
+                        lastTransitionTime is the last time the condition transitioned from one status to another.
+                        This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
+                      format: date-time
+                      type: string
+                    message:
+                      description: |-
+                        message is a human readable message indicating details about the transition.
+                        This may be an empty string.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: |-
+                        observedGeneration represents the .metadata.generation that the condition was set based upon.
+                        For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date
+                        with respect to the current state of the instance.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: |-
+                        reason contains a programmatic identifier indicating the reason for the condition's last transition.
+                        Producers of specific condition types may define expected values and meanings for this field,
+                        and whether the values are considered a guaranteed API.
+                        The value should be a CamelCase string.
+                        This field may not be empty.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
+                      type: string
+                    status:
+                      description: status of the condition, one of True, False, Unknown.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      maxLength: 316
+                      pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              defaultMTU:
+                description: |-
+                  defaultMTU is the MTU in bytes that picot chose for a network without spec.mtu. Nodes
+                  that join or change later do not change it. Remove it to let picot choose again.
+                format: int32
+                maximum: 65535
+                minimum: 68
+                type: integer
+              external:
+                description: |-
+                  external is the state of the external port. It names the device and the VLAN that this
+                  network owns. No other network can take them.
+                properties:
+                  activeNode:
+                    description: |-
+                      activeNode is the node that holds the port. If there is none, the condition
+                      ExternalPort gives the reason.
+                    maxLength: 253
+                    type: string
+                  device:
+                    description: |-
+                      device is the name of a network card or a bond on the selected nodes. Without a
+                      VLAN, picot refuses a device that the node itself uses.
+                    maxLength: 15
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - message: 'give the name of a device, without spaces, / and :'
+                      rule: self.matches('^[^/:[:space:]]+$') && self != '.' && self
+                        != '..'
+                  vlan:
+                    description: |-
+                      vlan is the VLAN ID of the link, from 1 to 4094. picot creates the VLAN device itself.
+                      If it is unset, picot uses the whole device and adds no tag.
+                    format: int32
+                    maximum: 4094
+                    minimum: 1
+                    type: integer
+                required:
+                - device
+                type: object
+              id:
+                description: |-
+                  id is the network's ID: spec.id, or the one that picot allocated. It never
+                  changes, and no other network can take it.
+                format: int32
+                maximum: 16777215
+                minimum: 1
+                type: integer
+              mtu:
+                description: 'mtu is the MTU in bytes that new pods get: spec.mtu,
+                  or else status.defaultMTU.'
+                format: int32
+                type: integer
+              pools:
+                description: |-
+                  pools count the addresses of each family that the network allocates, IPv4
+                  first. They are updated at most every ten seconds.
+                items:
+                  description: PoolStatus is the usage of the addresses of one family.
+                  properties:
+                    allocated:
+                      description: allocated is the number of addresses that endpoints
+                        have or that are reserved for them.
+                      format: int64
+                      type: integer
+                    family:
+                      description: family is IPv4 or IPv6.
+                      enum:
+                      - IPv4
+                      - IPv6
+                      type: string
+                    free:
+                      description: |-
+                        free is the number of addresses that can still be allocated to endpoints; it
+                        includes learned addresses. At most 2^32 addresses of each range are counted.
+                      format: int64
+                      type: integer
+                  required:
+                  - allocated
+                  - family
+                  - free
+                  type: object
+                maxItems: 2
+                type: array
+                x-kubernetes-list-type: atomic
+              prefixesInUse:
+                description: |-
+                  prefixesInUse are the prefixes in which an endpoint has an address. They are protected
+                  against removal.
+                items:
+                  maxLength: 43
+                  type: string
+                maxItems: 32
+                type: array
+                x-kubernetes-list-type: atomic
+            type: object
+        required:
+        - spec
+        type: object
+        x-kubernetes-validations:
+        - message: 'a network''s name is a DNS label: at most 63 of a-z, 0-9 and -'
+          rule: self.metadata.name.size() <= 63 && self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
+        - fieldPath: .spec.id
+          message: 'id is immutable: make a new network'
+          rule: 'has(self.status) && has(self.status.id) ? !has(self.spec.id) || self.spec.id
+            == self.status.id : self.spec.?id == oldSelf.spec.?id'
+        - fieldPath: .status.id
+          message: 'id is immutable: make a new network'
+          rule: '!has(oldSelf.status) || !has(oldSelf.status.id) || has(self.status)
+            && self.status.?id == oldSelf.status.?id'
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
+# Source: picot/templates/crd/picot.dev_srv6nodes.yaml
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    controller-gen.kubebuilder.io/version: v0.23.0
+    helm.sh/resource-policy: keep
+  name: srv6nodes.picot.dev
+spec:
+  group: picot.dev
+  names:
+    categories:
+    - picot
+    kind: SRv6Node
+    listKind: SRv6NodeList
+    plural: srv6nodes
+    shortNames:
+    - srn
+    singular: srv6node
+  scope: Cluster
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.locator
+      name: Locator
+      type: string
+    - jsonPath: .spec.addresses
+      name: Addresses
+      type: string
+    - jsonPath: .status.underlayMTU
+      name: Underlay-MTU
+      type: integer
+    - jsonPath: .status.conditions[?(@.type=="Accepted")].status
+      name: Accepted
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Alive")].status
+      name: Alive
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    - jsonPath: .status.receives.udp
+      name: UDP
+      priority: 1
+      type: string
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: |-
+          SRv6Node describes how to reach a node in the underlay. It has the same name as
+          the Kubernetes Node. picot creates it, unless an administrator has written one.
+        properties:
+          apiVersion:
+            description: |-
+              APIVersion defines the versioned schema of this representation of an object.
+              Servers should convert recognized schemas to the latest internal value, and
+              may reject unrecognized values.
+              More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#resources
+            type: string
+          kind:
+            description: |-
+              Kind is a string value representing the REST resource this object represents.
+              Servers may infer this from the endpoint the client submits requests to.
+              Cannot be updated.
+              In CamelCase.
+              More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#types-kinds
+            type: string
+          metadata:
+            type: object
+          spec:
+            description: |-
+              spec describes how other nodes reach the node. If picot created the object, change it
+              with these annotations of the Node: picot.dev/locator, picot.dev/address,
+              picot.dev/uplink, picot.dev/next-hop and picot.dev/transport.
+            properties:
+              addresses:
+                description: |-
+                  addresses lists the node's own addresses in the underlay, with the preferred
+                  address first. Without an address, only native SRv6 can reach the node.
+                items:
+                  description: |-
+                    IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
+                    written as IPv4, not IPv4-mapped.
+                  maxLength: 39
+                  type: string
+                  x-kubernetes-validations:
+                  - message: want an IPv4 or IPv6 address, without zone, not IPv4-mapped
+                    rule: isIP(self)
+                  - message: 'want the address of one host: not unspecified, loopback,
+                      multicast or broadcast'
+                    rule: '!isIP(self) || ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast()'
+                maxItems: 8
+                type: array
+                x-kubernetes-list-type: atomic
+                x-kubernetes-validations:
+                - message: want addresses that are not link-local; a link-local address
+                    belongs in nextHop
+                  rule: self.all(a, !isIP(a) || !ip(a).isLinkLocalUnicast())
+              locator:
+                description: |-
+                  locator is the node's SRv6 prefix: an IPv6 prefix of 32 to 64 bits. Only picot may use
+                  it, and it must not overlap the locator of another node.
+                maxLength: 43
+                type: string
+                x-kubernetes-validations:
+                - message: want an IPv6 prefix of 32 to 64 bits, host bits zero
+                  rule: isCIDR(self) && cidr(self) == cidr(self).masked() && cidr(self).ip().family()
+                    == 6 && cidr(self).prefixLength() >= 32 && cidr(self).prefixLength()
+                    <= 64
+                - message: 'want a prefix that can be routed to one node: not unspecified,
+                    link-local or multicast'
+                  rule: '!isCIDR(self) || cidr(self).ip().isGlobalUnicast()'
+              nextHop:
+                description: |-
+                  nextHop is the underlay address through which the other nodes reach this node.
+                  It may be link-local. If it is set, each agent installs the route to the locator.
+                  Nodes on one link do not need it. Between other nodes, native SRv6 needs a route
+                  from a routing daemon or a static route.
+                maxLength: 39
+                type: string
+                x-kubernetes-validations:
+                - message: want an IPv4 or IPv6 address, without zone, not IPv4-mapped
+                  rule: isIP(self)
+                - message: 'want the address of one host: not unspecified, loopback,
+                    multicast or broadcast'
+                  rule: '!isIP(self) || ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast()'
+              transport:
+                description: |-
+                  transport overrides the agent's setting --transport on this node. Two nodes use
+                  native SRv6 if both are set to native, and UDP otherwise. Any host on the link of
+                  a native node can forge its packets. The former value auto means udp.
+                enum:
+                - udp
+                - native
+                - auto
+                type: string
+              uplink:
+                description: |-
+                  uplink overrides the agent's setting --uplink on this node. It is a list of
+                  device names, name patterns or CIDRs, separated by commas.
+                maxLength: 253
+                type: string
+              via:
+                description: |-
+                  via lists the SRv6 segment identifiers (IPv6 addresses) that a packet visits, in this
+                  order, before it reaches the node. By default packets go directly.
+                items:
+                  description: IPv6Address is an IPv6 address without a zone.
+                  maxLength: 39
+                  type: string
+                  x-kubernetes-validations:
+                  - message: want an IPv6 address, without zone, not IPv4-mapped
+                    rule: isIP(self) && ip(self).family() == 6
+                  - message: 'want the address of one host: not unspecified, loopback,
+                      multicast or broadcast'
+                    rule: '!isIP(self) || ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast()'
+                maxItems: 8
+                type: array
+                x-kubernetes-list-type: atomic
+            required:
+            - locator
+            type: object
+          status:
+            description: status is the state of the node.
+            properties:
+              conditions:
+                description: |-
+                  conditions describe the node's state. Accepted is false if the spec or an annotation of
+                  the Node is invalid, or if the locator overlaps addresses that are in use. Alive is
+                  false if the node's agent has stopped renewing its Lease. The controller writes them.
+                items:
+                  description: Condition contains details for one aspect of the current
+                    state of this API Resource.
+                  properties:
+                    lastTransitionTime:
+                      description: |-
+                        lastTransitionTime is the last time the condition transitioned from one status to another.
+                        This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
+                      format: date-time
+                      type: string
+                    message:
+                      description: |-
+                        message is a human readable message indicating details about the transition.
+                        This may be an empty string.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: |-
+                        observedGeneration represents the .metadata.generation that the condition was set based upon.
+                        For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date
+                        with respect to the current state of the instance.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: |-
+                        reason contains a programmatic identifier indicating the reason for the condition's last transition.
+                        Producers of specific condition types may define expected values and meanings for this field,
+                        and whether the values are considered a guaranteed API.
+                        The value should be a CamelCase string.
+                        This field may not be empty.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
+                      type: string
+                    status:
+                      description: status of the condition, one of True, False, Unknown.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      maxLength: 316
+                      pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              locator:
+                description: |-
+                  locator is the locator in use: the last spec.locator that covered no address
+                  of a node, pod or Service. The controller writes it.
+                maxLength: 43
+                type: string
+              receives:
+                description: |-
+                  receives lists the transports by which the node can receive packets. The
+                  node's agent writes it.
+                properties:
+                  linkLocal:
+                    description: |-
+                      linkLocal is the IPv6 link-local address of the node's uplink. Nodes on the same
+                      link use it as the next hop for native SRv6.
+                    maxLength: 45
+                    type: string
+                  native:
+                    description: native is true if the node is set to native SRv6,
+                      and has begun to receive it.
+                    type: boolean
+                  rotationStep:
+                    description: |-
+                      rotationStep is the step that the node has reached while the secret of the UDP
+                      transport is rotated. In step 1 the node accepts the new secret, and in step 2
+                      it also sends the new secret. The field is absent at other times.
+                    format: int32
+                    minimum: 0
+                    type: integer
+                  udp:
+                    description: |-
+                      udp lists the addresses and ports at which the node receives UDP packets, such
+                      as 192.0.2.1:4754, with the preferred address first.
+                    items:
+                      maxLength: 53
+                      type: string
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-type: atomic
+                type: object
+              underlayMTU:
+                description: |-
+                  underlayMTU is the smallest MTU in bytes of the devices that lead to the other nodes.
+                  The node's agent writes it.
+                format: int32
+                minimum: 0
+                type: integer
+            type: object
+        required:
+        - spec
+        type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
+# Source: picot/templates/rbac/controller.yaml
+# The replica that holds this Lease is the active one. An uninstall keeps it: the ending controller
+# would create it again, and Helm would then refuse the next installation.
+apiVersion: coordination.k8s.io/v1
+kind: Lease
+metadata:
+  name: picot-reclaimer
+  namespace: picot-system
+  annotations:
+    helm.sh/resource-policy: keep
+---
+# Source: picot/templates/rbac/policy.yaml
+# picot-interface: spec.interface makes a device of a node a port, so it is not for
+# everyone who may create a NetworkEndpoint in a namespace. It takes the verb
+# "setinterface" on networkendpoints in the whole cluster, which a Role in one
+# namespace cannot grant: bind the ClusterRole below to the service account of the
+# CNI plugin. Cluster administrators have every verb. spec.bandwidth takes the same
+# verb, because it replaces the rate limits that the Network's owner has set. So does
+# changing spec.requestedBandwidth, because each new limit starts with a full burst, and
+# changing spec.mtu, which describes the device.
+#
+# What a workload may claim in a network is not for everyone either: its MAC, its
+# addresses, its segment, which the isolation rules go by, its port security, its
+# roles, and its instanceID, with which it can take over the traffic of a running VM.
+# Who may create an endpoint could take another workload's address before that
+# one comes. These fields take the verb "setidentity", which a Role can grant in one
+# namespace. So does removing the label or the device of a pod's endpoint: the agent
+# finds it by these when the pod has ended, and its addresses would stay taken.
+#
+# An uninstall keeps this policy with the CRDs, because the next agents trust all endpoints that exist.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: picot-interface
+  annotations:
+    helm.sh/resource-policy: keep
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [picot.dev]
+      apiVersions: ["*"]
+      resources: [networkendpoints]
+      operations: [CREATE, UPDATE]
+  variables:
+  - name: device
+    expression: "has(object.spec.interface) ? object.spec.interface : ''"
+  - name: before
+    expression: "oldObject != null && has(oldObject.spec.interface) ? oldObject.spec.interface : ''"
+  validations:
+  - expression: >-
+      variables.device == '' || variables.device == variables.before ||
+      authorizer.group('picot.dev').resource('networkendpoints').check('setinterface').allowed()
+    messageExpression: >-
+      request.userInfo.username + ' may not set spec.interface: leave it to the CNI plugin, or bind the ClusterRole picot-interface-writer'
+  - expression: >-
+      (oldObject == null ? !has(object.spec.bandwidth) : object.spec.?bandwidth == oldObject.spec.?bandwidth &&
+      object.spec.?requestedBandwidth == oldObject.spec.?requestedBandwidth && object.spec.?mtu == oldObject.spec.?mtu) ||
+      authorizer.group('picot.dev').resource('networkendpoints').check('setinterface').allowed()
+    messageExpression: >-
+      request.userInfo.username + ' may not change the rate limits of an endpoint, or its MTU: ask for a lower limit in the Pod, or bind the ClusterRole picot-interface-writer'
+  - expression: >-
+      (oldObject == null
+      ? !has(object.spec.mac) && !has(object.spec.addresses) && !has(object.spec.virtualAddresses) && !has(object.spec.segment) &&
+      !has(object.spec.portSecurity) && !has(object.spec.roles) && !has(object.spec.instanceID)
+      : object.spec.?mac == oldObject.spec.?mac && object.spec.?addresses == oldObject.spec.?addresses &&
+      object.spec.?virtualAddresses == oldObject.spec.?virtualAddresses &&
+      object.spec.?segment == oldObject.spec.?segment && object.spec.?portSecurity == oldObject.spec.?portSecurity &&
+      object.spec.?roles == oldObject.spec.?roles && object.spec.?instanceID == oldObject.spec.?instanceID) ||
+      authorizer.group('picot.dev').resource('networkendpoints').namespace(object.metadata.namespace).check('setidentity').allowed()
+    messageExpression: >-
+      request.userInfo.username + ' may not set mac, addresses, segment, portSecurity, roles or instanceID: leave them to the CNI plugin, or grant the verb setidentity on networkendpoints in this namespace'
+  - expression: >-
+      oldObject == null || !oldObject.metadata.?labels[?'picot.dev/attachment'].hasValue() ||
+      variables.device == variables.before &&
+      object.metadata.?labels[?'picot.dev/attachment'] == oldObject.metadata.?labels[?'picot.dev/attachment'] ||
+      authorizer.group('picot.dev').resource('networkendpoints').namespace(object.metadata.namespace).check('setidentity').allowed()
+    message: the label picot.dev/attachment and spec.interface tie this endpoint to its pod; delete the Pod instead
+  # A reservation keeps its Network from being deleted, and no node checks whether its namespace may join.
+  - expression: >-
+      oldObject != null || !has(object.spec.reservedFor) ||
+      authorizer.group('picot.dev').resource('networkendpoints').check('setinterface').allowed()
+    messageExpression: >-
+      request.userInfo.username + ' may not create a reservation: leave it to the CNI plugin, or bind the ClusterRole picot-interface-writer'
+  - expression: >-
+      object.spec.?reservation.orValue('') == (oldObject == null ? '' : oldObject.spec.?reservation.orValue('')) ||
+      authorizer.group('picot.dev').resource('networkendpoints').namespace(object.metadata.namespace).check('setidentity').allowed()
+    messageExpression: >-
+      request.userInfo.username + ' may not set spec.reservation: leave it to the CNI plugin, or grant the verb setidentity on networkendpoints in this namespace'
+---
+# Source: picot/templates/uninstall-warning.yaml
+# Prints the next step when picot is deleted. The agents lose their rights at that moment, so they cannot remove their
+# finalizers, and the deletion of a namespace with endpoints, or of their CRD, would wait without a word.
+# It refuses nothing.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: picot-uninstall
+  annotations:
+    helm.sh/resource-policy: keep
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [apps]
+      apiVersions: ["*"]
+      resources: [daemonsets]
+      resourceNames: [picot-agent]
+      operations: [DELETE]
+    - apiGroups: [apiextensions.k8s.io]
+      apiVersions: ["*"]
+      resources: [customresourcedefinitions]
+      resourceNames: [networkendpoints.picot.dev]
+      operations: [DELETE]
+  validations:
+  - expression: "false"
+    message: >-
+      to finish uninstalling picot, run "kubectl apply -f uninstall.yaml" unless you already have (docs/install.md).
+      Until then the nodes keep picot's files, and NetworkEndpoints cannot be deleted
+---
+# Source: picot/templates/rbac/policy.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: picot-interface
+  annotations:
+    helm.sh/resource-policy: keep
+spec:
+  policyName: picot-interface
+  validationActions: [Deny]
+---
+# Source: picot/templates/uninstall-warning.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: picot-uninstall
+  annotations:
+    helm.sh/resource-policy: keep
+spec:
+  policyName: picot-uninstall
+  validationActions: [Warn]

@@ -1,0 +1,44 @@
+# Two networks, and four pods with an interface in each (docs/install.md).
+apiVersion: picot.dev/v1alpha1
+kind: Network
+metadata:
+  name: red
+spec:
+  namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: default}}
+  prefixes: [10.100.0.0/24, "fd00:100::/64"]
+---
+apiVersion: picot.dev/v1alpha1
+kind: Network
+metadata:
+  name: blue
+spec:
+  namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: default}}
+  prefixes: [10.200.0.0/24, "fd00:200::/64"]
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: picot-demo
+  namespace: default
+spec:
+  replicas: 4
+  selector:
+    matchLabels: {app: picot-demo}
+  template:
+    metadata:
+      labels: {app: picot-demo}
+      annotations:
+        # The first network is on net1, the second on net2.
+        picot.dev/networks: red, blue
+    spec:
+      terminationGracePeriodSeconds: 1
+      topologySpreadConstraints:
+      - maxSkew: 1
+        topologyKey: kubernetes.io/hostname
+        whenUnsatisfiable: DoNotSchedule
+        labelSelector:
+          matchLabels: {app: picot-demo}
+      containers:
+      - name: shell
+        image: busybox:1.35
+        command: [sleep, "2147483647"]
