@@ -12,7 +12,7 @@ RUN go mod download
 COPY . .
 ARG TARGETARCH
 ARG VERSION=""
-RUN GOARCH=$TARGETARCH scripts/build-release -o /programs/ ./cmd/picot ./cmd/picot-cni ./cmd/picot-gateway
+RUN GOARCH=$TARGETARCH scripts/build-release -o /programs/ ./cmd/picot ./cmd/picot-cni ./cmd/picot-gateway ./cmd/picot-probe
 
 # make image replaces this stage by the programs that also go into the release's packages.
 FROM scratch AS programs

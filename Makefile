@@ -75,7 +75,7 @@ test-release: needs-test-rest needs-cluster needs-test-cluster kubernetes
 # What nodes run, for their architectures: bin/amd64, bin/arm64.
 build-amd64 build-arm64: build-%:
 	rm -rf $(BIN)/$*
-	GOARCH=$* $(BUILD) -o $(BIN)/$*/ ./cmd/picot ./cmd/picot-cni ./cmd/picot-gateway
+	GOARCH=$* $(BUILD) -o $(BIN)/$*/ ./cmd/picot ./cmd/picot-cni ./cmd/picot-gateway ./cmd/picot-probe
 
 # The Dockerfile's image for all of them, as an archive: bin/picot-image.tar. With OFCTL=/usr/bin/ovs-ofctl it
 # also has this program, which the OVN gateway needs (docs/gateway.md).
@@ -227,7 +227,7 @@ check-generated: generate
 check-reproducible:
 	scripts/check-reproducible
 
-PROGRAMS = bin/picot bin/picot-cni bin/picot-gateway bin/picot-lab bin/kubectl-picot
+PROGRAMS = bin/picot bin/picot-cni bin/picot-gateway bin/picot-probe bin/picot-lab bin/kubectl-picot
 check-vulnerabilities: build-release
 	scripts/check-vulnerabilities $(PROGRAMS)
 

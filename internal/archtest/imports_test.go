@@ -124,6 +124,11 @@ var rules = []rule{
 		from: []string{"cmd/kubectl-picot"},
 		to:   append(ours("xsk", "diag/ping", "internal/netns", "internal/netdev"), "github.com/vishvananda", "github.com/cilium"),
 	},
+	{
+		name: "the probes do not start the whole program",
+		from: []string{"cmd/picot-probe"},
+		to:   append(ours("fastpath", "xsk"), "k8s.io", "sigs.k8s.io", "github.com/prometheus", "github.com/spf13", "github.com/vishvananda"),
+	},
 }
 
 // under says whether path is one of the prefixes or below one.

@@ -140,6 +140,7 @@ func (c *cluster) downgrade(t *testing.T, node string) {
 	t.Helper()
 	c.run(t, fmt.Sprintf(`git archive --prefix=source/ "${PICOT_PREVIOUS:-$(git describe --abbrev=0 --match 'v*' HEAD~ 2>/dev/null || echo HEAD)}" | tar -x -C %[1]s
 		go build -C %[1]s/source -o %[1]s/previous/ -ldflags='-linkmode=external -extldflags=-static' ./cmd/picot ./cmd/picot-cni
+		cp %[1]s/picot/picot-probe %[1]s/previous/
 		scripts/pack-image %[1]s/previous.tar picot.dev/picot:previous %[1]s/previous --file Dockerfile
 		test/lab/cluster/cluster load %[1]s/previous.tar
 		kubectl -n picot-system patch daemonset picot-agent -p '{"spec": {"updateStrategy": {"type": "OnDelete", "rollingUpdate": null}}}'

@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// Each failed probe is a warning Event, so only a fault that lasts may fail one.
+func TestProbeFailsOnlyIfTheFaultLasts(t *testing.T) {
+	fault := errors.New("not ready")
+	for _, c := range []struct {
+		name         string
+		lasts, takes time.Duration
+		want         error
+	}{
+		{"no fault", 0, 0, nil},
+		{"a takeover", 3 * time.Second, 3 * time.Second, nil},
+		{"a lasting fault", time.Hour, patience, fault},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				began := time.Now()
+				err := await(t.Context(), func(context.Context) error {
+					if time.Since(began) < c.lasts {
+						return fault
+					}
+					return nil
+				})
+				if took := time.Since(began); !errors.Is(err, c.want) || took != c.takes {
+					t.Errorf("got %v after %v, want %v after %v", err, took, c.want, c.takes)
+				}
+			})
+		})
+	}
+}
