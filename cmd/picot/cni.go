@@ -25,6 +25,10 @@ func cniCommand() *cobra.Command {
 		Use: "install", Short: "Copy the plugin to the node and chain it behind the cluster's own", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if watch {
+				var err error
+				if n.Changes, err = n.Notify(cmd.Context()); err != nil {
+					printer(cmd)("polling the CNI files: " + err.Error())
+				}
 				return n.Watch(cmd.Context(), binary, chain, printer(cmd))
 			}
 			return n.Install(binary, chain)

@@ -37,8 +37,8 @@ const (
 	// which a tenant may have written.
 	confLink = ".picot-conf-dir"
 
-	// pollEvery is the interval between checks of the CNI files. It is short, because a pod that starts
-	// before picot's configuration is written gets no picot interface.
+	// pollEvery is the interval between checks of the CNI files after a failure, or without [Node.Changes].
+	// It is short, because a pod that starts before picot's configuration is written gets no picot interface.
 	pollEvery = 200 * time.Millisecond
 	// reloadTime is how long Uninstall waits for the container runtime to notice that picot's configuration
 	// is gone, and to finish the calls that use it.
@@ -53,6 +53,9 @@ type Node struct {
 	ConfDir    string // ConfDir is the directory of CNI configurations, such as /etc/cni/net.d.
 	Containerd string // Containerd is the path of containerd's socket, which need not exist.
 	Report     string // Report is the file for the findings of [Node.Watch], or empty.
+
+	// Changes tells [Node.Watch] when to check the files; see [Node.Notify]. If it is nil, Watch polls them.
+	Changes <-chan struct{}
 }
 
 // installer holds the state between two attempts to install a node's files.
@@ -101,11 +104,10 @@ func (n Node) Watch(ctx context.Context, binary string, chain bool, log func(str
 	}
 	defer lock.Close()
 	for {
-		report(i.repair(ctx))
-		select {
-		case <-ctx.Done():
+		outcome := i.repair(ctx)
+		report(outcome)
+		if !n.awaitCheck(ctx, outcome != nil) {
 			return nil
-		case <-time.After(pollEvery):
 		}
 	}
 }
