@@ -11,10 +11,12 @@ import (
 	"os/signal"
 	"syscall"
 
+	"picot.dev/picot/agent/cpus"
 	"picot.dev/picot/cmd/picot-gateway/command"
 )
 
 func main() {
+	cpus.LimitRuntime()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := command.New().ExecuteContext(ctx)
 	stop()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"picot.dev/picot/agent/cpus"
 	"picot.dev/picot/agent/supervise"
 	"picot.dev/picot/internal/cli"
 )
@@ -21,6 +22,7 @@ import (
 //go:generate go test -run TestCommandLineReference -update
 
 func main() {
+	cpus.LimitRuntime()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	code := 0
 	switch err := root().ExecuteContext(ctx); {

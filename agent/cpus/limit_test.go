@@ -1,0 +1,19 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cpus
+
+import (
+	"runtime"
+	"testing"
+)
+
+func TestRuntimeDoesNotGrowWithTheServer(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
+	for cpus, want := range map[int]int{2: 2, 64: maxProcs} {
+		runtime.GOMAXPROCS(cpus)
+		LimitRuntime()
+		if got := runtime.GOMAXPROCS(0); got != want {
+			t.Errorf("GOMAXPROCS is %d with %d CPUs, want %d", got, cpus, want)
+		}
+	}
+}
