@@ -13,7 +13,8 @@ func probeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "probe live|ready",
 		Short: "Exit with 0 if this container's agent is live, or ready",
-		Long: `Exit with 0 if the agent of this container is live, or ready: for the probes of a pod.
+		Long: `Exit with 0 if the agent of this container is live, or ready. The kubelet runs the
+same check with the smaller program picot-probe.
 
 During an upgrade the agents of two pods share the run directory. The newer one is
 not ready before it has taken over, and the older one stays ready after that, so

@@ -83,9 +83,9 @@ spec:
           seccompProfile: {type: RuntimeDefault}
           capabilities: {drop: [ALL]}
         readinessProbe:
-          exec: {command: [/picot, controller, check, --run-dir=/dev/shm]}
+          exec: {command: [/picot-probe, controller]}
           periodSeconds: 10
-          timeoutSeconds: 10
+          timeoutSeconds: 15
         terminationMessagePolicy: FallbackToLogsOnError
         resources: {{- toYaml .Values.controller.resources | nindent 10 }}
         volumeMounts:

@@ -65,9 +65,10 @@ spec:
         - name: NODE_NAME
           valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
         readinessProbe:
-          exec: {command: [/picot, cni, check]}
-          periodSeconds: 5
-          timeoutSeconds: 10
+          exec: {command: [/picot-probe, cni]}
+          periodSeconds: 20
+          timeoutSeconds: 15
+          failureThreshold: 2
         securityContext:
           allowPrivilegeEscalation: false
           readOnlyRootFilesystem: true
@@ -78,6 +79,9 @@ spec:
         resources:
           requests: {cpu: 200m, memory: 256Mi}
           limits: {cpu: 200m, memory: 256Mi}
+        {{- else }}
+        resources:
+          requests: {cpu: 5m, memory: 20Mi}
         {{- end }}
         volumeMounts:
         # Both CNI directories must have the same paths as on the node.
@@ -119,20 +123,22 @@ spec:
             - NET_RAW   # AF_XDP sockets
             - IPC_LOCK  # lock the frames' memory also where the runtime sets a limit
             - SYS_NICE  # schedule workers before other threads; the agent also runs without it
+        # Each probe costs the pod a start of runc, so they are rare. A probe keeps trying for 8 s before it fails.
         startupProbe:
-          exec: {command: [/picot, probe, live]}
+          exec: {command: [/picot-probe, live]}
           periodSeconds: 2
-          timeoutSeconds: 10
-          failureThreshold: 60
-        livenessProbe:
-          exec: {command: [/picot, probe, live]}
-          periodSeconds: 20
           timeoutSeconds: 15
+          failureThreshold: 20
+        livenessProbe:
+          exec: {command: [/picot-probe, live]}
+          periodSeconds: 30
+          timeoutSeconds: 15
+          failureThreshold: 2
         readinessProbe:
-          exec: {command: [/picot, probe, ready]}
-          periodSeconds: 5
-          timeoutSeconds: 10
-          failureThreshold: 6 # a restart of the agent must not let a rollout pass this node
+          exec: {command: [/picot-probe, ready]}
+          periodSeconds: 10
+          timeoutSeconds: 15
+          failureThreshold: 3 # a restart of the agent must not let a rollout pass this node
         {{- if $dedicated }}
         resources:
           requests: {{- toYaml .Values.dedicated.resources | nindent 12 }}
