@@ -12,7 +12,7 @@
 // The guard is an nftables table, which stays when the agent ends. For the default port and mark it is:
 //
 //	table inet picot-udp-4754 {
-//		chain prerouting { udp dport 4754 @th,64,32 0x300086dd fib daddr type local notrack }
+//		... the chains that keep NAT away from the packets (nat.go) ...
 //		chain input {
 //			udp dport 4754 @th,64,32 0x300086dd socket mark 0x7069636f accept
 //			udp dport 4754 @th,64,32 0x300086dd counter drop
@@ -50,6 +50,9 @@ import (
 )
 
 const (
+	// Modules lists the kernel modules that the guard of a port needs, as arguments for modprobe.
+	Modules = "nf_tables nft_socket nft_fib_inet nft_ct nft_nat nft_chain_nat"
+
 	tablePrefix = "picot-udp-"
 	// timeout limits one exchange with the kernel. The library waits for one answer to each message of a
 	// transaction, but the kernel sends only one answer if it refuses the whole transaction.
@@ -73,8 +76,8 @@ func connect() *nftables.Conn {
 // missing or differs, Keep replaces it in one transaction and returns true.
 func Keep(port uint16, mark uint32) (written bool, err error) {
 	table := tableOf(port)
-	if written, err = keep(table, chainsOf(table, port, mark)); err != nil {
-		return false, fmt.Errorf("%w: the kernel needs the modules nf_tables, nft_socket, nft_fib_inet and nft_ct", err)
+	if written, err = keep(table, append(natChains(table, port), secretChain(table, port, mark))); err != nil {
+		return false, fmt.Errorf("%w: the kernel needs the modules %s", err, Modules)
 	}
 	return written, nil
 }
@@ -150,40 +153,45 @@ func (ch chain) installed(c *nftables.Conn) bool {
 	return err == nil && slices.EqualFunc(found, ch.rules, func(f *nftables.Rule, r rule) bool { return bytes.Equal(f.UserData, r.comment()) })
 }
 
-func chainsOf(table *nftables.Table, port uint16, mark uint32) []chain {
-	equals := func(value []byte) expr.Any { return &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: value} }
-	load := func(offset, n uint32) expr.Any {
-		return &expr.Payload{Base: expr.PayloadBaseTransportHeader, Offset: offset, Len: n, DestRegister: 1}
+// An ICMP error has a header of 8 bytes, followed by the quoted IP header. These are the offsets of the quoted
+// UDP header.
+const quotedUDP4, quotedUDP6 = 8 + 20, 8 + 40
+
+// secretChain returns the chain that keeps picot's packets from the node's other sockets.
+func secretChain(table *nftables.Table, port uint16, mark uint32) chain {
+	// tooBig is the type and code of the error that reports a path MTU (RFC 1191 section 4, RFC 4443 section 3.2).
+	dropErrors := func(protocol byte, udpAt uint32, tooBig ...byte) []expr.Any {
+		return append(match(protocol, udpAt, port), load(0, 2), &expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: tooBig}, &expr.Verdict{Kind: expr.VerdictDrop})
 	}
-	// match selects the packets of a protocol that contain picot's UDP and GRE headers. udpAt is the offset of
-	// the UDP header in bytes, counted from the header of that protocol.
-	match := func(protocol byte, udpAt uint32, then ...expr.Any) []expr.Any {
-		return append([]expr.Any{
-			&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1}, equals([]byte{protocol}),
-			load(udpAt+2, 2), equals(binary.BigEndian.AppendUint16(nil, port)),
-			load(udpAt+8, 4), equals(binary.BigEndian.AppendUint32(nil, udp.GREStart)),
-		}, then...)
-	}
-	forPicot := func(then ...expr.Any) []expr.Any { return match(unix.IPPROTO_UDP, 0, then...) }
-	// An ICMP error has a header of 8 bytes, followed by the quoted IP header. tooBig is the type and code of
-	// the error that reports a path MTU (RFC 1191 section 4, RFC 4443 section 3.2).
-	dropErrors := func(protocol byte, ipHeaderLen uint32, tooBig ...byte) []expr.Any {
-		return match(protocol, 8+ipHeaderLen, load(0, 2), &expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: tooBig}, &expr.Verdict{Kind: expr.VerdictDrop})
-	}
-	hook := func(name string, at *nftables.ChainHook, priority *nftables.ChainPriority, rules ...rule) chain {
-		return chain{&nftables.Chain{Table: table, Name: name, Type: nftables.ChainTypeFilter, Hooknum: at, Priority: priority}, rules}
-	}
-	return []chain{
-		hook("prerouting", nftables.ChainHookPrerouting, nftables.ChainPriorityRaw,
-			rule{"NAT must not forward picot's packets to a pod", forPicot(
-				&expr.Fib{FlagDADDR: true, ResultADDRTYPE: true, Register: 1}, equals(binary.NativeEndian.AppendUint32(nil, unix.RTN_LOCAL)),
-				&expr.Notrack{})}),
-		hook("input", nftables.ChainHookInput, nftables.ChainPriorityFilter,
-			rule{fmt.Sprintf("the agent's sockets have the mark %#x", mark), forPicot(
-				&expr.Socket{Key: expr.SocketKeyMark, Register: 1}, equals(binary.NativeEndian.AppendUint32(nil, mark)),
-				&expr.Verdict{Kind: expr.VerdictAccept})},
-			rule{"no other socket may read picot's packets", forPicot(&expr.Counter{}, &expr.Verdict{Kind: expr.VerdictDrop})},
-			rule{"no socket may read picot's packets in ICMP errors", dropErrors(unix.IPPROTO_ICMP, 20, 3, 4)},
-			rule{"no socket may read picot's packets in ICMPv6 errors", dropErrors(unix.IPPROTO_ICMPV6, 40, 2, 0)}),
+	return hook(table, "input", nftables.ChainTypeFilter, nftables.ChainHookInput, *nftables.ChainPriorityFilter,
+		rule{fmt.Sprintf("the agent's sockets have the mark %#x", mark), append(match(unix.IPPROTO_UDP, 0, port),
+			&expr.Socket{Key: expr.SocketKeyMark, Register: 1}, equals(binary.NativeEndian.AppendUint32(nil, mark)...),
+			&expr.Verdict{Kind: expr.VerdictAccept})},
+		rule{"no other socket may read picot's packets", append(match(unix.IPPROTO_UDP, 0, port), &expr.Counter{}, &expr.Verdict{Kind: expr.VerdictDrop})},
+		rule{"no socket may read picot's packets in ICMP errors", dropErrors(unix.IPPROTO_ICMP, quotedUDP4, 3, 4)},
+		rule{"no socket may read picot's packets in ICMPv6 errors", dropErrors(unix.IPPROTO_ICMPV6, quotedUDP6, 2, 0)})
+}
+
+func hook(table *nftables.Table, name string, kind nftables.ChainType, at *nftables.ChainHook, priority nftables.ChainPriority, rules ...rule) chain {
+	return chain{&nftables.Chain{Table: table, Name: name, Type: kind, Hooknum: at, Priority: &priority}, rules}
+}
+
+func equals(value ...byte) expr.Any { return &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: value} }
+
+func load(offset, n uint32) expr.Any {
+	return &expr.Payload{Base: expr.PayloadBaseTransportHeader, Offset: offset, Len: n, DestRegister: 1}
+}
+
+// match selects the packets of a protocol that contain picot's UDP and GRE headers. udpAt is the offset of the
+// UDP header in bytes, counted from the header of that protocol.
+func match(protocol byte, udpAt uint32, port uint16) []expr.Any {
+	return append(toPort(protocol, udpAt, port), load(udpAt+8, 4), equals(binary.BigEndian.AppendUint32(nil, udp.GREStart)...))
+}
+
+// toPort is like match, but checks only the destination port.
+func toPort(protocol byte, udpAt uint32, port uint16) []expr.Any {
+	return []expr.Any{
+		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1}, equals(protocol),
+		load(udpAt+2, 2), equals(binary.BigEndian.AppendUint16(nil, port)...),
 	}
 }

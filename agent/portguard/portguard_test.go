@@ -237,6 +237,7 @@ func TestGuardPassesPathMTUErrors(t *testing.T) {
 		// In this test the namespace "pod" sends to "peer", and "node" is a router with a narrow link.
 		u := newUnderlay(t, ipv6)
 		u.node.IP(t, "link set eth0 mtu 1300")
+		u.configure(t, u.pod, `only input "ct state related accept"`)
 		keep(t, u.pod, port, mark)
 		c := open(t, u.pod, netip.AddrPortFrom(u.podAt.Addr(), 61000), netip.AddrPortFrom(u.peerAt.Addr(), port))
 		send(t, c, ofPicot+strings.Repeat(".", 1400))

@@ -11,6 +11,7 @@ import (
 
 	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/manager"
+	"picot.dev/picot/agent/portguard"
 	"picot.dev/picot/fastpath/udp"
 	"picot.dev/picot/internal/finding"
 )
@@ -129,7 +130,7 @@ func (u *udpTransport) findings(closed finding.Severity) (list finding.List) {
 	if err := u.guards.err; err != nil {
 		list = append(list, finding.Finding{
 			Code: finding.UDPPortUnguarded, Object: self, Severity: finding.Problem,
-			Cause: err.Error(), Remedy: "modprobe -a nf_tables nft_socket nft_fib_inet nft_ct",
+			Cause: err.Error(), Remedy: "modprobe -a " + portguard.Modules,
 		})
 	}
 	return list

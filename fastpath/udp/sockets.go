@@ -16,10 +16,10 @@ const (
 	// the ports, so they spread the flows between two nodes over at most this many paths or queues. It must
 	// be a power of two.
 	SourcePorts = 16
-	// The source ports are the first free ones in this range. RFC 8086 section 3.2.1 asks for ports from
-	// 49152. The range begins above the ports that Linux gives to clients by default, and ends before 65330,
-	// which Azure drops.
-	firstSourcePort, lastSourcePort = 61000, 65329
+	// FirstSourcePort begins the range whose first free ports are the source ports. RFC 8086 section 3.2.1 asks
+	// for ports from 49152. The range begins above the ports that Linux gives to clients by default, and ends
+	// before 65330, which Azure drops.
+	FirstSourcePort, lastSourcePort = 61000, 65329
 
 	// receiveBuffer is the size of each receive buffer in bytes, which the kernel doubles. It holds more than
 	// 100 ms of full-size packets at 50,000 packets per second, which covers the pause of an upgrade.
@@ -159,7 +159,7 @@ func attach(fd, kind int, program ...unix.SockFilter) error {
 // openSenders opens the sockets that send. They forbid fragments, and a filter drops every packet that
 // arrives at their ports.
 func (s *Sockets) openSenders() error {
-	port := firstSourcePort
+	port := FirstSourcePort
 	for range SourcePorts {
 		fd, err := s.add(&s.Send,
 			option{"IP_MTU_DISCOVER", unix.SOL_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_DO},
@@ -175,7 +175,7 @@ func (s *Sockets) openSenders() error {
 			err = s.bind(fd, port)
 		}
 		if err != nil {
-			return fmt.Errorf("bind a source port from %d to %d: %w", firstSourcePort, lastSourcePort, err)
+			return fmt.Errorf("bind a source port from %d to %d: %w", FirstSourcePort, lastSourcePort, err)
 		}
 	}
 	return nil
