@@ -1,4 +1,4 @@
-# picot's image: three static programs, and nothing else.
+# picot's image: its static programs, and nothing else.
 #
 #   docker build -t registry.example.com/picot:dev .
 #

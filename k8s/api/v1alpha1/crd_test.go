@@ -3,6 +3,7 @@
 package v1alpha1
 
 import (
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,12 +14,21 @@ import (
 
 // field is the part of an OpenAPI schema that kubectl explain prints.
 type field struct {
-	Description string
-	Properties  map[string]field
-	Items       *field
+	Description      string
+	Properties       map[string]field
+	Items            *field
+	Required         []string
+	Type             string
+	Enum             []string
+	Default          json.RawMessage
+	Minimum, Maximum *int64
+	MaxItems         int
 }
 
-func TestEveryFieldIsExplainedByItsJSONName(t *testing.T) {
+// readSchemas returns the schema of each CRD, by its kind.
+func readSchemas(t *testing.T) map[string]field {
+	t.Helper()
+	schemas := map[string]field{}
 	files, _ := filepath.Glob("../../../deploy/chart/templates/crd/picot.dev_*.yaml")
 	if len(files) == 0 {
 		t.Fatal("no CRDs found")
@@ -39,9 +49,15 @@ func TestEveryFieldIsExplainedByItsJSONName(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		root := crd.Spec.Versions[0].Schema.OpenAPIV3Schema
+		schemas[crd.Spec.Names.Kind] = crd.Spec.Versions[0].Schema.OpenAPIV3Schema
+	}
+	return schemas
+}
+
+func TestEveryFieldIsExplainedByItsJSONName(t *testing.T) {
+	for kind, root := range readSchemas(t) {
 		for _, name := range []string{"spec", "status"} {
-			checkExplained(t, crd.Spec.Names.Kind, name, root.Properties[name])
+			checkExplained(t, kind, name, root.Properties[name])
 		}
 	}
 }

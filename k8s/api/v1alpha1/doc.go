@@ -30,3 +30,4 @@ package v1alpha1
 
 //go:generate go run sigs.k8s.io/controller-tools/cmd/controller-gen@v0.23.0 object crd paths=. output:object:dir=. output:crd:dir=../../../deploy/chart/templates/crd
 //go:generate ../../../scripts/render-chart
+//go:generate go test -run TestFieldsDocument -update
