@@ -38,6 +38,8 @@ type Config struct {
 	Manifests  string
 	Kubeconfig string
 	InCluster  bool
+	// Namespace is the namespace in which picot is installed. If it is empty, the agent uses that of its pod.
+	Namespace string
 
 	BPFFS       string // the directory for BPF pins; the agent mounts a bpffs there if necessary
 	RunDir      string // the directory for the control socket, locks and the checkpoint

@@ -131,10 +131,10 @@ func TestFailingWatchMakesTheAgentNotReady(t *testing.T) {
 		w.say(all(good()))
 		w.pass(time.Second)
 		w.probes("in sync", good200, good200)
-		w.agent.desired <- update{synced: true, findings: finding.List{{Code: finding.APIForbidden, Severity: finding.Unready, Remedy: "install picot's roles, deploy/rbac"}}}
+		w.agent.desired <- update{synced: true, findings: finding.List{{Code: finding.APIForbidden, Severity: finding.Unready, Remedy: "install picot's chart or manifests again"}}}
 		w.pass(time.Second)
 		w.probes("failing watch", good200, bad503)
-		if _, body := w.probe("/readyz"); !strings.Contains(body, "deploy/rbac") {
+		if _, body := w.probe("/readyz"); !strings.Contains(body, "chart or manifests") {
 			t.Errorf("no remedy: %s", body)
 		}
 		w.agent.desired <- update{synced: true}

@@ -46,6 +46,7 @@ type kube struct {
 	cni        *cniserver.Server
 	portStates *portStates
 	writes     *writes
+	namespace  string // the namespace in which picot is installed
 	log        *slog.Logger
 	// mayWrite signals that this process may start writing to the API server, because it has taken over as
 	// the node's agent. It receives a single value. True means that the previous agent has certainly stopped
@@ -69,6 +70,9 @@ func connect(config *rest.Config, c *Config, took metrics.Timings, wall func() t
 		return nil, fmt.Errorf("API server: %w", err)
 	}
 	k := &kube{api: api, portStates: newPortStates(), underlay: &nodeStatus{node: c.NodeName}, writes: newWrites(), log: c.Log, mayWrite: make(chan bool, 1)}
+	if k.namespace, err = client.Namespace(c.Namespace, c.InCluster); err != nil {
+		return nil, err
+	}
 	if k.node, err = lease.NewNode(lease.NodeOptions{
 		Config: config, Namespace: v1alpha1.NodesNamespace, Node: c.NodeName, Instance: rand.Text(),
 		Every: c.Leases.Interval, Duration: c.Leases.Stale, Log: c.Log,
@@ -79,7 +83,7 @@ func connect(config *rest.Config, c *Config, took metrics.Timings, wall func() t
 	if err := k.connectBindings(c, took, wall); err != nil {
 		return nil, err
 	}
-	k.ports = external.New(external.Options{Client: api, Node: c.NodeName, NetworkUID: k.source.NetworkUID, Log: c.Log})
+	k.ports = external.New(external.Options{Client: api, Namespace: k.namespace, Node: c.NodeName, NetworkUID: k.source.NetworkUID, Log: c.Log})
 	if c.CNI {
 		k.cni = newCNI(c, k)
 	}
@@ -91,7 +95,7 @@ func connect(config *rest.Config, c *Config, took metrics.Timings, wall func() t
 func (k *kube) connectBindings(c *Config, took metrics.Timings, wall func() time.Time) (err error) {
 	feed := learner.NewFeed()
 	k.writer = writer.New[source.Object](writer.Options{API: k.api, Observe: k.writes.observe, Log: c.Log})
-	k.source = source.New(source.Options{Client: k.api, Node: c.NodeName, SecretNamespace: v1alpha1.SystemNamespace, Feedback: feed.Add, Log: c.Log})
+	k.source = source.New(source.Options{Client: k.api, Node: c.NodeName, SecretNamespace: k.namespace, Feedback: feed.Add, Log: c.Log})
 	k.static = bindings.NewStatic(bindings.StaticOptions{
 		Source: k.source, Queue: k.writer, Node: c.NodeName, Port: k.portStates.port, Closed: k.portStates.closed,
 	})

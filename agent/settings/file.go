@@ -57,16 +57,20 @@ func readSelected(file string, f *pflag.FlagSet, selected func(name string) bool
 	return errors.Join(errs...)
 }
 
+// Names returns the names of the flags that the configuration file may contain.
+func Names(f *pflag.FlagSet) (names []string) {
+	f.VisitAll(func(g *pflag.Flag) {
+		if !commandLineOnly[g.Name] {
+			names = append(names, g.Name)
+		}
+	})
+	return names
+}
+
 func setFlag(f *pflag.FlagSet, name string, value any) error {
 	flag := f.Lookup(name)
 	if flag == nil || commandLineOnly[name] {
-		var names []string
-		f.VisitAll(func(g *pflag.Flag) {
-			if !commandLineOnly[g.Name] {
-				names = append(names, g.Name)
-			}
-		})
-		return fmt.Errorf("unknown setting %q%s", name, cli.DidYouMean("", name, names))
+		return fmt.Errorf("unknown setting %q%s", name, cli.DidYouMean("", name, Names(f)))
 	}
 	var items []string
 	list, isList := value.([]any)

@@ -35,19 +35,20 @@ func (s *Settings) readCopyOrFile() error {
 	if os.Getenv(fallbackKey) != "" {
 		file = s.nodeFile
 	}
-	if _, err := os.Stat(file); err != nil {
-		// An error of reading the configuration file can be ignored here, because s.read below reads the file
+	saved, err := os.ReadFile(file)
+	if err != nil {
+		// An error of reading the configuration file can be ignored here, because s.readConfig reads the file
 		// again and returns the error.
 		s.applied, _ = os.ReadFile(s.File)
-		err = s.read(s.File)
+		err = s.readConfig()
 		// Read the node's last working settings. Their file is missing if no agent has been ready on this
 		// node yet, which is no error.
 		last, _ := os.ReadFile(s.nodeFile)
 		var now bytes.Buffer
-		s.worked = err == nil && s.Print(&now) == nil && bytes.Equal(now.Bytes(), last)
+		s.worked = err == nil && s.Print(&now) == nil && bytes.Equal(now.Bytes(), bytes.TrimPrefix(last, []byte(defaultsHeader)))
 		return err
 	}
-	s.restored = true
+	s.restored, s.defaults = true, bytes.HasPrefix(saved, []byte(defaultsHeader))
 	s.flags.VisitAll(func(g *pflag.Flag) {
 		if list, ok := g.Value.(pflag.SliceValue); ok && g.Changed {
 			// Clear the list flags that were given on the command line. Otherwise the saved settings would be
@@ -70,6 +71,9 @@ func (s *Settings) Keep() {
 		return
 	}
 	var body bytes.Buffer
+	if s.defaults {
+		body.WriteString(defaultsHeader)
+	}
 	err := s.Print(&body)
 	if err == nil {
 		err = errors.Join(replaceFile(s.KeepFile, body.Bytes()), replaceFile(s.nodeFile, body.Bytes()))

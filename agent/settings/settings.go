@@ -39,6 +39,7 @@ type Settings struct {
 	// is saved inside the agent's pod, this file survives the deletion of the pod.
 	nodeFile string
 	restored bool // whether the settings come from a saved copy instead of the configuration file
+	defaults bool // whether the settings are those of a cluster without the ConfigMap
 	// worked is true if the current settings equal the last ones with which an agent on this node became
 	// ready.
 	worked bool

@@ -60,6 +60,7 @@ func mainFlags(s *settings.Settings) []flagGroup {
 		newFlagGroup("Source of the objects (choose one)", func(f *pflag.FlagSet) {
 			f.StringVar(&s.Manifests, "manifests", s.Manifests, "`DIR` with manifests of the Networks, endpoints and nodes (instead of an API server)")
 			f.StringVar(&s.Kubeconfig, "kubeconfig", s.Kubeconfig, "kubeconfig `FILE` of the API server to read Networks, endpoints and nodes from")
+			f.StringVar(&s.Namespace, "namespace", s.Namespace, namespaceUsage)
 			f.BoolVar(&s.InCluster, "in-cluster", s.InCluster, "read Networks, endpoints and nodes from the API server of the cluster that this pod runs in")
 		}),
 		newFlagGroup("Node and underlay", func(f *pflag.FlagSet) {
@@ -73,8 +74,8 @@ func mainFlags(s *settings.Settings) []flagGroup {
 		}),
 		newFlagGroup("Pods", func(f *pflag.FlagSet) {
 			f.BoolVar(&s.CNI, "cni", s.CNI, "serve this node's CNI plugin picot; needs --kubeconfig or --in-cluster")
-			f.BoolVar(&s.EvictPods, "evict-pods", s.EvictPods, "evict running pods that lack an interface, if a controller replaces them; needs deploy/options/evict-pods.yaml")
-			f.BoolVar(&s.RemoveStartupTaint, "remove-startup-taint", s.RemoveStartupTaint, "remove the taint picot.dev/agent-not-ready from this Node once the agent is ready; needs deploy/options/startup-taint.yaml")
+			f.BoolVar(&s.EvictPods, "evict-pods", s.EvictPods, "evict running pods that lack an interface, if a controller replaces them; without the chart, needs deploy/options/evict-pods.yaml")
+			f.BoolVar(&s.RemoveStartupTaint, "remove-startup-taint", s.RemoveStartupTaint, "remove the taint picot.dev/agent-not-ready from this Node once the agent is ready; without the chart, needs deploy/options/startup-taint.yaml")
 		}),
 		newFlagGroup("Data path", func(f *pflag.FlagSet) {
 			f.Var((*workersValue)(&s.Workers), "workers", "number of worker threads, or auto: one for each of --cpus, else one for each CPU but one that the pod has to itself, else 1")

@@ -80,7 +80,7 @@ func cleanCluster(cmd *cobra.Command, c *agent.Config, cluster, dryRun bool, rep
 		fmt.Fprintln(cmd.OutOrStdout(), "left", what)
 	})
 	if err == nil && stays {
-		fmt.Fprintln(cmd.OutOrStdout(), "to remove these too, delete picot's CRDs: kubectl delete -k deploy/crd")
+		fmt.Fprintln(cmd.OutOrStdout(), "to remove these too, delete picot's CRDs: kubectl delete -f data.yaml")
 	}
 	return err
 }

@@ -23,6 +23,7 @@ import (
 	"picot.dev/picot/internal/cli"
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/finding/publish"
+	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/controller"
 )
@@ -32,11 +33,14 @@ func sharedSettings() []string {
 	return []string{"locator-pool", "lease-stale", "lease-forget", "election-lease", "route-protocol", "log-level", "log-format"}
 }
 
+// namespaceUsage describes the flag --namespace of the agent and of the controller.
+const namespaceUsage = "`NAME` of the namespace in which picot is installed (default: this pod's, or " + v1alpha1.SystemNamespace + ")"
+
 // controllerFlags holds the command line of "picot controller".
 type controllerFlags struct {
-	all                                         *pflag.FlagSet
-	kubeconfig, node, file, runDir, metricsAddr string
-	inCluster                                   bool
+	all                                                    *pflag.FlagSet
+	kubeconfig, namespace, node, file, runDir, metricsAddr string
+	inCluster                                              bool
 }
 
 func controllerCommand() *cobra.Command {
@@ -55,6 +59,7 @@ migrations work without it. It needs the service account picot-controller, and n
 	c.all = cmd.Flags()
 	c.all.StringVar(&c.kubeconfig, "kubeconfig", "", "kubeconfig `FILE` of the API server")
 	c.all.BoolVar(&c.inCluster, "in-cluster", false, "use the API server of the cluster that this pod runs in")
+	c.all.StringVar(&c.namespace, "namespace", "", namespaceUsage)
 	c.all.StringVar(&c.node, "node-name", "", "name of the node that this replica runs on (default: the host's name)")
 	c.all.StringVar(&c.file, "config", "", "the agents' configuration `FILE`, of which the controller reads "+strings.Join(sharedSettings(), ", ")+"; flags override it")
 	c.all.StringVar(&c.metricsAddr, "metrics-addr", "", "`ADDR:PORT` to serve Prometheus metrics on (default: none)")
@@ -85,7 +90,7 @@ func (c *controllerFlags) load() (*settings.Settings, error) {
 			}
 		}
 	}
-	if c.file == "" {
+	if c.file == "" || c.inCluster && settings.NoConfigMap(c.file) {
 		return s, nil
 	}
 	return s, settings.ReadShared(c.file, flags, sharedSettings()...)
@@ -115,7 +120,10 @@ func (c *controllerFlags) options() (o controller.Options, err error) {
 		s, err := c.load()
 		return s.ControllerSettings(), err
 	}
-	o.Config, err = client.Config(c.kubeconfig)
+	if o.Config, err = client.Config(c.kubeconfig); err != nil {
+		return o, err
+	}
+	o.Namespace, err = client.Namespace(c.namespace, c.inCluster)
 	return o, err
 }
 

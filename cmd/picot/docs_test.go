@@ -23,7 +23,7 @@ import (
 )
 
 var (
-	update = flag.Bool("update", false, "write docs/cli.md")
+	update = flag.Bool("update", false, "write docs/cli.md and the settings in the chart's schema")
 	manDir = flag.String("man", "", "write the man pages to this directory")
 )
 

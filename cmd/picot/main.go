@@ -19,7 +19,7 @@ import (
 	"picot.dev/picot/internal/cli"
 )
 
-//go:generate go test -run TestCommandLineReference -update
+//go:generate go test -run TestCommandLineReference|TestChartKnowsEverySetting -update
 
 func main() {
 	cpus.LimitRuntime()

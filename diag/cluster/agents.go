@@ -43,6 +43,7 @@ type cluster struct {
 	core      client.Core
 	api       *client.Client
 	namespace string // the namespace of the workloads named on the command line
+	system    string // the namespace in which picot is installed
 	agents    []agent
 	pods      []corev1.Pod // all agent pods in the cluster; during a rollout a node can have two
 	timeout   time.Duration
@@ -65,13 +66,17 @@ func connect(ctx context.Context, o *options) (*cluster, error) {
 		return nil, err
 	}
 	c.core = c.api.Core()
-	pods, err := c.core.Pods(o.system).List(ctx, metav1.ListOptions{LabelSelector: agentLabel})
+	if c.system = o.system; c.system == "" {
+		c.system = c.findNamespace(ctx)
+	}
+	pods, err := c.core.Pods(c.system).List(ctx, metav1.ListOptions{LabelSelector: agentLabel})
 	if err != nil {
 		return nil, fmt.Errorf("ask the API server for the agents' pods: %w", err)
 	}
 	c.agents, c.pods = agentsOf(pods.Items), pods.Items
 	if len(c.agents) == 0 {
-		return nil, fmt.Errorf("no pod with the label %s in namespace %s: install picot, or give its namespace with --agents", agentLabel, o.system)
+		return nil, fmt.Errorf("no pod with the label %s in namespace %s: install picot, or give its namespace with --agents; "+
+			"if it is installed, kubectl -n %[2]s describe daemonset picot-agent shows why it has no pods", agentLabel, c.system)
 	}
 	return c, nil
 }

@@ -36,7 +36,7 @@ func Command() *cobra.Command {
 	f := c.PersistentFlags()
 	f.StringVar(&o.kubeconfig, "kubeconfig", "", "kubeconfig `file` (default: as kubectl)")
 	clientcmd.BindOverrideFlags(&o.overrides, f, clientcmd.RecommendedConfigOverrideFlags(""))
-	f.StringVar(&o.system, "agents", "picot-system", "`namespace` of picot's agents")
+	f.StringVar(&o.system, "agents", "", "`namespace` of picot's agents (default: the one in the ClusterRoleBinding picot-agent)")
 	f.DurationVar(&o.timeout, "node-timeout", nodeTimeout, "how long to wait for the answer of a node")
 	c.AddCommand(statusCommand(&o), traceCommand(&o), pcapCommand(&o), sysdumpCommand(&o), connectivityCommand(&o), ipamCommand(&o), versionCommand(&o))
 	c.AddCommand(

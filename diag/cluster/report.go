@@ -94,7 +94,7 @@ func readReport(ctx context.Context, o *options) (*report, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list NetworkEndpoints: %w", err)
 	}
-	if f.controller, err = active.ReadFindings(ctx, c.api); err != nil && !apierrors.IsForbidden(err) {
+	if f.controller, err = active.ReadFindings(ctx, c.api, c.system); err != nil && !apierrors.IsForbidden(err) {
 		return nil, err
 	}
 	f.nodes, f.pending, f.networks, f.endpoints = nodes.Items, pods.Items, networks.Items, endpoints.Items

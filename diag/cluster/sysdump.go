@@ -184,7 +184,7 @@ func (c *cluster) dumpLogs(ctx context.Context, a *archive, container string) er
 
 // dumpController adds the logs of the controller's replicas.
 func (c *cluster) dumpController(ctx context.Context, a *archive) error {
-	pods, err := c.core.Pods(v1alpha1.SystemNamespace).List(ctx, metav1.ListOptions{LabelSelector: "app.kubernetes.io/name=picot-controller"})
+	pods, err := c.core.Pods(c.system).List(ctx, metav1.ListOptions{LabelSelector: "app.kubernetes.io/name=picot-controller"})
 	if err != nil {
 		return a.add("controller", nil, err)
 	}

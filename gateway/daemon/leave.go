@@ -39,7 +39,7 @@ func announce(runDir string) (*os.File, error) {
 	return f, nil
 }
 
-// releaseTimeout limits the work after SIGTERM. It is below terminationGracePeriodSeconds in deploy/gateway,
+// releaseTimeout limits the work after SIGTERM. It is below terminationGracePeriodSeconds in the chart,
 // so that a failure is logged before the kubelet kills the process.
 const releaseTimeout = 80 * time.Second
 

@@ -21,7 +21,7 @@ func networkRef(name string) model.Ref { return model.Ref{Kind: v1alpha1.KindNet
 func (r *Replica) Findings() finding.List {
 	if _, err := r.elector.Holder(); err != nil {
 		return finding.List{{
-			Code: finding.ControllerWithoutLease, Object: active.Deployment(), Severity: finding.Unready,
+			Code: finding.ControllerWithoutLease, Object: active.Deployment(r.o.Namespace), Severity: finding.Unready,
 			Cause: fmt.Sprintf("the replica on node %s cannot use the Lease %s: %v", r.o.Node, active.LeaseName, err), Remedy: requestRemedy(err),
 		}}
 	}
@@ -35,13 +35,13 @@ func (r *Replica) termFindings() finding.List {
 		return nil
 	}
 	return slices.Concat(
-		r.settingsFindings(), t.watchFindings(), t.networks.findings(), t.networks.pools.findings(), t.nodes.findings(), t.secret.failure.Get(),
+		r.settingsFindings(), t.watchFindings(r.o.Namespace), t.networks.findings(), t.networks.pools.findings(), t.nodes.findings(), t.secret.failure.Get(),
 	).Sorted()
 }
 
 // watchFindings returns one finding if any watch fails, because such failures usually have the same cause.
-func (t *term) watchFindings() finding.List {
-	f := finding.Finding{Code: finding.ControllerWatchFailed, Object: active.Deployment(), Severity: finding.Problem}
+func (t *term) watchFindings(namespace string) finding.List {
+	f := finding.Finding{Code: finding.ControllerWatchFailed, Object: active.Deployment(namespace), Severity: finding.Problem}
 	err := cmp.Or(t.nodes.watchError(), t.networks.users.endpoints.Err(), t.networks.pools.watchError(), t.secret.cache.Err())
 	switch networks := t.networks.view.WatchFindings(); {
 	case err != nil:
@@ -66,7 +66,7 @@ func findingsOf(problems []model.Problem) (list finding.List) {
 // requestRemedy returns the remedy for a failed request to the API server.
 func requestRemedy(err error) string {
 	if apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err) || apierrors.IsNotFound(err) {
-		return "apply picot's install file or chart again, and run the controller with the service account " + Name
+		return "install picot's chart or manifests again, and run the controller with the service account " + Name
 	}
 	return "check the API server and the controller's connection to it"
 }
@@ -80,9 +80,9 @@ func (r *Replica) settingsFindings() finding.List {
 		return nil
 	}
 	return finding.List{{
-		Code: finding.ControllerRestartNeeded, Object: active.Deployment(), Severity: finding.Problem,
+		Code: finding.ControllerRestartNeeded, Object: active.Deployment(r.o.Namespace), Severity: finding.Problem,
 		Cause:  "locator-pool, lease-stale, lease-forget or election-lease has changed since the controller started",
-		Remedy: "run kubectl -n picot-system rollout restart deployment/" + Name,
+		Remedy: "run kubectl -n " + r.o.Namespace + " rollout restart deployment/" + Name,
 	}}
 }
 

@@ -32,6 +32,8 @@ const Name = "picot-controller"
 type Options struct {
 	Config *rest.Config
 	Node   string // the name of the node on which the replica runs
+	// Namespace is the namespace in which picot is installed. Empty means [v1alpha1.SystemNamespace].
+	Namespace string
 	Settings
 	// Reread returns the settings with which the replica would start now. Any goroutine may call it.
 	Reread func() (Settings, error)
@@ -62,6 +64,7 @@ func New(o Options) (*Replica, error) {
 		return nil, err
 	}
 	o.Rate, o.Reservation = cmp.Or(o.Rate, 20), cmp.Or(o.Reservation, ipam.Unclaimed)
+	o.Namespace = cmp.Or(o.Namespace, v1alpha1.SystemNamespace)
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	api, err := client.New(o.Config)
 	if err != nil {
@@ -69,11 +72,11 @@ func New(o Options) (*Replica, error) {
 	}
 	r := &Replica{
 		o: o, identity: o.Node + "/" + rand.Text(), client: api,
-		secret: newSecretCache(api, o.Log), events: events.New(api, Name, o.Node, o.Log),
+		secret: newSecretCache(api, o.Namespace, o.Log), events: events.New(api, Name, o.Node, o.Log),
 	}
 	r.publisher = publish.New(publish.Options{Log: o.Log, Event: r.recordEvent})
 	r.elector, err = lease.New(lease.Options{
-		Config: o.Config, Namespace: v1alpha1.SystemNamespace, Name: active.LeaseName, Identity: r.identity,
+		Config: o.Config, Namespace: o.Namespace, Name: active.LeaseName, Identity: r.identity,
 		Times: lease.TimesOf(o.Election), Log: o.Log,
 		Annotate: func(m *metav1.ObjectMeta, _ bool) { active.StoreFindings(m, r.termFindings()) },
 	})

@@ -66,7 +66,7 @@ func TestEachFaultIsOneFindingUntilItIsFixed(t *testing.T) {
 		after := func(change func()) finding.List {
 			change()
 			time.Sleep(2 * time.Minute) // the time is simulated
-			list, err := active.ReadFindings(t.Context(), api)
+			list, err := active.ReadFindings(t.Context(), api, "picot-system")
 			testnet.Must(t, err)
 			return list
 		}

@@ -29,12 +29,13 @@ import (
 // replica can restore the value of an emptied Secret.
 type secretCache struct {
 	*client.Informer[*corev1.Secret]
+	namespace string
 	lastValid atomic.Pointer[model.Secrets] // nil until the Secret was valid once
 }
 
-func newSecretCache(api *client.Client, log *slog.Logger) *secretCache {
-	c := &secretCache{}
-	c.Informer = client.NewInformer(api.Core().Secrets(v1alpha1.SystemNamespace), client.InformerOptions[*corev1.Secret]{
+func newSecretCache(api *client.Client, namespace string, log *slog.Logger) *secretCache {
+	c := &secretCache{namespace: namespace}
+	c.Informer = client.NewInformer(api.Core().Secrets(namespace), client.InformerOptions[*corev1.Secret]{
 		FieldSelector: "metadata.name=" + resolve.SecretName, Log: log,
 		Changed: func(o *corev1.Secret, _ bool) {
 			if s, problems := resolve.ParseSecret(o); len(o.Data) > 0 && len(problems) == 0 {
@@ -105,7 +106,7 @@ func (k *secretKeeper) write(ctx context.Context) finding.List {
 // decide returns the next state of the Secret, or nil if the Secret needs no write. It leaves a missing or
 // invalid Secret to the user.
 func (k *secretKeeper) decide(now time.Time) *corev1.Secret {
-	old, exists := k.cache.Get(v1alpha1.SystemNamespace + "/" + resolve.SecretName)
+	old, exists := k.cache.Get(k.cache.namespace + "/" + resolve.SecretName)
 	if !exists {
 		return nil
 	}

@@ -39,7 +39,7 @@ func withSecretRig(t *testing.T, test func(*secretRig)) {
 		testnet.Must(t, err)
 		r.source = source.New(source.Options{Client: r.api, Node: "a", SecretNamespace: "picot-system"})
 		go r.source.Run(t.Context())
-		r.cache = newSecretCache(r.api, nil)
+		r.cache = newSecretCache(r.api, "picot-system", nil)
 		go r.cache.Run(t.Context())
 		test(r)
 	})

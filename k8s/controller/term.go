@@ -44,7 +44,7 @@ func newTerm(o Options, api *client.Client, secret *secretCache) (*term, error) 
 	n.users = newUsers(api, o.Log, func(name string) { t.writer.Enqueue(name, writer.Static) }, enqueueAll)
 	n.ranges = &clusterRanges{nodes: map[string][]clusterRange{}, changed: func(list []netip.Prefix) { t.enqueue(n.view.Overlapping(list)) }}
 	n.mtus = &mtus{changed: enqueueAll}
-	n.external = &externalPorts{leases: external.New(external.Options{Client: api, Log: o.Log}), isDown: nodes.isDown}
+	n.external = &externalPorts{leases: external.New(external.Options{Client: api, Namespace: o.Namespace, Log: o.Log}), isDown: nodes.isDown}
 	nodes.ranges, nodes.mtus = n.ranges, n.mtus
 
 	t.reservations = &reservations{client: api, users: n.users, networks: n.view, node: o.Node, after: o.Reservation, log: o.Log}

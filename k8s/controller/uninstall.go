@@ -121,8 +121,8 @@ func (u *uninstall) checkAgentsStopped(ctx context.Context) error {
 // checkControllerStopped returns an error while a replica is active, because it would recreate the bindings of
 // reservations.
 func (u *uninstall) checkControllerStopped(ctx context.Context) error {
-	// The role in uninstall.yaml may list Leases, but not get them.
-	list, err := u.client.Leases(v1alpha1.SystemNamespace).List(ctx, metav1.ListOptions{FieldSelector: "metadata.name=" + active.LeaseName})
+	// The cleanup does not know in which namespace picot was installed.
+	list, err := u.client.Leases(metav1.NamespaceAll).List(ctx, metav1.ListOptions{FieldSelector: "metadata.name=" + active.LeaseName})
 	if err != nil {
 		return fmt.Errorf("read the controller's Lease: %w", err)
 	}

@@ -29,9 +29,6 @@ import (
 )
 
 const (
-	// Namespace contains the Leases. It is not that of the nodes' Leases, because the API server would have to
-	// check each of their renewals against the watch of each agent.
-	Namespace = "picot-system"
 	// NamePrefix and the name of the Network form the name of a Lease.
 	NamePrefix = "picot-external-"
 
@@ -56,6 +53,9 @@ type Lease struct {
 type Options struct {
 	Client *client.Client
 	Node   string // the name of this node; only [Leases.Selects] needs it
+	// Namespace contains the Leases. It is not that of the nodes' Leases, because the API server would have to
+	// check each of their renewals against the watch of each agent.
+	Namespace string
 	// NetworkUID returns the UID of a Network. The Network owns its Lease, so Kubernetes deletes them together.
 	// Only writes need it.
 	NetworkUID func(network string) string
@@ -93,7 +93,7 @@ const maxTasks = 64
 // New returns Leases that send no request until Run is called.
 func New(o Options) *Leases {
 	l := &Leases{o: o, tasks: make(chan func(context.Context), maxTasks+2), writers: map[string]*writer{}}
-	l.leases = client.NewInformer(o.Client.Leases(Namespace), client.InformerOptions[*coordinationv1.Lease]{
+	l.leases = client.NewInformer(o.Client.Leases(o.Namespace), client.InformerOptions[*coordinationv1.Lease]{
 		LabelSelector: v1alpha1.NetworkLabel, Changed: l.forget, Log: o.Log,
 	})
 	l.node = client.NewInformer(o.Client.Core().Nodes(), client.InformerOptions[*corev1.Node]{
@@ -165,7 +165,7 @@ func (l *Leases) Get(network string) (lease Lease, listed bool) {
 
 // cached returns the Lease from the watch, or an empty one.
 func (l *Leases) cached(network string) *coordinationv1.Lease {
-	if o, ok := l.leases.Get(Namespace + "/" + NamePrefix + network); ok {
+	if o, ok := l.leases.Get(l.o.Namespace + "/" + NamePrefix + network); ok {
 		return o
 	}
 	return &coordinationv1.Lease{}
@@ -186,7 +186,7 @@ func (l *Leases) object(network string) *coordinationv1.Lease {
 // both work.
 func (l *Leases) Err(network string) error {
 	if err := l.leases.Err(); err != nil {
-		return fmt.Errorf("watch the Leases in the namespace %s: %w", Namespace, err)
+		return fmt.Errorf("watch the Leases in the namespace %s: %w", l.o.Namespace, err)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -236,7 +236,7 @@ func (l *Leases) writerOf(network string) *writer {
 func (l *Leases) WriteNow(ctx context.Context, network string, lease Lease) error {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	api, over, o := l.o.Client.Leases(Namespace), l.cached(network).ResourceVersion, l.object(network).DeepCopy()
+	api, over, o := l.o.Client.Leases(l.o.Namespace), l.cached(network).ResourceVersion, l.object(network).DeepCopy()
 	if o.ResourceVersion != lease.Version {
 		return nil
 	}
@@ -253,7 +253,7 @@ func (l *Leases) WriteNow(ctx context.Context, network string, lease Lease) erro
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("write Lease %s/%s: %w", Namespace, NamePrefix+network, err)
+		return fmt.Errorf("write Lease %s/%s: %w", l.o.Namespace, NamePrefix+network, err)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -267,7 +267,7 @@ func (l *Leases) fill(o *coordinationv1.Lease, network string, lease Lease) {
 	if uid := l.o.NetworkUID(network); lease.Version == "" && uid != "" {
 		o.OwnerReferences = []metav1.OwnerReference{{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetwork, Name: network, UID: types.UID(uid)}}
 	}
-	o.Namespace, o.Name = Namespace, NamePrefix+network
+	o.Namespace, o.Name = l.o.Namespace, NamePrefix+network
 	metav1.SetMetaDataLabel(&o.ObjectMeta, v1alpha1.NetworkLabel, network)
 	delete(o.Annotations, challengedAnnotation)
 	delete(o.Annotations, reasonAnnotation)

@@ -31,7 +31,7 @@ func TestOnlyTheFirstOfTwoNodesTakesALease(t *testing.T) {
 					link.Set(apisim.Faults{WatchLag: c.lag})
 					api, err := client.New(link.Config())
 					testnet.Must(t, err)
-					l := New(Options{Client: api, NetworkUID: func(string) string { return "uid" }, Log: slog.New(slog.DiscardHandler)})
+					l := New(Options{Client: api, Namespace: "picot-system", NetworkUID: func(string) string { return "uid" }, Log: slog.New(slog.DiscardHandler)})
 					go l.Run(t.Context())
 					l.Get("red") // starts the watch
 					time.Sleep(2 * time.Minute)

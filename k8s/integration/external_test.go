@@ -47,7 +47,7 @@ func TestAgentsHoldExternalPortsOnlyInTheirOwnName(t *testing.T) {
 		t.Run(x.name, func(t *testing.T) {
 			api, err := client.New(x.by)
 			testnet.Must(t, err)
-			leases := external.New(external.Options{Client: api, NetworkUID: func(string) string { return "uid" }})
+			leases := external.New(external.Options{Client: api, Namespace: "picot-system", NetworkUID: func(string) string { return "uid" }})
 			go leases.Run(t.Context())
 			var stored external.Lease
 			testnet.Until(t, "the Leases to be listed", func() (listed bool) {
@@ -68,6 +68,6 @@ func TestAgentsHoldExternalPortsOnlyInTheirOwnName(t *testing.T) {
 	}
 	api, err := client.New(a)
 	testnet.Must(t, err)
-	_, err = api.Leases(external.Namespace).Create(ctx(), &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: "foreign"}}, metav1.CreateOptions{})
+	_, err = api.Leases("picot-system").Create(ctx(), &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: "foreign"}}, metav1.CreateOptions{})
 	wantErr(t, err, "writes only the leases of external ports")
 }

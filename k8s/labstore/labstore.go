@@ -35,7 +35,7 @@ type stored struct {
 	object string
 }
 
-// New returns a Store for an API server that has deploy/crd and deploy/rbac. The kubeconfig file must grant
+// New returns a Store for an API server that has picot's CRDs and roles. The kubeconfig file must grant
 // an administrator's permissions.
 func New(kubeconfig string) (*Store, error) {
 	config, err := client.Config(kubeconfig)
@@ -68,7 +68,7 @@ func (o *Store) WriteControllerKubeconfig(ctx context.Context, file, like string
 	body, err := o.client.Core().RESTClient().Post().Namespace(v1alpha1.SystemNamespace).Resource("serviceaccounts").
 		Name("picot-controller").SubResource("token").SetHeader("Content-Type", "application/json").Body([]byte(request)).DoRaw(ctx)
 	if err != nil {
-		return fmt.Errorf("create a token of the service account picot-controller: %w: apply deploy/rbac", err)
+		return fmt.Errorf("create a token of the service account picot-controller: %w: apply deploy/install.yaml", err)
 	}
 	var answer struct{ Status struct{ Token string } }
 	if err := json.Unmarshal(body, &answer); err != nil {

@@ -63,7 +63,7 @@ func (s *Source) setSecret(o *corev1.Secret) {
 	s.secret.findings = nil
 	switch {
 	case o == nil:
-		s.rejectSecret("it does not exist", "apply picot's install file or chart again")
+		s.rejectSecret("it does not exist", "install picot's chart or manifests again, including data.yaml")
 	case len(o.Data) > 0:
 		if value, problems := resolve.ParseSecret(o); len(problems) == 0 {
 			s.secret.valid = value
@@ -83,7 +83,7 @@ func (s *Source) rejectSecret(cause, remedy string) {
 func (s *Source) recordSecretResult(r request, err error) {
 	if apierrors.IsForbidden(err) {
 		s.mu.Lock()
-		s.rejectSecret("the agent may not read it", "install picot's roles, deploy/rbac")
+		s.rejectSecret("the agent may not read it", "install picot's chart or manifests again")
 		s.mu.Unlock()
 	}
 	if err != nil && !r.watch {

@@ -80,9 +80,9 @@ func ReadFailed(api *client.Client, err error) finding.Finding {
 func watchFinding(err error) finding.Finding {
 	switch {
 	case apierrors.IsNotFound(err):
-		return finding.Finding{Code: finding.CRDMissing, Cause: "the API server does not know this kind", Remedy: "install picot's CRDs, deploy/crd"}
+		return finding.Finding{Code: finding.CRDMissing, Cause: "the API server does not know this kind", Remedy: "install picot's CRDs with its chart or with data.yaml"}
 	case apierrors.IsForbidden(err):
-		return finding.Finding{Code: finding.APIForbidden, Cause: err.Error(), Remedy: "install picot's roles, deploy/rbac"}
+		return finding.Finding{Code: finding.APIForbidden, Cause: err.Error(), Remedy: "install picot's chart or manifests again"}
 	case apierrors.IsUnauthorized(err):
 		return finding.Finding{Code: finding.APIForbidden, Cause: err.Error(), Remedy: "recreate the agent's pod, or renew the credentials in --kubeconfig"}
 	}

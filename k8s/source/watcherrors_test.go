@@ -32,12 +32,12 @@ func TestFailingWatchIsReportedAfterTheTimeout(t *testing.T) {
 		fails         request
 		between, ends *request // succeeds between the failures; ends the report
 	}{
-		{"a list is forbidden", []error{forbidden}, "deploy/rbac", request{networks, false}, nil, &request{networks, false}},
-		{"a list is forbidden, then a streamed one succeeds", []error{forbidden}, "deploy/rbac", request{networks, false}, nil, &request{networks, true}},
-		{"a watch is forbidden while lists succeed", []error{forbidden}, "deploy/rbac", request{networks, true}, &request{networks, false}, &request{networks, true}},
-		{"the CRD is missing", []error{missing}, "install picot's CRDs, deploy/crd", request{networks, false}, nil, &request{networks, false}},
+		{"a list is forbidden", []error{forbidden}, "chart or manifests", request{networks, false}, nil, &request{networks, false}},
+		{"a list is forbidden, then a streamed one succeeds", []error{forbidden}, "chart or manifests", request{networks, false}, nil, &request{networks, true}},
+		{"a watch is forbidden while lists succeed", []error{forbidden}, "chart or manifests", request{networks, true}, &request{networks, false}, &request{networks, true}},
+		{"the CRD is missing", []error{missing}, "install picot's CRDs with its chart or with data.yaml", request{networks, false}, nil, &request{networks, false}},
 		{"an error that changes", []error{errors.New("port 1"), errors.New("port 2")}, "check that the API server runs", request{networks, false}, nil, &request{networks, false}},
-		{"the view is not followed any more", []error{forbidden}, "deploy/rbac", request{networks, true}, nil, nil},
+		{"the view is not followed any more", []error{forbidden}, "chart or manifests", request{networks, true}, nil, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

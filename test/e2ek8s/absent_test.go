@@ -91,7 +91,7 @@ func (c *cluster) wantAbsent(resource string, ports int) {
 				}
 			}
 			named := slices.ContainsFunc(s.Findings.Only(finding.Unready).Strings(), func(w string) bool {
-				return strings.Contains(w, name) && strings.Contains(w, "deploy/crd")
+				return strings.Contains(w, name) && strings.Contains(w, "data.yaml")
 			})
 			if s.Ready || !named || up != ports {
 				return fmt.Errorf("ready %t, %d ports up, waiting for %q", s.Ready, up, s.Findings)

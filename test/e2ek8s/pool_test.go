@@ -34,7 +34,7 @@ func TestFullPoolIsAProblem(t *testing.T) {
 				!meta.IsStatusConditionTrue(n.Status.Conditions, v1alpha1.ConditionReady) {
 				return fmt.Errorf("status %+v", n.Status)
 			}
-			findings, err := active.ReadFindings(t.Context(), l.api)
+			findings, err := active.ReadFindings(t.Context(), l.api, "picot-system")
 			testnet.Must(t, err)
 			problems := strings.Join(findings.WithCode(finding.PoolFull).Strings(), "\n")
 			var reported []float64

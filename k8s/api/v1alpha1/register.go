@@ -39,10 +39,10 @@ const (
 // they host by this label.
 const NetworkLabel = Group + "/network"
 
-// deploy/rbac creates these namespaces.
+// The namespaces of an installation.
 const (
 	// SystemNamespace contains picot's pods, the Secret of the UDP transport, and the Leases of the controller
-	// and of the external ports.
+	// and of the external ports, unless the chart was installed into another namespace.
 	SystemNamespace = "picot-system"
 	// NodesNamespace contains only the Leases of the nodes.
 	NodesNamespace = "picot-nodes"

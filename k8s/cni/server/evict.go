@@ -71,7 +71,7 @@ func (c *checker) evict(ctx context.Context, pod *corev1.Pod, f *fault) {
 		c.o.Log.Info("evicted a pod that lacks an interface", "pod", pod.Namespace+"/"+pod.Name)
 		c.o.Events.Pod(pod, true, "Evicted", "picot evicted the pod, so that its replacement gets all interfaces")
 	case apierrors.IsForbidden(err):
-		f.evicted = " (not evicted: the agent lacks the right: apply deploy/options/evict-pods.yaml)"
+		f.evicted = " (not evicted: the agent lacks the right: set evict-pods in the chart, or apply deploy/options/evict-pods.yaml)"
 	default:
 		f.evicted = " (not evicted yet: " + err.Error() + ")"
 	}

@@ -51,7 +51,7 @@ func (s *Server) Report() (report Report) {
 func (s *Server) forbidden(err error) finding.List {
 	return finding.List{{
 		Code: finding.PodAccessForbidden, Object: finding.Node(s.o.Node), Severity: finding.Problem,
-		Cause: err.Error(), Remedy: "apply deploy/rbac, and check the cluster's admission policies",
+		Cause: err.Error(), Remedy: "install picot's chart or manifests again, and check the cluster's admission policies",
 	}}
 }
 

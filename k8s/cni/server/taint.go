@@ -41,7 +41,7 @@ func (s *Server) RemoveTaint(ctx context.Context, ready func() bool) {
 			if err := s.untaint(ctx, node); err != nil && !apierrors.IsConflict(err) {
 				found = finding.List{{
 					Code: finding.StartupTaintStays, Object: finding.Node(s.o.Node), Severity: finding.Problem,
-					Cause: fmt.Sprintf("remove the taint %s: %v", StartupTaint, err), Remedy: "apply deploy/options/startup-taint.yaml",
+					Cause: fmt.Sprintf("remove the taint %s: %v", StartupTaint, err), Remedy: "set remove-startup-taint in the chart, or apply deploy/options/startup-taint.yaml",
 				}}
 				pause = checkEvery
 			}

@@ -90,7 +90,7 @@ func (s *Server) readOwner(ctx context.Context, namespace string, owner *metav1.
 	case apierrors.IsNotFound(err), err == nil && object.UID != owner.UID:
 		return nil, nil
 	case apierrors.IsForbidden(err):
-		return nil, retryLater("read %s %s/%s: %v: apply deploy/rbac", owner.Kind, namespace, owner.Name, err)
+		return nil, retryLater("read %s %s/%s: %v: install picot's chart or manifests again", owner.Kind, namespace, owner.Name, err)
 	case err != nil:
 		return nil, retryLater("read %s %s/%s: %v", owner.Kind, namespace, owner.Name, err)
 	}

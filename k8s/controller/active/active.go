@@ -20,13 +20,12 @@ import (
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/retry"
-	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/lease"
 )
 
 const (
-	// LeaseName is the Lease that the active replica holds. deploy/chart/templates/rbac/controller.yaml explains the name.
+	// LeaseName is the Lease that the active replica holds. The chart's rbac/controller.yaml explains the name.
 	LeaseName = "picot-reclaimer"
 	// findingsAnnotation holds the findings of the active replica, as JSON, on the controller's Lease.
 	findingsAnnotation = "picot.dev/findings"
@@ -35,8 +34,8 @@ const (
 )
 
 // Deployment returns the object of the findings about the controller itself.
-func Deployment() model.Ref {
-	return model.Ref{Kind: "Deployment", Namespace: v1alpha1.SystemNamespace, Name: "picot-controller"}
+func Deployment(namespace string) model.Ref {
+	return model.Ref{Kind: "Deployment", Namespace: namespace, Name: "picot-controller"}
 }
 
 // StoreFindings writes the findings into the controller's Lease. If they do not fit, it keeps the first ones.
@@ -53,8 +52,8 @@ func StoreFindings(m *metav1.ObjectMeta, list finding.List) {
 // ReadFindings returns the findings of the active replica from its Lease, or the finding NoController.
 //
 // The caller's clock may be wrong. So if the Lease seems expired, ReadFindings waits a few seconds for a renewal.
-func ReadFindings(ctx context.Context, api *client.Client) (finding.List, error) {
-	first, err := readLease(ctx, api)
+func ReadFindings(ctx context.Context, api *client.Client, namespace string) (finding.List, error) {
+	first, err := readLease(ctx, api, namespace)
 	if err != nil {
 		return nil, err
 	}
@@ -65,10 +64,10 @@ func ReadFindings(ctx context.Context, api *client.Client) (finding.List, error)
 	l, deadline := first, time.Now().Add(2*lease.TimesOf(duration).Retry)
 	for !isHeld(l) || l.ResourceVersion == first.ResourceVersion && time.Since(l.Spec.RenewTime.Time).Abs() > duration {
 		if time.Now().After(deadline) {
-			return finding.List{noController()}, nil
+			return finding.List{noController(namespace)}, nil
 		}
 		retry.Sleep(ctx, 250*time.Millisecond)
-		if l, err = readLease(ctx, api); err != nil {
+		if l, err = readLease(ctx, api, namespace); err != nil {
 			return nil, err
 		}
 	}
@@ -80,8 +79,8 @@ func ReadFindings(ctx context.Context, api *client.Client) (finding.List, error)
 }
 
 // readLease returns the controller's Lease, or an empty one if it does not exist.
-func readLease(ctx context.Context, api *client.Client) (*coordinationv1.Lease, error) {
-	l, err := api.Leases(v1alpha1.SystemNamespace).Get(ctx, LeaseName, metav1.GetOptions{})
+func readLease(ctx context.Context, api *client.Client, namespace string) (*coordinationv1.Lease, error) {
+	l, err := api.Leases(namespace).Get(ctx, LeaseName, metav1.GetOptions{})
 	switch {
 	case apierrors.IsNotFound(err):
 		return &coordinationv1.Lease{}, nil
@@ -95,11 +94,11 @@ func isHeld(l *coordinationv1.Lease) bool {
 	return l.Spec.HolderIdentity != nil && *l.Spec.HolderIdentity != "" && l.Spec.RenewTime != nil
 }
 
-func noController() finding.Finding {
+func noController(namespace string) finding.Finding {
 	return finding.Finding{
-		Code: finding.NoController, Object: Deployment(), Severity: finding.Problem,
+		Code: finding.NoController, Object: Deployment(namespace), Severity: finding.Problem,
 		Cause: "no replica of the controller is active, so new Networks and nodes wait, and dead nodes go unnoticed",
-		Remedy: "run kubectl -n picot-system scale deployment/picot-controller --replicas=2; if it has pods already, " +
-			"fix the error in kubectl -n picot-system describe pods -l app.kubernetes.io/name=picot-controller",
+		Remedy: "run kubectl -n " + namespace + " scale deployment/picot-controller --replicas=2; if it has pods already, " +
+			"fix the error in kubectl -n " + namespace + " describe pods -l app.kubernetes.io/name=picot-controller",
 	}
 }
