@@ -28,6 +28,7 @@ func newCNI(c *Config, k *kube) *cniserver.Server {
 		Alias: deviceAlias, Usable: func(name string) error { return deviceUsable(name, c.Uplinks) },
 		Claims: cniapi.ClaimsIn(c.RunDir), Allocator: ipam.New(k.api, c.NodeName),
 		RecordDir: cniserver.RecordDir(c.RunDir), Events: k.events, Evict: c.EvictPods, MaxPorts: c.MaxPorts,
+		Installer: c.installerFindings,
 	})
 }
 
@@ -49,7 +50,7 @@ func (a *Agent) podUnready(e model.EndpointKey) bool {
 func (a *Agent) startUntainting(ctx context.Context) (stop func(), err error) {
 	var group sync.WaitGroup
 	if a.config.RemoveStartupTaint {
-		ready := func() bool { return a.findings().Ready() && a.installerFindings().Ready() }
+		ready := func() bool { return a.findings().Ready() && a.config.installerFindings().Ready() }
 		group.Go(func() { a.kube.cni.RemoveTaint(ctx, ready) })
 	}
 	return group.Wait, nil

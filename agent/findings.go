@@ -114,8 +114,8 @@ func (a *Agent) findings() finding.List {
 }
 
 // installerFindings returns the findings of install-cni, which runs in another container of the agent's pod.
-func (a *Agent) installerFindings() finding.List {
-	if !a.config.InCluster {
+func (c *Config) installerFindings() finding.List {
+	if !c.InCluster {
 		return nil
 	}
 	list, _ := install.ReadReport(install.PodReport) // without a report, that container's own probe fails
@@ -125,7 +125,7 @@ func (a *Agent) installerFindings() finding.List {
 // otherPrograms returns the findings of install-cni and the OVN gateway, which never make the agent unready.
 // gatewayReady is nil if the node has no OVN gateway.
 func (a *Agent) otherPrograms(ctx context.Context) (all finding.List, gatewayReady *bool) {
-	all = a.installerFindings()
+	all = a.config.installerFindings()
 	if g := control.ReadGatewayHealth(ctx, a.config.RunDir, a.config.NodeName); g != nil {
 		all, gatewayReady = append(all, g.Findings...), &g.Ready
 	}

@@ -80,8 +80,9 @@ spec:
       initContainers:
       - name: uninstall-cni
         image: picot.dev/picot:dev
-        args: [cni, uninstall, --bin-dir=/host/opt/cni/bin, --conf-dir=/host/etc/cni/net.d]
+        args: [cni, uninstall, --bin-dir=/host/opt/cni/bin, --conf-dir=/host/etc/cni/net.d, --crio=/host/run/crio/crio.sock]
         volumeMounts:
+        - {name: run, mountPath: /host/run, readOnly: true}
         - {name: cni-bin, mountPath: /host/opt/cni/bin}
         - {name: cni-conf, mountPath: /host/etc/cni/net.d}
       - name: cleanup

@@ -54,6 +54,7 @@ func cniCommand() *cobra.Command {
 		},
 	}
 	remove.Flags().BoolVar(&wait, "wait", false, "then wait for SIGTERM, as a pod of a DaemonSet has to")
+	remove.Flags().StringVar(&n.CRIO, "crio", "/run/crio/crio.sock", "keep the plugin if CRI-O's `SOCKET` exists, because CRI-O calls it when older pods end")
 	cmd.AddCommand(put, check, remove)
 	return cmd
 }

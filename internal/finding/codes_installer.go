@@ -20,4 +20,7 @@ const (
 	CNIConfigurationHidden Code = "CNIConfigurationHidden"
 	// CNINotInstalled means that picot's CNI plugin or its configuration is missing, or cannot be written.
 	CNINotInstalled Code = "CNINotInstalled"
+	// CNIConfigurationContested means that another program keeps renaming, removing or rewriting the CNI
+	// configuration that runs picot, as Cilium does with cni.exclusive.
+	CNIConfigurationContested Code = "CNIConfigurationContested"
 )

@@ -13,6 +13,8 @@ import (
 	"reflect"
 	"slices"
 
+	"golang.org/x/sys/unix"
+
 	"picot.dev/picot/internal/finding"
 	cniapi "picot.dev/picot/k8s/cni/api"
 )
@@ -22,12 +24,15 @@ type chain struct {
 	fields  map[string]any // fields holds all top-level JSON fields of the CNI configuration except "plugins".
 	plugins []any
 	mode    os.FileMode
+	path    string // path is the file from which the configuration was read.
 }
 
 // sync updates picot's copy of the cluster's CNI configuration, or removes the copy if it must not exist. It
 // returns a description of the change, if any.
-func (n Node) sync() (change string, err error) {
-	want, err := n.desiredChain()
+func (n Node) sync() (change string, err error) { return n.apply(n.desiredChain()) }
+
+// apply is like sync, for a caller that has the results of desiredChain.
+func (n Node) apply(want *chain, err error) (change string, _ error) {
 	switch {
 	case hasCode(err, finding.CNIPrimaryUnreadable):
 		return "", err // the original may be half written, so the copy stays
@@ -37,16 +42,42 @@ func (n Node) sync() (change string, err error) {
 	case want.matchesFile(n.config()):
 		return "", err
 	}
-	list := maps.Clone(want.fields)
-	list["plugins"] = want.plugins
-	text, failed := json.MarshalIndent(list, "", "  ")
-	if failed == nil {
-		failed = replace(n.config(), want.mode, bytes.NewReader(append(text, '\n')))
-	}
-	if failed != nil {
-		return "", fmt.Errorf("install the CNI configuration: %w", failed)
+	if failed := want.write(n.config()); failed != nil {
+		// Without the outdated copy, the runtime uses the cluster's own configuration again.
+		change, _ = n.removeConfig()
+		return change, failed
 	}
 	return "wrote " + n.config(), err
+}
+
+func (c *chain) write(path string) error {
+	list := map[string]any{}
+	maps.Copy(list, c.fields)
+	list["plugins"] = c.plugins
+	text, err := json.MarshalIndent(list, "", "  ")
+	if err == nil {
+		err = replace(path, c.mode, bytes.NewReader(append(text, '\n')))
+	}
+	if err != nil {
+		return fmt.Errorf("install the CNI configuration: %w", err)
+	}
+	return nil
+}
+
+// editedCopy reports whether picot's configuration is newer than its original. Only another program can then have
+// caused a difference between the two.
+func (n Node) editedCopy(want *chain) bool {
+	var original, copied unix.Stat_t
+	got, err := readChain(n.config())
+	if err != nil || unix.Stat(want.path, &original) != nil || unix.Stat(got.path, &copied) != nil {
+		return false
+	}
+	return reflect.DeepEqual(got.fields["name"], want.fields["name"]) && copied.Mtim.Nano() > original.Ctim.Nano()
+}
+
+// isConfiguration reports whether container runtimes read the file.
+func isConfiguration(e os.DirEntry) bool {
+	return !e.IsDir() && slices.Contains([]string{".conf", ".conflist", ".json"}, filepath.Ext(e.Name()))
 }
 
 // desiredChain returns the CNI configuration list that picot should install, or nil if it should install
@@ -64,7 +95,7 @@ func (n Node) desiredChain() (*chain, error) {
 	}
 	var hidden error
 	for _, e := range entries {
-		if e.IsDir() || e.Name() == Config || !slices.Contains([]string{".conf", ".conflist", ".json"}, filepath.Ext(e.Name())) {
+		if !isConfiguration(e) || e.Name() == Config {
 			continue
 		}
 		path := filepath.Join(n.ConfDir, e.Name())
@@ -106,7 +137,7 @@ func readChain(path string) (*chain, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &chain{mode: info.Mode().Perm()}
+	c := &chain{mode: info.Mode().Perm(), path: path}
 	d := json.NewDecoder(f)
 	// Keep JSON numbers as text, because decoding them into a float64 would round large numbers.
 	d.UseNumber()

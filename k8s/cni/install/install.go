@@ -10,6 +10,7 @@
 package install
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -52,6 +53,7 @@ type Node struct {
 	BinDir     string // BinDir is the directory of CNI binaries, such as /opt/cni/bin.
 	ConfDir    string // ConfDir is the directory of CNI configurations, such as /etc/cni/net.d.
 	Containerd string // Containerd is the path of containerd's socket, which need not exist.
+	CRIO       string // CRIO is the path of CRI-O's socket, which need not exist.
 	Report     string // Report is the file for the findings of [Node.Watch], or empty.
 
 	// Changes tells [Node.Watch] when to check the files; see [Node.Notify]. If it is nil, Watch polls them.
@@ -64,7 +66,8 @@ type installer struct {
 	binary  string
 	chain   bool
 	runtime containerd
-	copied  bool // true once the node has the binary of this build
+	copied  lastCopy
+	contest contest
 	log     func(string)
 }
 
@@ -104,8 +107,11 @@ func (n Node) Watch(ctx context.Context, binary string, chain bool, log func(str
 	}
 	defer lock.Close()
 	for {
+		deleted := i.checkDeleted()
 		outcome := i.repair(ctx)
-		report(outcome)
+		if report(outcome); deleted != nil {
+			return deleted
+		}
 		if !n.awaitCheck(ctx, outcome != nil) {
 			return nil
 		}
@@ -119,18 +125,15 @@ func (i *installer) repair(ctx context.Context) (err error) {
 			return errors.Join(err, i.withdraw())
 		}
 	}
-	if !i.copied || i.checkBinary() != nil {
-		err = i.copyBinary(i.binary)
-		if i.copied = err == nil; i.copied {
-			i.log("wrote " + filepath.Join(i.BinDir, Binary))
-		}
-	}
-	if i.checkBinary() != nil {
+	err = i.repairBinary()
+	if unusable := i.checkBinary(); unusable != nil {
 		// picot's binary is missing, so remove picot's CNI configuration too. A configuration that names
 		// a missing plugin would keep all pods from starting.
-		return errors.Join(err, remove(i.config()))
+		i.contest = contest{}
+		_, failed := i.unchain()
+		return errors.Join(cmp.Or(err, unusable), failed)
 	}
-	change, failed := i.configure(i.chain)
+	change, failed := i.configure()
 	if change != "" {
 		i.log(change)
 	}
@@ -140,9 +143,10 @@ func (i *installer) repair(ctx context.Context) (err error) {
 // withdraw removes an installation from directories that the runtime no longer uses. It leaves the files of
 // an installation with other directories alone, because those may be the right ones.
 func (i *installer) withdraw() error {
-	if installed, _ := installedIn(i.BinDir); installed.ConfDir != filepath.Clean(i.ConfDir) {
+	if installed, _ := installedIn(i.BinDir); installed.ConfDir != filepath.Clean(i.ConfDir) && i.copied.file == nil {
 		return nil
 	}
+	i.copied, i.contest = lastCopy{}, contest{}
 	if err := remove(i.config()); err != nil {
 		return err
 	}
@@ -201,13 +205,17 @@ func Refresh(binDir string) (change string) {
 	}
 	// Ignore a failure to update picot's CNI configuration, because it must not keep a pod from starting.
 	// Node.Watch and Check report such failures.
-	change, _ = n.sync()
+	want, err := n.desiredChain()
+	if want != nil && n.editedCopy(want) {
+		return ""
+	}
+	change, _ = n.apply(want, err)
 	return change
 }
 
 // Uninstall waits until no [Node.Watch] runs, and then removes picot's CNI configuration and binary, in that
 // order. The container runtime then uses the cluster's own configuration again. Uninstall calls report for
-// each step.
+// each step. It keeps the files without which other pods would fail (dependents.go).
 func (n Node) Uninstall(ctx context.Context, report func(string)) error {
 	switch lock, err := n.lock(ctx, report, func() {}); {
 	case err == nil:
@@ -215,17 +223,36 @@ func (n Node) Uninstall(ctx context.Context, report func(string)) error {
 	case !errors.Is(err, fs.ErrNotExist):
 		return err
 	}
+	if err := removeAll(report, n.link()); err != nil {
+		return err
+	}
 	// Remove picot's CNI configuration twice, because a concurrent Refresh may write it again after the first
 	// removal. If the configuration remained without picot's binary, no pod could start.
-	for _, path := range []string{n.link(), n.config(), n.config(), filepath.Join(n.BinDir, Binary)} {
-		if err := os.Remove(path); errors.Is(err, fs.ErrNotExist) {
-			continue
-		} else if err != nil {
+	for range 2 {
+		if change, err := n.unchain(); err != nil {
 			return err
-		}
-		report("removed " + path)
-		if path == n.config() {
+		} else if change != "" {
+			report(change)
 			time.Sleep(reloadTime)
+		}
+	}
+	if err := removeAll(report, n.leftovers()...); err != nil {
+		return err
+	}
+	if why := n.stillCalled(); why != "" && n.checkBinary() == nil {
+		report("kept " + n.plugin() + ", because " + why)
+		return nil
+	}
+	return removeAll(report, n.plugin())
+}
+
+// removeAll removes those of the files that exist, and reports each.
+func removeAll(report func(string), paths ...string) error {
+	for _, path := range paths {
+		if err := os.Remove(path); err == nil {
+			report("removed " + path)
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return err
 		}
 	}
 	return nil
@@ -268,22 +295,23 @@ func (n Node) lock(ctx context.Context, report func(string), waiting func()) (*o
 }
 
 // configure writes the CNI configuration that runs picot after the cluster's own plugin, and the symbolic
-// link to its directory. If chain is false, it removes both.
-func (n Node) configure(chain bool) (change string, err error) {
-	if !chain {
-		if err := remove(n.link()); err != nil {
+// link to its directory. If i.chain is false, it removes both.
+func (i *installer) configure() (change string, err error) {
+	if !i.chain {
+		if err := remove(i.link()); err != nil {
 			return "", err
 		}
-		return n.removeConfig()
+		change, err = i.unchain()
+		return change, cmp.Or(err, i.checkMultus())
 	}
-	dir, err := filepath.Abs(n.ConfDir)
-	if now, _ := os.Readlink(n.link()); err == nil && now != dir {
-		err = errors.Join(remove(n.link()), os.Symlink(dir, n.link()))
+	dir, err := filepath.Abs(i.ConfDir)
+	if now, _ := os.Readlink(i.link()); err == nil && now != dir {
+		err = errors.Join(remove(i.link()), os.Symlink(dir, i.link()))
 	}
 	if err != nil {
 		return "", fmt.Errorf("record the directory of CNI configurations: %w", err)
 	}
-	return n.sync()
+	return i.syncWithBackoff()
 }
 
 func (n Node) removeConfig() (change string, err error) {
@@ -293,26 +321,6 @@ func (n Node) removeConfig() (change string, err error) {
 		return "", fmt.Errorf("remove the CNI configuration: %w", err)
 	}
 	return "removed " + n.config(), nil
-}
-
-func (n Node) checkBinary() error {
-	path := filepath.Join(n.BinDir, Binary)
-	if info, err := os.Stat(path); err != nil || info.Size() == 0 || info.Mode()&0o100 == 0 {
-		return n.fault(finding.CNINotInstalled, "the CNI plugin "+path+" is missing or cannot be executed", restartInstaller)
-	}
-	return nil
-}
-
-func (n Node) copyBinary(from string) error {
-	source, err := os.Open(from)
-	if err == nil {
-		defer source.Close()
-		err = replace(filepath.Join(n.BinDir, Binary), 0o755, source)
-	}
-	if err != nil {
-		return fmt.Errorf("install the CNI plugin: %w", err)
-	}
-	return nil
 }
 
 // remove removes a file if it exists.

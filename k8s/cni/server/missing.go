@@ -102,11 +102,24 @@ func (c *checker) checkPod(ctx context.Context, pod *corev1.Pod, has []attached)
 	if time.Since(f.since) < reportAfter {
 		return f
 	}
+	if installer := c.o.Installer().AtLeast(finding.Problem); len(installer) > 0 {
+		blameInstaller(found, installer[0])
+	}
 	f.found = podFinding(pod, found)
 	if c.o.Evict && slices.ContainsFunc(found, func(x defect) bool { return x.restart }) {
 		c.evict(ctx, pod, f)
 	}
 	return f
+}
+
+// blameInstaller replaces the advice to recreate a pod while the container runtime does not run picot, because the
+// new pod would lack its interfaces too. That also prevents the pod's eviction.
+func blameInstaller(defects []defect, installer finding.Finding) {
+	for i := range defects {
+		if d := &defects[i]; d.restart {
+			d.restart, d.remedy = false, fmt.Sprintf("first fix %s on its node: %s", installer.Code, installer.Remedy)
+		}
+	}
 }
 
 // absent returns a defect for each interface that a pod's annotation requests but the pod was not given.

@@ -59,7 +59,9 @@ type Options struct {
 	Events    *events.Recorder
 	// Evict enables the eviction of pods that lack an interface, if recreating the pod would fix that.
 	Evict bool
-	Log   *slog.Logger
+	// Installer returns the findings of install-cni.
+	Installer func() finding.List
+	Log       *slog.Logger
 }
 
 // Server serves the requests of the CNI plugin, and checks the interfaces of the node's pods.

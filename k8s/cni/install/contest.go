@@ -1,0 +1,113 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package install
+
+import (
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"time"
+
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/retry"
+)
+
+// Another program may rename, remove or rewrite picot's configuration each time it appears, as Cilium does by
+// default. Every write makes the container runtime reload its configuration, so the installer then backs off.
+const (
+	// freeRepairs is how often the installer restores the configuration at once, and without a finding.
+	freeRepairs = 3
+	// minPause and maxPause limit the time until each further attempt.
+	minPause, maxPause = 5 * time.Second, 30 * time.Second
+	// forgetLosses is how long the configuration must stay for the count of repairs to start again.
+	forgetLosses = 10 * time.Minute
+
+	stopOtherProgram = "with Cilium, set its Helm value cni.exclusive=false and restart its pods; " +
+		"otherwise make the other CNI plugin leave foreign configurations alone"
+)
+
+// contest tracks how often another program has undone picot's configuration. The zero value is ready to use.
+type contest struct {
+	written   *chain // the content that the installer last wrote or found intact
+	writtenAt time.Time
+	lostAt    time.Time     // when the installer found the file missing or changed; zero while it is intact
+	lasted    time.Duration // how long the file stayed before its latest loss
+	losses    int
+}
+
+// intact records that the file has the wanted content.
+func (c *contest) intact(now time.Time, want *chain) {
+	if c.written == nil || !c.lostAt.IsZero() {
+		c.writtenAt = now
+	}
+	c.written, c.lostAt = want, time.Time{}
+}
+
+// mayWrite records that the file lacks the wanted content, and reports whether to write it now. A change of the
+// cluster's own configuration never waits.
+func (c *contest) mayWrite(now time.Time, want *chain) bool {
+	if !reflect.DeepEqual(c.written, want) {
+		return true
+	}
+	if c.lostAt.IsZero() {
+		if c.lostAt, c.lasted = now, now.Sub(c.writtenAt); c.lasted > forgetLosses {
+			c.losses = 0
+		}
+		c.losses++
+	}
+	return c.losses <= freeRepairs || now.Sub(c.lostAt) >= retry.Backoff{Min: minPause, Max: maxPause}.Delay(c.losses-freeRepairs)
+}
+
+// lasts reports whether the other program may still be active. It has stopped once the file stays much longer
+// than it did the last time.
+func (c *contest) lasts(now time.Time) bool {
+	return c.losses > freeRepairs && (!c.lostAt.IsZero() || now.Sub(c.writtenAt) < 2*(c.lasted+minPause))
+}
+
+// syncWithBackoff is like [Node.sync], but does not race against another program.
+func (i *installer) syncWithBackoff() (change string, err error) {
+	want, err := i.desiredChain()
+	if want == nil || err != nil {
+		i.contest.written = nil
+		return i.apply(want, err)
+	}
+	now := time.Now()
+	if want.matchesFile(i.config()) {
+		i.contest.intact(now, want)
+	} else if i.contest.mayWrite(now, want) {
+		if change, err = i.apply(want, nil); err != nil {
+			return change, err
+		}
+		i.contest.intact(now, want)
+	} else if _, unreadable := readChain(i.config()); unreadable != nil {
+		// A broken file must not stay during the pause, because it would keep all pods from starting.
+		change, err = i.removeConfig()
+	}
+	if err == nil && i.contest.lasts(now) {
+		err = i.fault(finding.CNIConfigurationContested,
+			"another program keeps renaming, removing or rewriting "+i.config()+", so new pods get no picot interface", stopOtherProgram)
+	}
+	return change, err
+}
+
+// checkMultus returns an error if Cilium has disabled the configuration of Multus, which should run picot.
+func (n Node) checkMultus() error {
+	entries, _ := os.ReadDir(n.ConfDir) // with Multus, picot itself does not need this directory
+	renamed := ""
+	for _, e := range entries {
+		switch {
+		case !strings.Contains(e.Name(), "multus"):
+		case isConfiguration(e):
+			return nil
+		case filepath.Ext(e.Name()) == ".cilium_bak":
+			renamed = filepath.Join(n.ConfDir, e.Name())
+		}
+	}
+	if renamed == "" {
+		return nil
+	}
+	return n.fault(finding.CNIConfigurationContested,
+		"Cilium has renamed the configuration of Multus to "+renamed+", so new pods get no picot interface",
+		"set Cilium's Helm value cni.exclusive=false, restart its pods, and then those of Multus")
+}

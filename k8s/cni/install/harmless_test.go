@@ -1,0 +1,175 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package install
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/lab/testnet"
+)
+
+const chained = "primary: bridge portmap picot"
+
+func TestInstallerBacksOffFromAnotherProgram(t *testing.T) {
+	rename := func(path string) error { return os.Rename(path, path+".cilium_bak") }
+	for name, c := range map[string]struct {
+		undo  func(path string) error
+		every time.Duration
+	}{
+		"renames":        {rename, time.Second},
+		"renames slowly": {rename, 20 * time.Second},
+		"removes":        {os.Remove, time.Second},
+		"rewrites":       {func(path string) error { return os.WriteFile(path, []byte(primaryList), 0o644) }, time.Second},
+		"truncates":      {func(path string) error { return os.Truncate(path, 5) }, time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := node(t, map[string]string{"10-primary.conflist": primaryList})
+				i, writes := n.installer(plugin(t), true, func(string) {}), 0
+				for elapsed := time.Duration(0); elapsed < 5*time.Minute; elapsed += time.Second {
+					err := i.repair(t.Context())
+					if writes > 3 && (!hasCode(err, finding.CNIConfigurationContested) || !strings.Contains(err.Error(), "cni.exclusive")) {
+						t.Fatalf("after %v and %d writes: %v", elapsed, writes, err)
+					}
+					if got := describe(n); got != "none" && !strings.HasPrefix(got, "primary: bridge portmap") {
+						t.Fatalf("after %v no pod can start: %s", elapsed, got)
+					} else if got == chained && elapsed%c.every == 0 {
+						writes++
+						testnet.Must(t, c.undo(n.config()))
+					}
+					time.Sleep(time.Second)
+				}
+				if writes > 16 {
+					t.Errorf("%d writes in five minutes", writes)
+				}
+				for range 90 {
+					_ = i.repair(t.Context())
+					time.Sleep(time.Second)
+				}
+				if err := i.repair(t.Context()); err != nil || describe(n) != chained {
+					t.Errorf("after the other program has stopped: %q, %v", describe(n), err)
+				}
+			})
+		})
+	}
+}
+
+func TestRenamedConfigurationOfMultusIsReported(t *testing.T) {
+	n := node(t, map[string]string{"05-cilium.conflist": primaryList, "00-multus.conf.cilium_bak": "{}"})
+	if err := n.Install(plugin(t), false); !hasCode(err, finding.CNIConfigurationContested) {
+		t.Errorf("got %v", err)
+	}
+	write(t, filepath.Join(n.ConfDir, "00-multus.conf"), "{}")
+	testnet.Must(t, n.Install(plugin(t), false))
+}
+
+// The plugin fails a pod's start if Refresh reports a change. That would never end while another program keeps
+// editing the copy.
+func TestEditOfTheCopyFailsNoPod(t *testing.T) {
+	n := node(t, map[string]string{"10-primary.conflist": primaryList})
+	testnet.Must(t, n.Install(plugin(t), true))
+	write(t, n.config(), strings.Replace(primaryList, `"portmap"}`, `"portmap"}, {"type": "mesh"}, {"type": "picot"}`, 1))
+	testnet.Must(t, os.Chtimes(n.config(), time.Time{}, time.Now().Add(time.Second)))
+	if change := Refresh(n.BinDir); change != "" {
+		t.Errorf("the pod fails, because picot %s", change)
+	}
+}
+
+// mount mounts a file system on dir until the test ends.
+func mount(t *testing.T, source, dir string, flags uintptr) {
+	t.Helper()
+	testnet.RequireRoot(t)
+	testnet.Must(t, unix.Mount(source, dir, "tmpfs", flags, "size=64k"))
+	t.Cleanup(func() { testnet.Must(t, unix.Unmount(dir, unix.MNT_DETACH)) })
+}
+
+// The runtime never keeps a configuration that is out of date, or that names a plugin which it cannot execute.
+func TestUnusableDirectoryStopsNoPod(t *testing.T) {
+	fill := func(dir string) { _ = os.WriteFile(filepath.Join(dir, "fill"), make([]byte, 1<<20), 0o600) }
+	for name, c := range map[string]struct {
+		fault func(t *testing.T, n Node, binary string)
+		say   string
+	}{
+		"noexec": {func(t *testing.T, n Node, _ string) {
+			testnet.Must(t, unix.Mount("", n.BinDir, "", unix.MS_REMOUNT|unix.MS_NOEXEC, ""))
+		}, "noexec"},
+		"read-only": {func(t *testing.T, n Node, binary string) {
+			testnet.Must(t, os.Remove(binary), unix.Mount("", n.BinDir, "", unix.MS_REMOUNT|unix.MS_RDONLY, ""))
+		}, "read-only"},
+		"no space for the plugin": {func(t *testing.T, n Node, binary string) {
+			testnet.Must(t, os.Remove(binary))
+			fill(n.BinDir)
+		}, "no space"},
+		"no space for the new configuration": {func(t *testing.T, n Node, _ string) {
+			write(t, filepath.Join(n.ConfDir, "10-primary.conflist"), strings.Replace(primaryList, "1500", "1400", 1))
+			fill(n.ConfDir)
+		}, "no space"},
+		"wiped": {func(t *testing.T, n Node, binary string) {
+			testnet.Must(t, os.Remove(binary), os.Remove(n.link()), os.Remove(filepath.Join(n.BinDir, "bridge")))
+		}, "bridge"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := node(t, nil)
+			mount(t, "tmpfs", n.BinDir, 0)
+			mount(t, "tmpfs", n.ConfDir, 0)
+			write(t, filepath.Join(n.BinDir, "bridge"), "the cluster's plugin")
+			write(t, filepath.Join(n.ConfDir, "10-primary.conflist"), primaryList)
+			i := n.installer(plugin(t), true, func(string) {})
+			testnet.Must(t, i.repair(t.Context()))
+			c.fault(t, n, filepath.Join(n.BinDir, Binary))
+			if err := i.repair(t.Context()); err == nil || !strings.Contains(err.Error(), c.say) || describe(n) != "none" {
+				t.Errorf("chain %q and %v, want none and %q", describe(n), err, c.say)
+			}
+		})
+	}
+}
+
+func TestInstallerEndsWhenItsMountedDirectoryIsDeleted(t *testing.T) {
+	onNode := node(t, map[string]string{"10-primary.conflist": primaryList})
+	inPod := Node{BinDir: t.TempDir(), ConfDir: onNode.ConfDir}
+	mount(t, onNode.BinDir, inPod.BinDir, unix.MS_BIND)
+	err := inPod.Watch(testnet.Within(t, time.Minute), plugin(t), true, func(string) {
+		if describe(inPod) == chained {
+			testnet.Must(t, os.RemoveAll(onNode.BinDir))
+		}
+	})
+	if err == nil || describe(inPod) != "none" {
+		t.Errorf("Watch returned %v, and left the chain %q", err, describe(inPod))
+	}
+}
+
+func TestUninstallKeepsTheFilesThatPodsStillNeed(t *testing.T) {
+	for name, c := range map[string]struct {
+		file, text, chain string
+		plugin, removed   bool
+	}{
+		"Multus refers to the copy": {file: "00-multus.conf", text: `{"clusterNetwork": "/host/etc/cni/net.d/00-picot.conflist"}`, chain: "primary: bridge portmap"},
+		"Multus has copied it":      {file: "00-multus.conf", text: `{"delegates": [{"plugins": [{"type":"picot"}]}]}`, chain: "none", plugin: true},
+		"CRI-O":                     {file: "crio.sock", chain: "none", plugin: true},
+		"a renamed copy":            {file: Config + ".cilium_bak", text: `{"type": "picot"}`, chain: "none", removed: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := node(t, map[string]string{"10-primary.conflist": primaryList})
+				n.CRIO = filepath.Join(n.ConfDir, "crio.sock")
+				testnet.Must(t, n.Install(plugin(t), true))
+				write(t, filepath.Join(n.ConfDir, c.file), c.text)
+				testnet.Must(t, n.Uninstall(t.Context(), func(string) {}))
+				if _, err := os.Stat(filepath.Join(n.BinDir, Binary)); (err == nil) != c.plugin || describe(n) != c.chain {
+					t.Errorf("chain %q, want %q; the plugin: %v", describe(n), c.chain, err)
+				}
+				if _, err := os.Stat(filepath.Join(n.ConfDir, c.file)); (err != nil) != c.removed {
+					t.Errorf("%s: %v", c.file, err)
+				}
+			})
+		})
+	}
+}
