@@ -29,7 +29,7 @@ import (
 //     such as 0.0.0.0/1 and 128.0.0.0/1.
 //   - If the routes of two interfaces overlap, each interface gets a routing table for packets from its own
 //     addresses. Otherwise replies, such as those to the kubelet's probes, could leave through the wrong
-//     interface.
+//     interface. UDP replies first need the right source address (package replies).
 const (
 	rulePriority = 7069
 	// firstTable is the base for the numbers of a pod's routing tables. An interface's own table has the
@@ -135,7 +135,7 @@ func addRoutes(l netlink.Link, a *cniapi.Attachment, routes []*types.Route) erro
 			}
 		}
 	}
-	return routeBySource(l.Attrs().Index)
+	return routeBySource(l.Attrs().Index, a)
 }
 
 // onLink returns the flags of a route via the next hop gw. A next hop outside the pod's own prefixes must be marked
@@ -174,32 +174,43 @@ func podRoutes() ([]netlink.Route, error) {
 
 // routeBySource sets up source-based routing if the routes of a new interface overlap with those of other
 // interfaces. Each of these interfaces gets its own routing table.
-func routeBySource(index int) error {
+func routeBySource(index int, a *cniapi.Attachment) error {
 	routes, err := podRoutes()
 	if err != nil {
 		return err
 	}
-	links := overlapping(routes, index)
-	if len(links) > 0 {
-		links[index] = true
+	links := overlapping(routes, index, a)
+	if a.MultusDefaultRoute {
+		deleted, err := deletedDefaults(routes)
+		if err != nil {
+			return err
+		}
+		for _, r := range deleted {
+			links[r.LinkIndex], routes = true, append(routes, r)
+		}
 	}
+	if len(links) == 0 {
+		return nil
+	}
+	links[index] = true
 	for i := range links {
 		if err := addTable(i, routes); err != nil {
 			return fmt.Errorf("add routing table %d in the pod: %w", firstTable+i, err)
 		}
 	}
+	routeUDPReplies()
 	return nil
 }
 
 // overlapping returns the other interfaces whose routes overlap those of the interface with the given index.
 //
-// A default route would overlap everything. So it counts only against another default route, or against a route of
-// the Network: that may contain the node's address, from which the kubelet sends its probes.
-func overlapping(routes []netlink.Route, index int) map[int]bool {
+// A default route would overlap everything. So it counts only against another default route, or against a route that
+// leads out of the network: that may contain the node's address, from which the kubelet sends its probes.
+func overlapping(routes []netlink.Route, index int, a *cniapi.Attachment) map[int]bool {
 	own, others := map[netip.Prefix]bool{}, map[netip.Prefix][]int{}
 	for _, r := range routes {
 		if to := prefixOf(r.Dst); r.LinkIndex == index {
-			own[to] = own[to] || r.Priority >= networkMetric
+			own[to] = own[to] || r.Protocol != unix.RTPROT_KERNEL && !slices.Contains(a.Prefixes, to)
 		} else if r.LinkIndex != 0 {
 			others[to] = append(others[to], r.LinkIndex)
 		}
@@ -211,8 +222,8 @@ func overlapping(routes []netlink.Route, index int) map[int]bool {
 		}
 	}
 	// A pod can have thousands of routes, so look up the prefixes around each route instead of comparing all pairs.
-	for to, ofNetwork := range own {
-		for bits := to.Bits(); bits > 0 || bits == 0 && ofNetwork; bits-- {
+	for to, leadsOut := range own {
+		for bits := to.Bits(); bits > 0 || bits == 0 && leadsOut; bits-- {
 			add(netip.PrefixFrom(to.Addr(), bits).Masked())
 		}
 	}
@@ -278,6 +289,9 @@ func deleteTables(netns string) error {
 				route.Flags = 0
 				errs = append(errs, netlink.RouteDel(&route))
 			}
+		}
+		if len(rules) > 0 {
+			routeUDPReplies()
 		}
 		return errors.Join(errs...)
 	})

@@ -3,26 +3,19 @@
 package server
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/apimachinery/pkg/util/validation"
+
+	"picot.dev/picot/k8s/cni/multus"
 )
 
-const (
-	// maxDefinitions is the maximum number of NetworkAttachmentDefinitions that the agent reads for one pod.
-	maxDefinitions = 16
-	// definitionTTL is how long a NetworkAttachmentDefinition is cached.
-	definitionTTL = 5 * time.Minute
-)
+// definitionTTL is how long a NetworkAttachmentDefinition is cached.
+const definitionTTL = 5 * time.Minute
 
 // definition is the cached state of a NetworkAttachmentDefinition.
 type definition struct {
@@ -30,27 +23,6 @@ type definition struct {
 	// if the definition does not exist or does not use picot.
 	network string
 	read    time.Time
-}
-
-// parseMultusNetworks returns the NetworkAttachmentDefinitions that a pod's annotation names, as
-// "ns/name@interface, ..." or as a JSON list. It skips invalid names: Multus reports them.
-func parseMultusNetworks(namespace, text string) (names []types.NamespacedName) {
-	var list []types.NamespacedName
-	if json.Unmarshal([]byte(text), &list) != nil {
-		list = nil
-		for part := range strings.SplitSeq(text, ",") {
-			name, _, _ := strings.Cut(strings.TrimSpace(part), "@")
-			slash := strings.Index(name, "/")
-			list = append(list, types.NamespacedName{Namespace: name[:max(slash, 0)], Name: name[slash+1:]})
-		}
-	}
-	for _, n := range list[:min(len(list), maxDefinitions)] {
-		n.Namespace = cmp.Or(n.Namespace, namespace)
-		if len(validation.IsDNS1123Label(n.Namespace))+len(validation.IsDNS1123Subdomain(n.Name)) == 0 {
-			names = append(names, n)
-		}
-	}
-	return names
 }
 
 // absentFromMultus returns a problem for each picot network that a pod requests through Multus but was not
@@ -63,7 +35,7 @@ func (c *checker) absentFromMultus(ctx context.Context, pod *corev1.Pod, has []a
 		return nil
 	}
 	listed := listedInStatus(pod)
-	for _, name := range parseMultusNetworks(pod.Namespace, pod.Annotations[multusNetworksKey]) {
+	for _, name := range multus.Definitions(pod.Namespace, pod.Annotations[multusNetworksKey]) {
 		if slices.ContainsFunc(listed, func(s networkStatus) bool { return s.Name == name.String() }) {
 			continue
 		}
@@ -86,27 +58,10 @@ func (c *checker) networkOf(ctx context.Context, name types.NamespacedName) stri
 	if d, ok := c.definitions[name]; ok {
 		return d.network
 	}
-	body, err := c.o.Client.Core().RESTClient().Get().Timeout(requestTimeout).
-		AbsPath("/apis/k8s.cni.cncf.io/v1/namespaces", name.Namespace, "network-attachment-definitions", name.Name).DoRaw(ctx)
-	if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsForbidden(err) {
-		// Do not cache a failed read of the NetworkAttachmentDefinition, so that the next check of the pod
-		// reads it again.
-		return ""
+	network, err := multus.ReadNetwork(ctx, c.o.Client, name)
+	// Do not cache a failed read, so that the next check of the pod reads the definition again.
+	if err == nil {
+		c.definitions[name] = definition{network: network, read: time.Now()}
 	}
-	type plugin struct{ Type, Network string }
-	var object struct{ Spec struct{ Config string } }
-	var config struct {
-		plugin
-		Plugins []plugin
-	}
-	d := definition{read: time.Now()}
-	if err == nil && json.Unmarshal(body, &object) == nil && json.Unmarshal([]byte(object.Spec.Config), &config) == nil {
-		for _, p := range append(config.Plugins, config.plugin) {
-			if p.Type == "picot" {
-				d.network = p.Network
-			}
-		}
-	}
-	c.definitions[name] = d
-	return d.network
+	return network
 }

@@ -14,6 +14,7 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/multus"
 )
 
 // mirrorAnnotation marks the mirror Pod of a static pod. Its value is the pod UID that the container runtime
@@ -83,6 +84,7 @@ func (s *Server) plan(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachme
 		// If the request names an existing device of the node, use that device as the port. Server.attach
 		// checks later whether the pod may use it.
 		all[0].Device = cmp.Or(r.Device, all[0].Device)
+		all[0].MultusDefaultRoute = multus.HasDefaultRoute(pod.Annotations[multus.Annotation], r.Interface)
 	}
 	if err := s.checkLimits(r, all); err != nil {
 		return nil, err

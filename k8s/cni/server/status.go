@@ -15,11 +15,12 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/multus"
 )
 
 // These Pod annotations are defined by the Kubernetes Network Plumbing Working Group.
 const (
-	multusNetworksKey = "k8s.v1.cni.cncf.io/networks"
+	multusNetworksKey = multus.Annotation
 	statusKey         = "k8s.v1.cni.cncf.io/network-status"
 )
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package multus
 
 import (
 	"fmt"
@@ -16,7 +16,7 @@ func TestMultusAnnotationNamesDefinitions(t *testing.T) {
 		`[{"name": "red", "ips": ["10.0.0.1"]}, {"name": "blue", "namespace": "other"}]`: "[ns/red other/blue]",
 		`[{"name": "red"`: "[]",
 	} {
-		if got := fmt.Sprint(parseMultusNetworks("ns", text)); got != want {
+		if got := fmt.Sprint(Definitions("ns", text)); got != want {
 			t.Errorf("%q: %s, want %s", text, got, want)
 		}
 	}
@@ -27,7 +27,7 @@ func FuzzMultusAnnotation(f *testing.F) {
 	f.Add("a/b@c," + strings.Repeat("x,", 100))
 	f.Add(`[{"name": "../secrets", "namespace": ".."}]`)
 	f.Fuzz(func(t *testing.T, text string) {
-		names := parseMultusNetworks("ns", text)
+		names := Definitions("ns", text)
 		if len(names) > maxDefinitions {
 			t.Errorf("%d names", len(names))
 		}
@@ -37,4 +37,18 @@ func FuzzMultusAnnotation(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestDefaultRouteBelongsToOneInterface(t *testing.T) {
+	for text, want := range map[string]bool{
+		"red": false,
+		`[{"name": "red", "default-route": ["10.0.0.1"]}]`:             true,
+		`[{"name": "red", "default-route": []}]`:                       true,
+		`[{"name": "red"}, {"name": "blue", "default-route": []}]`:     false,
+		`[{"name": "red", "interface": "data0", "default-route": []}]`: false,
+	} {
+		if got := HasDefaultRoute(text, "net1"); got != want {
+			t.Errorf("%s: %t", text, got)
+		}
+	}
 }

@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package multus reads the requests that pods make to Multus. Any goroutine may call its functions.
+package multus
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/validation"
+
+	"picot.dev/picot/k8s/client"
+)
+
+const (
+	// Annotation is the annotation in which a Pod lists its networks for Multus.
+	Annotation = "k8s.v1.cni.cncf.io/networks"
+	// maxDefinitions is the maximum number of NetworkAttachmentDefinitions that picot reads for one pod.
+	maxDefinitions = 16
+	requestTimeout = 10 * time.Second
+)
+
+// Definitions returns the NetworkAttachmentDefinitions that a pod's annotation names, as
+// "ns/name@interface, ..." or as a JSON list. It skips invalid names: Multus reports them.
+func Definitions(namespace, text string) (names []types.NamespacedName) {
+	var list []types.NamespacedName
+	if json.Unmarshal([]byte(text), &list) != nil {
+		list = nil
+		for part := range strings.SplitSeq(text, ",") {
+			name, _, _ := strings.Cut(strings.TrimSpace(part), "@")
+			slash := strings.Index(name, "/")
+			list = append(list, types.NamespacedName{Namespace: name[:max(slash, 0)], Name: name[slash+1:]})
+		}
+	}
+	for _, n := range list[:min(len(list), maxDefinitions)] {
+		n.Namespace = cmp.Or(n.Namespace, namespace)
+		if len(validation.IsDNS1123Label(n.Namespace))+len(validation.IsDNS1123Subdomain(n.Name)) == 0 {
+			names = append(names, n)
+		}
+	}
+	return names
+}
+
+// HasDefaultRoute reports whether a pod's annotation asks Multus for a default route through the interface.
+func HasDefaultRoute(text, ifname string) bool {
+	var list []struct {
+		Interface string   `json:"interface"`
+		Gateways  []string `json:"default-route"`
+	}
+	_ = json.Unmarshal([]byte(text), &list) // only the JSON form can ask for a route
+	for i, x := range list {
+		if cmp.Or(x.Interface, fmt.Sprintf("net%d", i+1)) == ifname {
+			return x.Gateways != nil
+		}
+	}
+	return false
+}
+
+// ReadNetwork returns the Network that a NetworkAttachmentDefinition attaches pods to. It returns "" if the
+// definition does not use picot, does not exist or may not be read.
+func ReadNetwork(ctx context.Context, api *client.Client, name types.NamespacedName) (network string, err error) {
+	body, err := api.Core().RESTClient().Get().Timeout(requestTimeout).
+		AbsPath("/apis/k8s.cni.cncf.io/v1/namespaces", name.Namespace, "network-attachment-definitions", name.Name).DoRaw(ctx)
+	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
+		return "", nil
+	} else if err != nil {
+		return "", fmt.Errorf("read NetworkAttachmentDefinition %s: %w", name, err)
+	}
+	type plugin struct{ Type, Network string }
+	var object struct{ Spec struct{ Config string } }
+	var config struct {
+		plugin
+		Plugins []plugin
+	}
+	if json.Unmarshal(body, &object) == nil && json.Unmarshal([]byte(object.Spec.Config), &config) == nil {
+		for _, p := range append(config.Plugins, config.plugin) {
+			if p.Type == "picot" {
+				network = p.Network
+			}
+		}
+	}
+	return network, nil
+}

@@ -1,0 +1,149 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package plugin
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/containernetworking/plugins/pkg/ns"
+	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/internal/lab/testnet"
+	cniapi "picot.dev/picot/k8s/cni/api"
+)
+
+// services translates addresses as kube-proxy does.
+const services = `table inet proxy { chain services { type nat hook prerouting priority dstnat;
+	ip daddr 10.96.0.9 dnat ip to 10.88.0.2; ip6 daddr fd96::9 dnat ip6 to fd88::2; }; }`
+
+// podBehindNode returns a pod with eth0 and net1, a client behind the pod's node, and the other end of net1.
+func podBehindNode(t *testing.T) (pod, client, network *testnet.NS) {
+	testnet.RequireRoot(t)
+	testnet.RequireTool(t, "nft", "ethtool")
+	node := testnet.New(t, "node")
+	pod, client, network = testnet.New(t, "pod"), testnet.New(t, "client"), testnet.New(t, "network")
+	testnet.Veth(t, testnet.End{NS: pod, Name: "eth0", Addrs: []string{"10.88.0.2/24", "fd88::2/64"}},
+		testnet.End{NS: node, Name: "pod", Addrs: []string{"10.88.0.1/24", "fd88::1/64"}})
+	testnet.Veth(t, testnet.End{NS: client, Name: "eth0", Addrs: []string{"192.0.2.2/24", "2001:db8::2/64"}},
+		testnet.End{NS: node, Name: "uplink", Addrs: []string{"192.0.2.1/24", "2001:db8::1/64"}})
+	testnet.Veth(t, testnet.End{NS: pod, Name: "net1", MTU: 3000},
+		testnet.End{NS: network, Name: "port", MTU: 3000, Addrs: []string{"10.0.0.1/24", "fd00::1/64"}})
+	client.IP(t, "route add default via 192.0.2.1")
+	client.IP(t, "route add default via 2001:db8::1")
+	node.Sysctl(t, "net.ipv4.ip_forward", "1")
+	node.Sysctl(t, "net.ipv6.conf.all.forwarding", "1")
+	node.Exec(t, "nft", services)
+	pod.Sysctl(t, "net.ipv4.conf.all.rp_filter", "1")
+	pod.Exec(t, "ethtool", "-K", "eth0", "tx", "off") // so that the receivers verify the checksums
+	return pod, client, network
+}
+
+// A pod answers on the interface of the request, whichever way its route to the client leads.
+func TestRepliesLeaveByTheInterfaceOfTheRequest(t *testing.T) {
+	wide := []cniapi.Route{{Dst: netip.MustParsePrefix("192.0.0.0/8")}, {Dst: netip.MustParsePrefix("2001::/16")}}
+	for name, a := range map[string]cniapi.Attachment{
+		"default-route":           {DefaultRoute: true},
+		"routes":                  {Routes: wide},
+		"default-route of Multus": {MultusDefaultRoute: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			pod, client, network := podBehindNode(t)
+			a.Interface, a.Standby = "net1", true
+			a.Addresses = []netip.Prefix{netip.MustParsePrefix("10.0.0.5/24"), netip.MustParsePrefix("fd00::5/64")}
+			a.Gateways = []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("fd00::1")}
+			if !a.MultusDefaultRoute {
+				pod.IP(t, "route add default via 10.88.0.1")
+				pod.IP(t, "route add default via fd88::1")
+			}
+			netns, err := ns.GetNS(pod.Path())
+			testnet.Must(t, err)
+			defer netns.Close()
+			testnet.Must(t, configure(netns, &a, new(call).routes(&a)))
+			if a.MultusDefaultRoute {
+				pod.IP(t, "route add default via 10.0.0.1")
+				pod.IP(t, "route add default via fd00::1")
+			}
+
+			server := serveEcho(t, pod)
+			for to, from := range map[string]*testnet.NS{
+				"10.96.0.9": client, "[fd96::9]": client, "10.88.0.2": client, "[fd88::2]": client, "10.0.0.5": network, "[fd00::5]": network,
+			} {
+				for _, size := range []int{11, 2000, 5000} { // within both MTUs, one, and none
+					if err := echo(from, "udp", to+":53", size); err != nil {
+						t.Fatalf("%d bytes to %s: %v", size, to, err)
+					}
+				}
+				for _, protocol := range []string{"udp", "tcp"} {
+					if err := echo(from, protocol, to+":54", 1); !errors.Is(err, unix.ECONNREFUSED) {
+						t.Errorf("closed %s port of %s: %v", protocol, to, err)
+					}
+				}
+			}
+
+			// The server's packets to another port of the client are no replies, and take picot's route.
+			network.Addr(t, "port", "192.0.2.2/32")
+			other := listenUDP(t, network)
+			_, err = server.WriteToUDPAddrPort([]byte("new"), netip.MustParseAddrPort("192.0.2.2:53"))
+			testnet.Must(t, err, other.SetDeadline(time.Now().Add(answerWithin)))
+			_, err = other.Read(make([]byte, 3))
+			testnet.Must(t, err)
+
+			pod.IP(t, "link del net1")
+			testnet.Must(t, deleteTables(pod.Path()))
+			if left := pod.Exec(t, "nft", "list", "tables"); strings.Contains(left, "picot") {
+				t.Errorf("after DEL the pod has %s", left)
+			}
+		})
+	}
+}
+
+const answerWithin = 20 * time.Second
+
+func listenUDP(t *testing.T, in *testnet.NS) (c *net.UDPConn) {
+	testnet.Must(t, in.Do(func() (err error) {
+		c, err = net.ListenUDP("udp", &net.UDPAddr{Port: 53})
+		return err
+	}))
+	t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+func serveEcho(t *testing.T, in *testnet.NS) *net.UDPConn {
+	c := listenUDP(t, in)
+	go func() {
+		for buffer := make([]byte, 1<<16); ; {
+			n, from, err := c.ReadFrom(buffer)
+			if err != nil {
+				return
+			}
+			_, _ = c.WriteTo(buffer[:n], from)
+		}
+	}()
+	return c
+}
+
+// echo sends one request from a connected socket, which accepts the answer only from the address that it asked.
+func echo(from *testnet.NS, protocol, to string, size int) error {
+	return from.Do(func() error {
+		c, err := net.DialTimeout(protocol, to, answerWithin)
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		_, err = c.Write(make([]byte, size))
+		if err = errors.Join(err, c.SetDeadline(time.Now().Add(answerWithin))); err != nil {
+			return err
+		}
+		n, err := c.Read(make([]byte, size))
+		if err == nil && n != size {
+			err = fmt.Errorf("the answer has %d bytes", n)
+		}
+		return err
+	})
+}
