@@ -369,7 +369,7 @@ spec:
       - name: install-cni
         image: picot.dev/picot:dev
         restartPolicy: Always
-        args: [cni, install, --watch, --conf-dir=/etc/cni/net.d, --chain=true, --bin-dir=/opt/cni/bin]
+        args: [cni, install, --watch, --conf-dir=/etc/cni/net.d, --chain=true, "--bin-dir=/opt/cni/bin"]
         env:
         - name: NODE_NAME
           valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
@@ -386,8 +386,8 @@ spec:
         resources:
           requests: {cpu: 5m, memory: 20Mi}
         volumeMounts:
-        # Both CNI directories must have the same paths as on the node.
-        - {name: cni-bin, mountPath: /opt/cni/bin}
+        # The CNI directories must have the same paths as on the node.
+        - {name: cni-bin-0, mountPath: /opt/cni/bin}
         - {name: cni-conf, mountPath: /etc/cni/net.d}
         - {name: containerd, mountPath: /run/containerd, readOnly: true, mountPropagation: HostToContainer}
         - {name: settings, mountPath: /var/lib/picot-pod} # the agent reads this container's findings here
@@ -448,7 +448,7 @@ spec:
         - {name: sysctls, mountPath: /host/proc/sys/net}
         - {name: tmp, mountPath: /tmp}
       volumes:
-      - name: cni-bin
+      - name: cni-bin-0
         hostPath: {path: /opt/cni/bin, type: DirectoryOrCreate}
       - name: cni-conf
         hostPath: {path: /etc/cni/net.d, type: Directory}

@@ -80,10 +80,10 @@ spec:
       initContainers:
       - name: uninstall-cni
         image: picot.dev/picot:dev
-        args: [cni, uninstall, --bin-dir=/host/opt/cni/bin, --conf-dir=/host/etc/cni/net.d, --crio=/host/run/crio/crio.sock]
+        args: [cni, uninstall, "--bin-dir=/host/opt/cni/bin", --conf-dir=/host/etc/cni/net.d, --crio=/host/run/crio/crio.sock]
         volumeMounts:
         - {name: run, mountPath: /host/run, readOnly: true}
-        - {name: cni-bin, mountPath: /host/opt/cni/bin}
+        - {name: cni-bin-0, mountPath: /host/opt/cni/bin}
         - {name: cni-conf, mountPath: /host/etc/cni/net.d}
       - name: cleanup
         image: picot.dev/picot:dev
@@ -112,7 +112,7 @@ spec:
         hostPath: {path: /sys/fs/bpf, type: Directory}
       - name: sysctls
         hostPath: {path: /proc/sys/net, type: Directory}
-      - name: cni-bin
+      - name: cni-bin-0
         hostPath: {path: /opt/cni/bin, type: DirectoryOrCreate}
       - name: cni-conf
         hostPath: {path: /etc/cni/net.d, type: Directory}

@@ -19,7 +19,7 @@ func cniCommand() *cobra.Command {
 	n.Name = cmp.Or(os.Getenv("NODE_NAME"), hostname)
 	binary, chain, watch := "", true, false
 	cmd := &cobra.Command{Use: "cni", Short: "Install the CNI plugin on this node, or remove it", Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
-	cmd.PersistentFlags().StringVar(&n.BinDir, "bin-dir", "/opt/cni/bin", "directory of the node's CNI plugins")
+	cmd.PersistentFlags().StringVar(&n.BinDir, "bin-dir", "/opt/cni/bin", "directory of the node's CNI plugins, or a list with colons to choose it from")
 	cmd.PersistentFlags().StringVar(&n.ConfDir, "conf-dir", "/etc/cni/net.d", "directory of the node's CNI configurations")
 	put := &cobra.Command{
 		Use: "install", Short: "Copy the plugin to the node and chain it behind the cluster's own", Args: cobra.NoArgs,

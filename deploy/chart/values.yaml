@@ -43,7 +43,8 @@ dedicated:
 
 cni:
   # The directories in which the container runtime looks for CNI plugins and for their configuration. docs/install.md
-  # lists those of some distributions.
+  # lists those of some distributions. If nodes differ, join their plugin directories with colons, and each node uses
+  # its own: /opt/cni/bin:/usr/lib/cni.
   binDir: /opt/cni/bin
   confDir: /etc/cni/net.d
   # Set this to true if Multus runs picot's plugin. Otherwise picot chains it behind the cluster's own plugin.

@@ -123,10 +123,12 @@ spec:
       initContainers:
       - name: uninstall-cni
         {{- include "picot.image" . | nindent 8 }}
-        args: [cni, uninstall, --bin-dir=/host/opt/cni/bin, --conf-dir=/host/etc/cni/net.d, --crio=/host/run/crio/crio.sock]
+        args: [cni, uninstall, "--bin-dir=/host{{ replace ":" ":/host" .Values.cni.binDir }}", --conf-dir=/host/etc/cni/net.d, --crio=/host/run/crio/crio.sock]
         volumeMounts:
         - {name: run, mountPath: /host/run, readOnly: true}
-        - {name: cni-bin, mountPath: /host/opt/cni/bin}
+        {{- range $i, $dir := splitList ":" .Values.cni.binDir }}
+        - {name: cni-bin-{{ $i }}, mountPath: /host{{ $dir }}}
+        {{- end }}
         - {name: cni-conf, mountPath: /host/etc/cni/net.d}
       - name: cleanup
         {{- include "picot.image" . | nindent 8 }}
@@ -155,8 +157,10 @@ spec:
         hostPath: {path: /sys/fs/bpf, type: Directory}
       - name: sysctls
         hostPath: {path: /proc/sys/net, type: Directory}
-      - name: cni-bin
-        hostPath: {path: {{ .Values.cni.binDir }}, type: DirectoryOrCreate}
+      {{- range $i, $dir := splitList ":" .Values.cni.binDir }}
+      - name: cni-bin-{{ $i }}
+        hostPath: {path: {{ $dir }}, type: DirectoryOrCreate}
+      {{- end }}
       - name: cni-conf
         hostPath: {path: {{ .Values.cni.confDir }}, type: Directory}
 {{- end }}

@@ -60,7 +60,7 @@ spec:
       - name: install-cni
         {{- include "picot.image" . | nindent 8 }}
         restartPolicy: Always
-        args: [cni, install, --watch, --conf-dir={{ .Values.cni.confDir }}, --chain={{ not .Values.cni.multus }}, --bin-dir={{ .Values.cni.binDir }}]
+        args: [cni, install, --watch, --conf-dir={{ .Values.cni.confDir }}, --chain={{ not .Values.cni.multus }}, "--bin-dir={{ .Values.cni.binDir }}"]
         env:
         - name: NODE_NAME
           valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
@@ -84,8 +84,10 @@ spec:
           requests: {cpu: 5m, memory: 20Mi}
         {{- end }}
         volumeMounts:
-        # Both CNI directories must have the same paths as on the node.
-        - {name: cni-bin, mountPath: {{ .Values.cni.binDir }}}
+        # The CNI directories must have the same paths as on the node.
+        {{- range $i, $dir := splitList ":" .Values.cni.binDir }}
+        - {name: cni-bin-{{ $i }}, mountPath: {{ $dir }}}
+        {{- end }}
         - {name: cni-conf, mountPath: {{ .Values.cni.confDir }}}
         - {name: containerd, mountPath: /run/containerd, readOnly: true, mountPropagation: HostToContainer}
         - {name: settings, mountPath: /var/lib/picot-pod} # the agent reads this container's findings here
@@ -194,8 +196,10 @@ spec:
         - {name: ovn-ic, mountPath: /var/run/ovn-ic}
       {{- end }}
       volumes:
-      - name: cni-bin
-        hostPath: {path: {{ .Values.cni.binDir }}, type: DirectoryOrCreate}
+      {{- range $i, $dir := splitList ":" .Values.cni.binDir }}
+      - name: cni-bin-{{ $i }}
+        hostPath: {path: {{ $dir }}, type: DirectoryOrCreate}
+      {{- end }}
       - name: cni-conf
         hostPath: {path: {{ .Values.cni.confDir }}, type: Directory}
       # install-cni asks containerd where it looks for plugins. A plugin in the wrong directory would stop all pods.

@@ -8,60 +8,95 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"picot.dev/picot/internal/finding"
 )
 
-// checkDirectories returns an error unless the container runtime uses the node's directories. picot must know
-// that before it writes its configuration: if containerd does not find a plugin that the configuration names,
-// no pod on the node can start or end.
-func (n Node) checkDirectories(ctx context.Context, runtime *containerd) error {
+// candidates returns a copy of n for each directory in the list n.BinDir. It returns at least one.
+func (n Node) candidates() (list []Node) {
+	for dir := range strings.SplitSeq(n.BinDir, ":") {
+		n.BinDir = filepath.Clean(dir)
+		list = append(list, n)
+	}
+	return list
+}
+
+// followRuntime sets i.BinDir to the directory in which the container runtime looks for plugins.
+func (i *installer) followRuntime(ctx context.Context) error {
+	dir, err := i.given.chooseDirectory(ctx, &i.runtime)
+	if dir != "" && dir != i.BinDir {
+		i.BinDir, i.copied = dir, lastCopy{}
+	}
+	if !i.chain {
+		return nil // Multus also looks in a directory of its own, and no configuration names picot for all pods
+	}
+	return err
+}
+
+// chooseDirectory returns the directory of the list n.BinDir that the container runtime uses. It returns an error
+// if there is none, or if the runtime does not use n.ConfDir. picot must know that before it writes its
+// configuration: if containerd does not find a plugin that the configuration names, no pod on the node can start
+// or end.
+func (n Node) chooseDirectory(ctx context.Context, runtime *containerd) (string, error) {
 	dirs, err := runtime.directories(ctx)
-	_, chained := installedIn(n.BinDir)
-	switch {
-	case dirs != nil:
+	if dirs != nil {
 		return n.compareDirectories(dirs)
-	case chained:
-		return nil // only the runtime's own answer justifies the removal of an installation
-	case err != nil:
-		return n.fault(finding.CNIDirectoryUnknown,
+	}
+	for _, c := range n.candidates() {
+		if _, chained := installedIn(c.BinDir); chained {
+			return c.BinDir, nil // only the runtime's own answer justifies the removal of an installation
+		}
+	}
+	if err != nil {
+		return "", n.fault(finding.CNIDirectoryUnknown,
 			fmt.Sprintf("containerd does not say where it looks for CNI plugins: %v", err),
 			"check that containerd runs, and that root owns "+n.Containerd)
 	}
 	return n.findPrimaryPlugin()
 }
 
-func (n Node) compareDirectories(dirs *runtimeDirs) error {
-	if !slices.ContainsFunc(dirs.Bin, func(dir string) bool { return filepath.Clean(dir) == filepath.Clean(n.BinDir) }) {
-		return n.fault(finding.CNIDirectoryWrong,
+func (n Node) compareDirectories(dirs *runtimeDirs) (string, error) {
+	// containerd runs the first plugin that it finds, so its order decides.
+	first := slices.IndexFunc(dirs.Bin, func(dir string) bool {
+		return slices.ContainsFunc(n.candidates(), func(c Node) bool { return c.BinDir == filepath.Clean(dir) })
+	})
+	if first < 0 {
+		// The remedy keeps the present directories, because other nodes may use them.
+		return "", n.fault(finding.CNIDirectoryWrong,
 			fmt.Sprintf("containerd looks for CNI plugins in %s, not in %s, so pods get no picot interface", dirs.Bin[0], n.BinDir),
-			useDirectory("cni.binDir", n.BinDir, dirs.Bin[0]))
+			fmt.Sprintf("set the chart's cni.binDir to %s:%s", n.BinDir, dirs.Bin[0]))
 	}
+	dir := filepath.Clean(dirs.Bin[first])
 	if filepath.Clean(dirs.Conf) != filepath.Clean(n.ConfDir) {
-		return n.fault(finding.CNIDirectoryWrong,
+		return dir, n.fault(finding.CNIDirectoryWrong,
 			fmt.Sprintf("containerd looks for CNI configurations in %s, not in %s, so pods get no picot interface", dirs.Conf, n.ConfDir),
-			useDirectory("cni.confDir", n.ConfDir, dirs.Conf))
+			"set the chart's cni.confDir to "+dirs.Conf)
 	}
-	return nil
+	return dir, nil
 }
 
-// findPrimaryPlugin checks the directory of a runtime that cannot be asked. The directory must hold the
+// findPrimaryPlugin chooses the directory for a runtime that cannot be asked: the first one that holds the
 // cluster's own plugin.
-func (n Node) findPrimaryPlugin() error {
-	c, err := n.desiredChain()
-	if c == nil {
-		return err
+func (n Node) findPrimaryPlugin() (string, error) {
+	want, err := n.desiredChain()
+	if want == nil {
+		return "", err
 	}
-	primary := pluginType(c.plugins[0])
-	// The plugin may be a symbolic link to a file that this container does not see.
-	if _, err := os.Lstat(filepath.Join(n.BinDir, primary)); err != nil {
-		return n.fault(finding.CNIDirectoryWrong,
-			fmt.Sprintf("the cluster's CNI plugin %q is not in %s, so the container runtime may not look there", primary, n.BinDir),
-			useDirectory("cni.binDir", n.BinDir, "that plugin's directory"))
+	primary := pluginType(want.plugins[0])
+	for _, c := range n.candidates() {
+		// The plugin may be a symbolic link to a file that this container does not see.
+		if _, err := os.Lstat(filepath.Join(c.BinDir, primary)); err == nil {
+			return c.BinDir, nil
+		}
 	}
-	return nil
+	return "", n.fault(finding.CNIDirectoryWrong,
+		fmt.Sprintf("the cluster's CNI plugin %q is not in %s, so the container runtime may not look there", primary, n.BinDir),
+		"append a colon and that plugin's directory to the chart's cni.binDir")
 }
 
-func useDirectory(value, wrong, right string) string {
-	return fmt.Sprintf("set the chart's %s to %s, or replace each %s in install.yaml and uninstall.yaml with it", value, right, wrong)
+// withPlugin returns the first candidate that has picot's plugin, or else the first of all.
+func (n Node) withPlugin() Node {
+	list := n.candidates()
+	return list[max(0, slices.IndexFunc(list, func(c Node) bool { return c.checkBinary() == nil }))]
 }

@@ -63,7 +63,7 @@ func TestConfigurationExistsOnlyIfTheRuntimeFindsThePlugin(t *testing.T) {
 	}{
 		"the same directories":     {grpcStatus: grpcOK, bin: "OURS/", conf: "OURS"},
 		"one of several":           {grpcStatus: grpcOK, bin: "/usr/lib/cni OURS", conf: "OURS", noPrimary: true},
-		"Debian's directory":       {grpcStatus: grpcOK, bin: "/usr/lib/cni", conf: "OURS", want: finding.CNIDirectoryWrong, names: "cni.binDir to /usr/lib/cni"},
+		"Debian's directory":       {grpcStatus: grpcOK, bin: "/usr/lib/cni", conf: "OURS", want: finding.CNIDirectoryWrong, names: ":/usr/lib/cni"},
 		"changed later":            {grpcStatus: grpcOK, bin: "/usr/lib/cni", conf: "OURS", installed: true, want: finding.CNIDirectoryWrong},
 		"other configurations":     {grpcStatus: grpcOK, bin: "OURS", conf: "/etc/other", want: finding.CNIDirectoryWrong, names: "cni.confDir to /etc/other"},
 		"no answer":                {grpcStatus: grpcUnavailable, want: finding.CNIDirectoryUnknown},
@@ -94,6 +94,43 @@ func TestConfigurationExistsOnlyIfTheRuntimeFindsThePlugin(t *testing.T) {
 			}
 			if got := describe(n); (got == "none") != (c.want != "") {
 				t.Errorf("the runtime has the chain %q", got)
+			}
+		})
+	}
+}
+
+// One list of directories serves nodes of different kinds. Uninstall finds the plugin in each of them.
+func TestPluginIsInstalledInTheDirectoryThatTheRuntimeUses(t *testing.T) {
+	for name, c := range map[string]struct {
+		runtime string // the directories in containerd's answer; empty: another runtime
+		multus  bool
+		want    string
+	}{
+		"the first":               {runtime: "opt", want: "opt"},
+		"the second":              {runtime: "usr", want: "usr"},
+		"a link to the first":     {runtime: "link", want: "opt"},
+		"in the runtime's order":  {runtime: "other usr opt", want: "usr"},
+		"with Multus":             {runtime: "usr", multus: true, want: "usr"},
+		"with the primary plugin": {want: "usr"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := node(t, map[string]string{"10-primary.conflist": primaryList})
+			t.Chdir(t.TempDir())
+			testnet.Must(t, os.Mkdir("opt", 0o755), os.Rename(n.BinDir, "usr"), os.Symlink("opt", "link"))
+			n.BinDir = "opt:usr:link"
+			if c.runtime != "" {
+				n.Containerd = serveRuntime(t, grpcOK, true, runtimeDirs{Bin: strings.Fields(c.runtime), Conf: n.ConfDir})
+			}
+			if c.multus {
+				write(t, filepath.Join(n.ConfDir, "00-multus.conf"), `{"cniVersion": "1.0.0", "name": "multus", "type": "multus"}`)
+			}
+			testnet.Must(t, n.Install(plugin(t), !c.multus), n.Check())
+			if got, _ := filepath.Glob("???/picot"); len(got) != 1 || filepath.Dir(got[0]) != c.want {
+				t.Errorf("the plugin is at %q, want it only in %s", got, c.want)
+			}
+			synctest.Test(t, func(t *testing.T) { testnet.Must(t, n.Uninstall(t.Context(), func(string) {})) })
+			if left, _ := filepath.Glob("*/*picot*"); left != nil {
+				t.Errorf("Uninstall left %q", left)
 			}
 		})
 	}

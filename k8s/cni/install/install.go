@@ -47,7 +47,8 @@ const (
 )
 
 // Node says where a node's CNI files belong. A container must mount the directories at the paths that they
-// have on the node.
+// have on the node. Nodes differ, so BinDir may be a list with colons, like PATH. The plugin is then installed
+// only in the directory that this node's runtime uses.
 type Node struct {
 	Name       string // Name is the node's name in findings.
 	BinDir     string // BinDir is the directory of CNI binaries, such as /opt/cni/bin.
@@ -62,7 +63,8 @@ type Node struct {
 
 // installer holds the state between two attempts to install a node's files.
 type installer struct {
-	Node
+	Node         // its BinDir is the one directory that the runtime uses
+	given   Node // its BinDir is the whole list
 	binary  string
 	chain   bool
 	runtime containerd
@@ -72,7 +74,7 @@ type installer struct {
 }
 
 func (n Node) installer(binary string, chain bool, log func(string)) *installer {
-	return &installer{Node: n, binary: binary, chain: chain, runtime: containerd{socket: n.Containerd}, log: log}
+	return &installer{Node: n.withPlugin(), given: n, binary: binary, chain: chain, runtime: containerd{socket: n.Containerd}, log: log}
 }
 
 // Install copies the plugin's binary to the node. If chain is true, it also writes the CNI configuration that
@@ -120,10 +122,8 @@ func (n Node) Watch(ctx context.Context, binary string, chain bool, log func(str
 
 // repair writes the files that are missing or out of date.
 func (i *installer) repair(ctx context.Context) (err error) {
-	if i.chain {
-		if err := i.checkDirectories(ctx, &i.runtime); err != nil {
-			return errors.Join(err, i.withdraw())
-		}
+	if err := i.followRuntime(ctx); err != nil {
+		return errors.Join(err, i.withdraw())
 	}
 	err = i.repairBinary()
 	if unusable := i.checkBinary(); unusable != nil {
@@ -156,10 +156,8 @@ func (i *installer) withdraw() error {
 
 // check is like repair, but changes nothing.
 func (i *installer) check(ctx context.Context) error {
-	if i.chain {
-		if err := i.checkDirectories(ctx, &i.runtime); err != nil {
-			return err
-		}
+	if err := i.followRuntime(ctx); err != nil {
+		return err
 	}
 	return i.checkFiles()
 }
@@ -169,7 +167,7 @@ func (i *installer) check(ctx context.Context) error {
 func (n Node) Check() error {
 	switch list, err := ReadReport(n.Report); {
 	case errors.Is(err, fs.ErrNotExist):
-		return n.checkFiles()
+		return n.withPlugin().checkFiles()
 	case !list.Ready():
 		return list[0]
 	default:
@@ -223,8 +221,10 @@ func (n Node) Uninstall(ctx context.Context, report func(string)) error {
 	case !errors.Is(err, fs.ErrNotExist):
 		return err
 	}
-	if err := removeAll(report, n.link()); err != nil {
-		return err
+	for _, c := range n.candidates() {
+		if err := removeAll(report, c.link()); err != nil {
+			return err
+		}
 	}
 	// Remove picot's CNI configuration twice, because a concurrent Refresh may write it again after the first
 	// removal. If the configuration remained without picot's binary, no pod could start.
@@ -236,6 +236,16 @@ func (n Node) Uninstall(ctx context.Context, report func(string)) error {
 			time.Sleep(reloadTime)
 		}
 	}
+	for _, c := range n.candidates() {
+		if err := c.removePlugin(report); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// removePlugin removes the plugin from one directory, unless the container runtime may still call it.
+func (n Node) removePlugin(report func(string)) error {
 	if err := removeAll(report, n.leftovers()...); err != nil {
 		return err
 	}
@@ -267,10 +277,10 @@ func installedIn(binDir string) (n Node, chained bool) {
 	return n, n.ConfDir != ""
 }
 
-// lock waits until no other process maintains the node's CNI files, and locks their directory. Close the
+// lock waits until no other process maintains the node's CNI files, and locks their first directory. Close the
 // returned file to release the lock. lock calls waiting after each attempt that fails.
 func (n Node) lock(ctx context.Context, report func(string), waiting func()) (*os.File, error) {
-	dir, err := os.Open(n.BinDir)
+	dir, err := os.Open(n.candidates()[0].BinDir)
 	if err != nil {
 		return nil, fmt.Errorf("open the directory of CNI plugins: %w", err)
 	}
@@ -280,7 +290,7 @@ func (n Node) lock(ctx context.Context, report func(string), waiting func()) (*o
 			return dir, nil
 		}
 		if !errors.Is(err, unix.EWOULDBLOCK) {
-			return nil, errors.Join(fmt.Errorf("lock %s: %w", n.BinDir, err), dir.Close())
+			return nil, errors.Join(fmt.Errorf("lock %s: %w", dir.Name(), err), dir.Close())
 		}
 		if first {
 			report("waiting for the pod of picot-agent that maintains the CNI files of this node to end")
