@@ -19,6 +19,7 @@ import (
 	"picot.dev/picot/agent/health"
 	"picot.dev/picot/agent/linkmon"
 	"picot.dev/picot/agent/manager"
+	"picot.dev/picot/agent/memlimit"
 	"picot.dev/picot/agent/metrics"
 	"picot.dev/picot/agent/node"
 	"picot.dev/picot/agent/routes"
@@ -145,6 +146,7 @@ func engineConfig(c *Config, queues []int) fastpath.Config {
 	e.Workers, e.CPUs, e.Polling = c.placement.Workers, c.placement.CPUs, c.Polling
 	e.MaxPorts, e.UplinkQueues = c.MaxPorts, queues
 	e.HugePages, e.Limits, e.Nice = c.HugePages, c.Limits, workerNice
+	e.MemoryLimit = memlimit.Check
 	return e
 }
 
@@ -180,6 +182,7 @@ func assemble(base platform, c Config, queues []int, owner *upgrade.Owner) (*Age
 			return nil, err
 		}
 		a.learner = a.kube.learner
+		a.kube.loopFindings = &a.reported
 		api = externalAPI{a.kube.ports, a.kube}
 	}
 	a.node = node.New(manager.Config{
@@ -190,6 +193,7 @@ func assemble(base platform, c Config, queues []int, owner *upgrade.Owner) (*Age
 		Devices: base.devices, Routes: base.routes, Programs: base.programs, Log: c.Log,
 		Alive: a.alive, Published: a.onPublished, AttachTook: a.timings.Attach.Observe, ChangeTook: a.timings.Change.Observe,
 		NodeDown: a.nodeDown, NodeAnswers: a.nodeAnswers, Unready: a.podUnready,
+		CheckUplinkMemory: engineConfig(&c, queues).CheckUplinkMemory,
 	}, api)
 	a.reported.Set(a.loopFindings()...)
 	return a, nil

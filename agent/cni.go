@@ -14,6 +14,7 @@ import (
 
 	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/linkmon"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	cniserver "picot.dev/picot/k8s/cni/server"
@@ -29,6 +30,7 @@ func newCNI(c *Config, k *kube) *cniserver.Server {
 		Claims: cniapi.ClaimsIn(c.RunDir), Allocator: ipam.New(k.api, c.NodeName),
 		RecordDir: cniserver.RecordDir(c.RunDir), Events: k.events, Evict: c.EvictPods, MaxPorts: c.MaxPorts,
 		Installer: c.installerFindings,
+		Refusals:  func() finding.List { return k.loopFindings.Get().WithCode(finding.MemoryLimitReached) },
 	})
 }
 

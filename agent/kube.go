@@ -32,6 +32,8 @@ import (
 // kube is the agent's Kubernetes side. It reads the desired state from the API server and writes this
 // node's bindings.
 type kube struct {
+	loopFindings *finding.Latest // the findings of the agent's event loop
+
 	api      *client.Client
 	node     *lease.Node
 	source   *source.Source

@@ -93,6 +93,7 @@ func (a *Agent) loop(ctx context.Context) error {
 		if probing {
 			probe = now.Add(a.probeEvery())
 			a.keepPinDir()
+			a.releaseFrameMemory()
 			a.node.Probe(now)
 		}
 		if result = a.apply(now); result.Fatal != nil {
@@ -108,6 +109,13 @@ func (a *Agent) loop(ctx context.Context) error {
 			}
 		}
 		timer.Reset(a.sleep(time.Now(), result, refresh, probe))
+	}
+}
+
+// releaseFrameMemory returns the frame memory of closed ports and uplinks to the kernel.
+func (a *Agent) releaseFrameMemory() {
+	if err := a.engine.ReleaseMemory(); err != nil {
+		a.log.Warn("unused memory stays allocated", "error", err)
 	}
 }
 

@@ -55,6 +55,7 @@ func (a *Agent) takeOver() error {
 	engine, pause, err := a.owner.TakeOver(a.node)
 	if err == nil {
 		a.engine = engine
+		a.releaseFrameMemory()
 		a.timings.Pause.Observe(pause.Seconds())
 	}
 	return err

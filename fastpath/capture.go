@@ -146,6 +146,9 @@ func (e *Engine) StartCapture(o CaptureOptions) (*Capture, error) {
 		}
 		c.reasons[r] = true
 	}
+	if err := e.checkLimit(min(len(e.workers)*captureMemory, totalCaptureMemory) + e.config.memoryReserve()/2); err != nil {
+		return nil, fmt.Errorf("%w for a capture: raise the limit", err)
+	}
 	c.makeRecords(e)
 	e.paused(func() {
 		for i, w := range e.workers {

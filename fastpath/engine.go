@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -40,6 +39,8 @@ type Config struct {
 	// threads' current value, and if the process is permitted to raise its priority.
 	Nice   int
 	Limits walk.Limits
+	// MemoryLimit, if set, can refuse the memory for a port, an uplink or a capture.
+	MemoryLimit MemoryLimit
 }
 
 // DefaultConfig returns the configuration of an Engine with one worker and no uplinks.
@@ -67,7 +68,9 @@ type Engine struct {
 	slots   []*slot
 	udp     []*udp.Sockets // the open sockets of the UDP transport
 	life    lifecycle
-	pages   prefault
+	// neededMemory is the allocated size of the frame memory when ReleaseMemory last found no unused page. It is 0 if
+	// ReleaseMemory must search again.
+	neededMemory int
 
 	fallbacks chan error
 
@@ -104,7 +107,7 @@ type SocketEvent struct {
 // follow the workload ports.
 func (e *Engine) firstUplinkRow() int { return e.config.MaxPorts + 1 }
 
-// New allocates the frame memory and creates the workers. Call Start to run them.
+// New maps the frame memory and creates the workers. Call Start to run them.
 func New(c Config) (*Engine, error) {
 	o, err := c.MemoryOptions()
 	if err != nil {
@@ -117,7 +120,6 @@ func New(c Config) (*Engine, error) {
 	}
 	e, err := build(c, mem)
 	if err == nil {
-		e.pages.wanted = len(c.UplinkQueues) > 0
 		e.fallBack("frames are on normal pages", mem.HugePagesError())
 		e.fallBack("frames are on any NUMA node", mem.NUMAError())
 	}
@@ -248,6 +250,7 @@ func (e *Engine) newWorker(id int) (*worker, error) {
 		w.uplinks = append(w.uplinks, make([]*sock, n))
 	}
 	w.addUDPUplink()
+	w.packets.reader = xsk.NewPacketReader(shortRead)
 	var err error
 	if w.epfd, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
 		return nil, fmt.Errorf("worker %d: epoll: %w", id, err)
@@ -369,18 +372,6 @@ func (e *Engine) uplinkQueue(uplink int, hash uint64, self int) (queue, owner in
 	owners := e.owners[uplink]
 	q := int((hash >> 32) * uint64(e.inUse[uplink].Load()) >> 32)
 	return q, owners[q]
-}
-
-// workloadShards returns the regions (shards) of frame memory that the given worker uses for its workload
-// ports.
-func (e *Engine) workloadShards(worker int) []*shard {
-	var own []*shard
-	for _, s := range e.shards[:e.config.workloadShards()] {
-		if s.owner == worker {
-			own = append(own, s)
-		}
-	}
-	return slices.Clip(own)
 }
 
 // SetLimits replaces the rate limits of all workers.

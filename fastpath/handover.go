@@ -155,7 +155,7 @@ func (e *Engine) drainRings() {
 // Prepare creates an engine that can take over another process's sockets and frames. The other process keeps
 // forwarding meanwhile. c and h.Config must have the same [Config.Geometry].
 //
-// mem is the other process's frame memory. Touch all its pages before the call, or page faults will delay
+// mem is the other process's frame memory. Call its TouchAllocated first, or page faults will delay
 // frames later. Prepare takes ownership of mem and fds even if it fails. After it succeeds, call Adopt or
 // Abandon.
 func Prepare(c Config, h *Handover, mem *xsk.Memory, fds []int) (e *Engine, err error) {

@@ -181,31 +181,6 @@ func TestFreeFramesComeAsInANewEngine(t *testing.T) {
 	}
 }
 
-// The memory of a cold start is taken once a socket is with its worker, not before.
-func TestMemoryIsTakenAfterTheFirstSocket(t *testing.T) {
-	e, err := New(optiontest.Override(DefaultConfig(), Config{Workers: 1, MaxPorts: 2, PortsPerShard: 2, ChunksPerShard: 256, UplinkQueues: []int{1}}))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if e.pages.done != nil {
-		t.Error("taken before there is a socket")
-	}
-	at, err := e.Place()
-	if err != nil {
-		t.Fatal(err)
-	}
-	xs, _ := xsktest.New(t, e.Memory(), e.Memory().Shard(at.Shard), xsk.Options{})
-	if err := e.AddPort(1, 0, at, xs); err != nil {
-		t.Fatal(err)
-	}
-	if e.pages.done == nil {
-		t.Error("not taken")
-	}
-	if err := e.Stop(); err != nil {
-		t.Error(err)
-	}
-}
-
 // A worker whose thread had no turn before the others started still reports when it
 // began.
 func TestWorkerLateForTheHold(t *testing.T) {

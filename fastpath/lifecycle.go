@@ -110,7 +110,6 @@ func (e *Engine) Stop() error {
 }
 
 func (e *Engine) close() error {
-	e.pages.stop()
 	var err error
 	for _, w := range e.workers {
 		err = errors.Join(err, unix.Close(w.epfd), unix.Close(w.wakefd))

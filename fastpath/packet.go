@@ -27,7 +27,7 @@ const shortRead, longRead = 16, 2
 
 // workerPackets is one worker's state for packet sockets.
 type workerPackets struct {
-	reader *xsk.PacketReader // nil until the worker gets its first af_packet port
+	reader *xsk.PacketReader
 	writer xsk.PacketWriter
 	whole  offload.Packet // the packet that the worker is processing
 	plain  offload.Header // the virtio header of every ordinary frame, which is all zeros

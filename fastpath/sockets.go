@@ -13,42 +13,6 @@ import (
 	"picot.dev/picot/xsk"
 )
 
-// Place names the worker that serves a workload port, and the region (shard) of frame memory that the port
-// uses.
-type Place struct {
-	Worker int
-	Shard  int
-}
-
-// Place chooses a worker and a region (shard) of frame memory for a new port: the least used shard of the
-// worker with the fewest sockets. The caller must open the port's sockets on that shard of [Engine.Memory].
-func (e *Engine) Place() (Place, error) {
-	var best *shard
-	load := make([]int, len(e.shards))
-	byWorker := make([]int, len(e.workers))
-	for _, s := range e.slots {
-		if s != nil && s.sock.uplink < 0 {
-			load[s.sock.shard.index]++
-			byWorker[s.worker.id]++
-		}
-	}
-	for w := range e.workers {
-		for _, s := range e.workloadShards(w) {
-			if load[s.index] >= e.config.PortsPerShard {
-				continue
-			}
-			if best == nil || byWorker[s.owner] < byWorker[best.owner] ||
-				byWorker[s.owner] == byWorker[best.owner] && load[s.index] < load[best.index] {
-				best = s
-			}
-		}
-	}
-	if best == nil {
-		return Place{}, ErrFull
-	}
-	return Place{Worker: best.owner, Shard: best.index}, nil
-}
-
 // AddPort passes the socket for one queue of a workload port to its worker. The Engine then owns the socket.
 // It drops the port's frames until a published snapshot contains the port.
 //
@@ -89,13 +53,13 @@ func (e *Engine) add(k *sock, w *worker) error {
 	}
 	k.prepare(w)
 	e.resetRows(k)
+	e.mem.Touch(k.shard.region)
 	var err error
 	e.runOn(w, func() { err = w.attach(k) })
 	if err != nil {
 		return err
 	}
 	e.slots[k.slot] = &slot{sock: k, worker: w}
-	e.pages.start(e.mem)
 	return nil
 }
 
@@ -164,9 +128,6 @@ func (w *worker) register(k *sock) error {
 	if k.xs == nil {
 		// A read that ends early does not prove that a packet socket is empty, so its event is level-triggered.
 		events = unix.EPOLLIN
-		if w.packets.reader == nil {
-			w.packets.reader = xsk.NewPacketReader(shortRead)
-		}
 	}
 	if fd := k.fd(); fd >= 0 {
 		err := unix.EpollCtl(w.epfd, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: events, Fd: int32(k.slot)})
@@ -264,6 +225,7 @@ func (e *Engine) remove(chosen func(*sock) bool) (int, error) {
 			e.paused(func() { s.worker.reclaim(s.sock) })
 		}
 	}
+	e.neededMemory = 0
 	return len(removed), err
 }
 

@@ -148,6 +148,9 @@ func mapMemory(fd, size int, o MemoryOptions) (*Memory, error) {
 	if err != nil {
 		return nil, fmt.Errorf("map %d bytes of frame memory: %w", size, err)
 	}
+	// Transparent huge pages would span shards, which could then not be allocated and released one by one. The call
+	// fails only if the kernel has no such pages.
+	_ = unix.Madvise(mapping, unix.MADV_NOHUGEPAGE)
 	n := o.size()
 	return &Memory{
 		data:           mapping[:n:n],
@@ -189,36 +192,6 @@ func MemoryFromFD(fd int, o MemoryOptions) (*Memory, error) {
 	m.huge = huge
 	unix.CloseOnExec(fd)
 	return m, nil
-}
-
-// populateAtOnce is the number of bytes that Populate maps per system call. It is small because the kernel
-// holds the address space's lock meanwhile, which blocks new threads and heap growth.
-const populateAtOnce = hugePage
-
-// Populate allocates and maps every page now, so that the first use of a chunk causes no page fault.
-func (m *Memory) Populate() error {
-	for rest := m.mapping; len(rest) > 0; {
-		n := min(populateAtOnce, len(rest))
-		if err := unix.Madvise(rest[:n], unix.MADV_POPULATE_WRITE); err != nil {
-			return fmt.Errorf("populate %d bytes of frame memory: %w", len(m.mapping), err)
-		}
-		rest = rest[n:]
-	}
-	return nil
-}
-
-// Touch accesses every page of the region r in advance, so that the first frame in a page is not delayed. It
-// changes no data, so it is safe while frames are in use. [Memory.Populate] alone is not sufficient on some
-// virtual machines, where the first access to a populated page still takes about 20 µs.
-//
-// If the callback "enough" is not nil, Touch calls it every 64 chunks, and stops when it returns true.
-func (m *Memory) Touch(r Region, enough func() bool) {
-	const atOnce = 64 * ChunkSize
-	for rest := m.data[r.base:][:r.size]; len(rest) > 0 && (enough == nil || !enough()); {
-		n := min(atOnce, len(rest))
-		touch(rest[:n])
-		rest = rest[n:]
-	}
 }
 
 // Close unmaps the memory. Close every socket first, and do not use slices from Frame or Chunk afterwards.

@@ -39,7 +39,8 @@ func TestTouchWhileFramesAreWritten(t *testing.T) {
 		if err := other.Populate(); err != nil {
 			t.Fatal(err)
 		}
-		other.Touch(other.Whole(), nil)
+		other.Touch(other.Whole())
+		other.TouchAllocated()
 	}
 	writing.Wait()
 	for c := range 2 * chunks {

@@ -102,6 +102,8 @@ type Sockets interface {
 	// Place chooses a worker for a new port. It also chooses the part of the frame memory that the port's
 	// sockets will use.
 	Place() (fastpath.Place, error)
+	// PlaceAgain is Place for a port that was open before; see [fastpath.Engine.PlaceAgain].
+	PlaceAgain() (fastpath.Place, error)
 	// OpenPort opens a socket on a device's queue and adds it to a port. It returns [ErrNoQueue] if the
 	// device does not use that queue.
 	OpenPort(port, queue, ifindex int, at fastpath.Place) (fd int, err error)
@@ -115,6 +117,8 @@ type Sockets interface {
 	// ClosePort closes all sockets of a port. A port without sockets is no error.
 	ClosePort(port int) error
 
+	// CheckUplinkMemory returns an error if the memory limit leaves no room for the sockets of an uplink.
+	CheckUplinkMemory() error
 	// The following methods open, list and close the sockets of an uplink. Call OpenUplink for the uplink's
 	// queues in ascending order. Then call SendOn with the number of open queues. SendOn keeps the workers
 	// from sending on queues that can only receive.

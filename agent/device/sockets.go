@@ -60,6 +60,11 @@ func (s EngineSockets) addPacketPort(open func(ifindex int) (*xsk.PacketSocket, 
 // OpenUplink implements Sockets.
 func (s EngineSockets) OpenUplink(uplink, queue, ifindex int) (int, error) {
 	mem := s.Memory()
+	if queue == 0 {
+		// The socket would allocate the pages too, but in one step that blocks the process's other threads. So an
+		// error can be ignored here.
+		_ = mem.Populate()
+	}
 	xs, err := openUplink(mem, xsk.Options{
 		IfIndex: ifindex, Queue: queue, Fill: 2048, RX: 2048, TX: 1024, Completion: 2048,
 	})

@@ -68,7 +68,7 @@ func Matching(s Selector) ([]netlink.Link, error) {
 }
 
 // QueuesToReserve returns the number of queues for which the data path must reserve frame memory for the
-// uplink that s selects. The memory is allocated before the agent knows the other nodes, and therefore before
+// uplink that s selects. The memory is laid out before the agent knows the other nodes, and therefore before
 // it knows the device. So the result is the largest number of receive queues among the devices that could
 // become that uplink, or 1 if there is none.
 //

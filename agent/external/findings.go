@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"picot.dev/picot/agent/device"
+	"picot.dev/picot/agent/memlimit"
 	"picot.dev/picot/agent/tables"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
@@ -66,8 +67,12 @@ func Unusable(network, node string, err error) finding.Finding {
 		return problem(finding.ExternalPortUnusable, network,
 			fmt.Sprintf("node %s cannot hold the external port on %s: %s", node, refusal.External, refusal.Reason), refusal.Remedy)
 	}
+	remedy := "remove this cause"
+	if errors.Is(err, memlimit.ErrNoRoom) {
+		remedy = "raise the limit (" + memlimit.Setting + ")"
+	}
 	return problem(finding.ExternalPortUnusable, network, fmt.Sprintf("node %s cannot hold the external port: %v", node, err),
-		"remove this cause, or exclude this node by spec.external.nodeSelector")
+		remedy+", or exclude this node by spec.external.nodeSelector")
 }
 
 // Autoconfigured returns the finding for a device that gets no guard, because the node may use its address from

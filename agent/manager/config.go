@@ -44,6 +44,9 @@ type Config struct {
 	Programs *xdp.Cache
 	Log      *slog.Logger
 
+	// CheckUplinkMemory, if it is not nil, returns an error if the memory limit leaves no room for native SRv6. A new
+	// agent calls it before it has a data path.
+	CheckUplinkMemory func() error
 	// Alive is called between the steps of Apply to report progress, so that a slow Apply does not count as
 	// hung.
 	Alive func()

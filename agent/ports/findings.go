@@ -12,6 +12,7 @@ import (
 
 	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/manager"
+	"picot.dev/picot/agent/memlimit"
 	"picot.dev/picot/agent/tables"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/internal/finding"
@@ -66,8 +67,11 @@ func (m *Manager) Findings() (list finding.List) {
 			refused = true
 			continue
 		}
-		list = append(list, m.failed(name, f))
+		if !errors.Is(f.Err(), memlimit.ErrNoRoom) {
+			list = append(list, m.failed(name, f))
+		}
 	}
+	list = append(list, m.memoryFindings()...)
 	if refused {
 		list = append(list, m.full(finding.Unready))
 	} else if m.used >= m.config.MaxPorts {
@@ -132,6 +136,9 @@ func (m *Manager) full(severity finding.Severity) finding.Finding {
 func (m *Manager) failed(name string, last *failure) finding.Finding {
 	if errors.Is(last.Err(), fastpath.ErrFull) {
 		return m.full(finding.Unready)
+	}
+	if errors.Is(last.Err(), memlimit.ErrNoRoom) {
+		return m.outOfMemory(last.Err(), finding.Problem)
 	}
 	if a := m.attached[name]; a != nil && a.key == last.key && !a.closing.IsZero() {
 		return finding.Finding{

@@ -54,6 +54,8 @@ type Manager struct {
 	// repairs counts the pins, XDP programs and XSKMAP entries of ports that the agent restored after another
 	// process removed them.
 	repairs uint64
+	// noMemory is set from the refusal of a port until the memory limit leaves room for one.
+	noMemory error
 	// closeErr is set if a port could not be closed within the time limit manager.CloseWithin. The agent must then
 	// exit.
 	closeErr error
@@ -95,6 +97,9 @@ func (m *Manager) OnUpdate(u *manager.Update) {
 	}
 	if u.Refresh {
 		m.refresh()
+	}
+	if u.Probe {
+		m.recheckMemory()
 	}
 	if u.Programs != nil {
 		m.onPrograms(u)

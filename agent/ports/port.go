@@ -137,7 +137,8 @@ func (m *Manager) attach(a *port, e model.Endpoint, l linkmon.Link) error {
 			return err
 		}
 	}
-	at, err := m.sockets.Place()
+	a.wasOpen = d.Up && a.program.Reused()
+	at, err := m.place(a)
 	if err != nil {
 		return err
 	}

@@ -35,6 +35,8 @@ type port struct {
 	// usedByHost is true if the node itself has started to use the device. The port's sockets are then
 	// closed, but its XDP program stays attached.
 	usedByHost bool
+	// wasOpen is true if the device was up and had its program when the agent began to attach it.
+	wasOpen bool
 	// mtu is the MTU of the workload's interface, which may be lower than that of the device.
 	mtu int
 	// peerKnown is true while entry.ClampMSS reflects the current state of the veth's other end.
@@ -158,7 +160,7 @@ func (m *Manager) openWanted(now time.Time, want map[string]model.Endpoint) {
 	m.missing = map[string]model.EndpointKey{}
 	checks := checkAtOnce
 	began := time.Now()
-	for _, name := range sortByNetwork(want) {
+	for _, name := range m.attachOrder(want) {
 		e := want[name]
 		l, ok := m.links.Lookup(name)
 		if !ok {
@@ -204,12 +206,22 @@ func (m *Manager) openWanted(now time.Time, want map[string]model.Endpoint) {
 	}
 }
 
-// sortByNetwork returns the device names sorted by network, so that ports which talk to each other are
-// attached at about the same time.
-func sortByNetwork(want map[string]model.Endpoint) []string {
-	return slices.SortedFunc(maps.Keys(want), func(a, b string) int {
+// attachOrder returns the device names sorted by network, so that ports which talk to each other are attached at
+// about the same time. Devices that are up come first: after a restart they belong to running workloads, whose
+// memory no new port may take.
+func (m *Manager) attachOrder(want map[string]model.Endpoint) []string {
+	names := slices.SortedFunc(maps.Keys(want), func(a, b string) int {
 		return cmp.Or(cmp.Compare(want[a].Network, want[b].Network), cmp.Compare(a, b))
 	})
+	var up, down []string
+	for _, name := range names {
+		if m.links.Get(name).Admin {
+			up = append(up, name)
+		} else {
+			down = append(down, name)
+		}
+	}
+	return append(up, down...)
 }
 
 // isWorkloadPort reports whether the named device is attached as the port of an endpoint.

@@ -168,6 +168,11 @@ func (m *Manager) checkIdleUplink(x *uplink) error {
 	if err := m.config.Devices.CheckQueues(l.Index, m.config.Queues[x.number]); err != nil {
 		return m.ups.attachFault(x, err)
 	}
+	if check := m.config.CheckUplinkMemory; check != nil {
+		if err := check(); err != nil {
+			return m.ups.attachFault(x, err)
+		}
+	}
 	programs, _ := m.config.Devices.Attached() // after an error, the trial of this agent finds a foreign program
 	if programs[l.Index] != 0 && !m.ups.wasPinned(x.name) {
 		return m.tryProgram(x) // the attempt fails, and its error describes the foreign program

@@ -241,6 +241,9 @@ func (u *uplinks) attach(x *uplink, l linkmon.Link, self *model.Node) (err error
 	if x.unserved = u.config.Devices.CheckQueues(l.Index, queues); x.unserved != nil && !u.committed(self) {
 		return x.unserved
 	}
+	if err := u.sockets.CheckUplinkMemory(); err != nil {
+		return err
+	}
 	if err := u.takeProgram(x, l, self, d.Queues); err != nil {
 		return err
 	}
@@ -254,6 +257,7 @@ func (u *uplinks) attach(x *uplink, l linkmon.Link, self *model.Node) (err error
 	u.sockets.SendOn(x.number, x.name, queues)
 	used := 0
 	for q := range queues {
+		u.config.Alive()
 		fd, err := u.sockets.OpenUplink(x.number, q, l.Index)
 		if errors.Is(err, device.ErrNoQueue) {
 			break

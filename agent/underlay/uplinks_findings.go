@@ -11,6 +11,7 @@ import (
 
 	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/linkmon"
+	"picot.dev/picot/agent/memlimit"
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/internal/finding"
@@ -128,6 +129,8 @@ func AttachFailed(name, setting string, queues int, err error) finding.Finding {
 		f.Code = finding.UplinkHasTooManyQueues
 		f.Remedy = fmt.Sprintf("ethtool -L %s combined %d, or stop the agent and start it again, which reserves up to %d queues",
 			name, queues, device.MaxUplinkQueues)
+	case errors.Is(err, memlimit.ErrNoRoom):
+		f.Code, f.Remedy = finding.UplinkExceedsMemoryLimit, "raise the limit ("+memlimit.Setting+") by that much"+orUDP
 	case errors.Is(err, unix.EBUSY):
 		f.Code, f.Remedy = finding.UplinkQueueBusy, "stop the process that has an AF_XDP socket on the device (picot doctor names it)"+orUDP
 	default:

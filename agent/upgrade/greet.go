@@ -199,10 +199,8 @@ func (t *takeover) greet(c *Config, build string) error {
 	t.touched = make(chan struct{})
 	go func(mem *xsk.Memory) {
 		defer close(t.touched)
-		// Map all pages of the old agent's frame memory now, to avoid page faults while forwarding. A failure
-		// is ignored, because it only slows down the first frames.
-		_ = mem.Populate()
-		mem.Touch(mem.Whole(), nil)
+		// Map the pages of the old agent's frame memory now, to avoid page faults while forwarding.
+		mem.TouchAllocated()
 	}(t.mem)
 	return t.conn.SetDeadline(time.Time{})
 }

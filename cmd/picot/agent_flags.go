@@ -81,7 +81,7 @@ func mainFlags(s *settings.Settings) []flagGroup {
 			f.Var((*workersValue)(&s.Workers), "workers", "number of worker threads, or auto: one for each of --cpus, else one for each CPU but one that the pod has to itself, else 1")
 			f.IntSliceVar(&s.CPUs, "cpus", s.CPUs, "CPUs to pin the workers to, one each; other threads avoid them (default: the CPUs that the pod has to itself, else not pinned)")
 			f.BoolVar(&s.Polling, "polling", s.Polling, "workers wait for frames without sleeping: lower latency, but each one uses a whole CPU")
-			f.IntVar(&s.MaxPorts, "max-ports", s.MaxPorts, "maximum number of workload ports; each takes 1.2 MiB of memory")
+			f.IntVar(&s.MaxPorts, "max-ports", s.MaxPorts, "maximum number of workload ports; with native SRv6, each takes 1.2 MiB of memory in advance")
 			f.BoolVar(&s.HugePages, "huge-pages", s.HugePages, "allocate frame memory from huge pages if available")
 			f.BoolVar(&s.AllowGeneric, "allow-generic-xdp", s.AllowGeneric, "use generic XDP, which is slower, on uplinks without native XDP")
 		}),

@@ -119,7 +119,7 @@ func filesCheck(a subject, c *Config, h *Host) Check {
 func memoryCheck(a subject, c *Config, f *Facts) Check {
 	h := &f.Host
 	if f.Agent.Runs {
-		return a.none("memory", "an agent is running and has already allocated its memory")
+		return a.none("memory", "an agent is running and checks its own memory limit")
 	}
 	if h.Available < h.NeedMemory && !(c.HugePages && h.HugePages >= h.NeedHuge) {
 		return a.problem(finding.MemoryTooLow, "lower --max-ports, or give the node (and the pod's limit) more memory",

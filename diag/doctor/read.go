@@ -86,12 +86,19 @@ const perChunk = 128
 func readHost(c *Config, f *Facts) Host {
 	h := Host{Release: release(), MaxMTU: fastpath.KernelMTU(), Capabilities: agent.CheckCapabilities()}
 	h.Process = readProcess(f.Agent.PID)
+	queues := c.uplinkQueues
+	if c.Transport == model.UDP {
+		queues = nil // the uplinks get no sockets
+	}
 	total := 0
-	for _, n := range c.uplinkQueues {
+	for _, n := range queues {
 		total += n
 	}
 	engine := fastpath.DefaultConfig()
-	engine.Workers, engine.CPUs, engine.MaxPorts, engine.UplinkQueues, engine.HugePages = c.Workers, c.CPUs, c.MaxPorts, c.uplinkQueues, c.HugePages
+	engine.Workers, engine.CPUs, engine.MaxPorts, engine.UplinkQueues, engine.HugePages = c.Workers, c.CPUs, c.MaxPorts, queues, c.HugePages
+	if c.HugePages {
+		engine.UplinkQueues = c.uplinkQueues // huge pages are allocated in advance for either transport
+	}
 	o, err := engine.MemoryOptions()
 	if err == nil {
 		shard := uint64(o.ChunksPerShard) * xsk.ChunkSize

@@ -30,6 +30,10 @@ const (
 	sendBuffer = 32 << 20
 )
 
+// MaxQueued returns the number of bytes that can wait in the given number of receiving sockets. The kernel charges
+// them to the cgroup of the process.
+func MaxQueued(receivers int) int { return min(receivers, SourcePorts) * 2 * receiveBuffer }
+
 // ErrPortInUse means that another socket is bound to the port of the UDP transport.
 var ErrPortInUse = errors.New("another process uses the port")
 

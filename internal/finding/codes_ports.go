@@ -30,6 +30,9 @@ const (
 	PortNoCarrier Code = "PortNoCarrier"
 	// PortMTUUnsupported means that a port's MTU is larger than the running kernel supports with AF_XDP.
 	PortMTUUnsupported Code = "PortMTUUnsupported"
+	// MemoryLimitReached means that the agent refuses further ports, because its memory limit leaves no room for
+	// them. Open ports keep working. The agent is unready only if a running workload has lost its port.
+	MemoryLimitReached Code = "MemoryLimitReached"
 	// NodeFull means that a node has as many ports as --max-ports allows. The agent is unready if an endpoint got
 	// no port for that reason.
 	NodeFull Code = "NodeFull"

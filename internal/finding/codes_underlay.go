@@ -32,6 +32,8 @@ const (
 	UplinkQueueBusy Code = "UplinkQueueBusy"
 	// UplinkHasTooManyQueues means that an uplink has more receive queues than the agent has reserved memory for.
 	UplinkHasTooManyQueues Code = "UplinkHasTooManyQueues"
+	// UplinkExceedsMemoryLimit means that the agent's memory limit leaves no room for the frames of native SRv6.
+	UplinkExceedsMemoryLimit Code = "UplinkExceedsMemoryLimit"
 	// UplinkAttachFailed means that the kernel refused the XDP program or an AF_XDP socket of an uplink.
 	UplinkAttachFailed Code = "UplinkAttachFailed"
 	// UplinkStalled means that a queue of an uplink does not send the frames that wait for it.

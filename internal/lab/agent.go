@@ -35,6 +35,8 @@ type AgentOptions struct {
 	// Detach gives the agent a process group of its own. Ctrl-C then reaches only the caller, which
 	// can stop the agent in order or leave it running.
 	Detach bool
+	// Cgroup, if set, is the directory of the cgroup in which the processes start.
+	Cgroup string
 	Logf   func(format string, args ...any) // if set, Logf logs the start of each agent process
 }
 
@@ -61,6 +63,9 @@ func (a *Agent) Args() []string { return slices.Clone(a.options.Args) }
 
 // AddArgs appends arguments for the processes that start from now on.
 func (a *Agent) AddArgs(args ...string) { a.options.Args = append(a.Args(), args...) }
+
+// SetCgroup sets the directory of the cgroup for the processes that start from now on.
+func (a *Agent) SetCgroup(dir string) { a.options.Cgroup = dir }
 
 // RunDir returns the agent's --run-dir.
 func (a *Agent) RunDir() string { return a.options.RunDir }
@@ -137,6 +142,10 @@ func (a *Agent) spawn(ctx context.Context, moreArgs ...string) (*process, error)
 		o.Picot = o.PreviousBuild
 	}
 	cmd := exec.Command(o.Picot, slices.Concat(o.Args, moreArgs)...)
+	if o.Cgroup != "" {
+		// A shell joins the cgroup before it becomes the agent, so that all of the agent's memory is charged there.
+		cmd = exec.Command("sh", append([]string{"-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, o.Cgroup}, cmd.Args...)...)
+	}
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: o.Detach}
 	// Start the agent directly in its namespace. Starting it through nsenter would add to the time that the

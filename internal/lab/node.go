@@ -22,7 +22,7 @@ const nodePrefix = "node-"
 const UplinkDevice = "up0"
 
 // maxPorts is the agents' --max-ports, unless NodeOptions.Args sets it. With the agent's own default, the
-// kernel would spend most of a short test on allocating and freeing 300 MiB of frame memory.
+// kernel would spend most of a short test of native SRv6 on allocating and freeing 300 MiB of frame memory.
 const maxPorts = "32"
 
 // NodeOptions describe a node for [Lab.AddNode].

@@ -26,6 +26,12 @@ func (k *Kernel) Place() (fastpath.Place, error) {
 	return fastpath.Place{}, k.try("place")
 }
 
+// PlaceAgain implements device.Sockets.
+func (k *Kernel) PlaceAgain() (fastpath.Place, error) { return k.Place() }
+
+// CheckUplinkMemory implements device.Sockets.
+func (k *Kernel) CheckUplinkMemory() error { return nil }
+
 // OpenPort implements device.Sockets.
 func (k *Kernel) OpenPort(port, queue, ifindex int, _ fastpath.Place) (int, error) {
 	return k.open(k.ports, port, queue, ifindex)

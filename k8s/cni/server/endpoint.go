@@ -127,8 +127,13 @@ func (s *Server) attach(ctx context.Context, r *cniapi.Request) (_ []cniapi.Atta
 	return r.Attachments, nil
 }
 
-// checkRoom refuses a pod at once if the node has too few free ports for it.
+// checkRoom refuses a pod at once if the node has too few free ports or too little memory for it.
 func (s *Server) checkRoom(r *cniapi.Request) error {
+	if s.o.Refusals != nil {
+		if refusals := s.o.Refusals(); len(refusals) > 0 {
+			return retryLater("%s", refusals[0])
+		}
+	}
 	if s.o.MaxPorts == 0 {
 		return nil
 	}

@@ -54,6 +54,8 @@ type Options struct {
 	Allocator Allocator
 	// MaxPorts is the maximum number of workload ports on the node; 0 means no limit.
 	MaxPorts int
+	// Refusals, if set, returns the findings that keep the agent from opening another port.
+	Refusals func() finding.List
 	// RecordDir is the directory in which the server records the interfaces of this node's pods.
 	RecordDir string
 	Events    *events.Recorder

@@ -1,0 +1,188 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package fastpath
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"picot.dev/picot/fastpath/udp"
+	"picot.dev/picot/xsk"
+)
+
+// This file decides when the engine takes and returns memory. The frame memory has addresses for all possible
+// ports and uplink queues, but pages only for these shards:
+//
+//	a workload shard          while it has a port
+//	a worker's shard for UDP  as far as packets have used it
+//	all shards                while an uplink has a socket, which registers the whole memory; and on huge pages
+
+// A MemoryLimit returns an error unless the process can allocate "need" more bytes without being killed. The
+// argument "frames" is the size of the frame memory that it holds, which an earlier process may have allocated.
+type MemoryLimit func(need, frames int) error
+
+// These are upper estimates in bytes, for comparisons with the MemoryLimit.
+const (
+	// portMemory is the cost of a port without its shard: its program, its maps and the agent's own structures.
+	portMemory = 256 << 10
+	// engineMemory is the cost of an engine's own structures.
+	engineMemory = 16 << 20
+	// processReserve stays free for the program's code and for the growth of its heap between two collections.
+	processReserve = 16 << 20
+	// workerReserve stays free for each worker's buffers and its UDP shard, which get their pages under traffic.
+	workerReserve = 8 << 20
+)
+
+// memoryReserve returns the number of bytes that must stay free, so that traffic cannot exhaust the memory.
+func (c *Config) memoryReserve() int {
+	return processReserve + c.Workers*workerReserve + udp.MaxQueued(c.Workers)
+}
+
+// checkLimit returns the error of the MemoryLimit unless the given number of bytes are free.
+func (e *Engine) checkLimit(need int) error {
+	switch {
+	case e.config.MemoryLimit == nil:
+		return nil
+	case e.mem.HugePages():
+		return e.config.MemoryLimit(need, 0) // huge pages have a limit of their own
+	}
+	return e.config.MemoryLimit(need, e.mem.Allocated())
+}
+
+// unallocated returns the number of bytes of frame memory that have no pages.
+func (e *Engine) unallocated() int { return e.mem.Len() - e.mem.Allocated() }
+
+// Place names the worker that serves a workload port, and the region (shard) of frame memory that the port
+// uses.
+type Place struct {
+	Worker int
+	Shard  int
+}
+
+// Place chooses a worker and a region (shard) of frame memory for a new port: the least used shard of the
+// worker with the fewest sockets. If the memory limit leaves no room for another shard, the port joins a shard
+// that is in use. The error is ErrFull or that of the MemoryLimit.
+//
+// Place reserves nothing. The caller must open the port's sockets on that shard of [Engine.Memory].
+func (e *Engine) Place() (Place, error) { return e.place(false) }
+
+// PlaceAgain is Place for a port that was open before, for example until a restart. Such a port may use half of the
+// reserve, so that a slightly larger heap does not cut off a running workload.
+func (e *Engine) PlaceAgain() (Place, error) { return e.place(true) }
+
+func (e *Engine) place(again bool) (Place, error) {
+	choices, load := e.shardsWithRoom()
+	if len(choices) == 0 {
+		return Place{}, ErrFull
+	}
+	best, reserve := choices[0], e.config.memoryReserve()
+	used := slices.DeleteFunc(choices, func(s *shard) bool { return load[s.index] == 0 })
+	need := portMemory
+	if load[best.index] == 0 {
+		// A new shard must leave room for all the ports that can still join it or another shard in use.
+		need = min(best.region.Len(), e.unallocated()) + e.config.PortsPerShard*portMemory
+		for _, s := range used {
+			need += (e.config.PortsPerShard - load[s.index]) * portMemory
+		}
+	}
+	err := e.checkLimit(need + reserve)
+	switch {
+	case err == nil:
+	case len(used) > 0:
+		// This port was counted when the shard was taken, so it is refused only if memory has since become scarce.
+		best, err = used[0], e.checkLimit(portMemory+reserve/2)
+	case again:
+		err = e.checkLimit(need + reserve/2)
+	}
+	if err != nil {
+		return Place{}, err
+	}
+	return Place{Worker: best.owner, Shard: best.index}, nil
+}
+
+// shardsWithRoom returns the workload shards that can take another port, the best first. It also returns the number
+// of workload sockets in each shard, by the shard's index.
+func (e *Engine) shardsWithRoom() (choices []*shard, load []int) {
+	load = make([]int, len(e.shards))
+	byWorker := make([]int, len(e.workers))
+	for _, s := range e.slots {
+		if s != nil && s.sock.uplink < 0 {
+			load[s.sock.shard.index]++
+			byWorker[s.worker.id]++
+		}
+	}
+	for _, s := range e.shards[:e.config.workloadShards()] {
+		if load[s.index] < e.config.PortsPerShard {
+			choices = append(choices, s)
+		}
+	}
+	slices.SortStableFunc(choices, func(a, b *shard) int {
+		return cmp.Or(byWorker[a.owner]-byWorker[b.owner], load[a.index]-load[b.index], a.owner-b.owner)
+	})
+	return choices, load
+}
+
+// CheckUplinkMemory returns the error of the MemoryLimit if there is no room for the sockets of an uplink, which
+// need the whole frame memory.
+func (e *Engine) CheckUplinkMemory() error {
+	need := e.unallocated()
+	if need == 0 {
+		return nil
+	}
+	return e.config.explainUplinkMemory(e.checkLimit(need + e.config.memoryReserve()))
+}
+
+// CheckUplinkMemory is [Engine.CheckUplinkMemory] for a process that has no engine yet.
+func (c Config) CheckUplinkMemory() error {
+	if c.MemoryLimit == nil || c.HugePages {
+		return nil
+	}
+	return c.explainUplinkMemory(c.MemoryLimit(c.uplinkMemory(), 0))
+}
+
+// uplinkMemory returns the number of bytes that an engine with an uplink needs.
+func (c *Config) uplinkMemory() int {
+	frames := (c.workloadShards() + c.uplinkShards()) * c.ChunksPerShard * xsk.ChunkSize
+	return frames + c.memoryReserve() + engineMemory
+}
+
+// explainUplinkMemory adds the needed size to a refusal of the MemoryLimit, which may be nil.
+func (c *Config) explainUplinkMemory(refusal error) error {
+	if refusal == nil {
+		return nil
+	}
+	return fmt.Errorf("%w for the %d MiB that native SRv6 needs", refusal, c.uplinkMemory()>>20)
+}
+
+// ReleaseMemory frees the pages of the shards that no socket needs. Call it regularly, because the frames of a closed
+// port may still wait at another worker, and another process may allocate pages during an upgrade. If nothing has
+// changed, it costs one system call. Do not call it between opening a socket and adding it to the engine.
+func (e *Engine) ReleaseMemory() error {
+	pinned := slices.ContainsFunc(e.slots, func(s *slot) bool { return s != nil && s.sock.uplink >= 0 })
+	allocated := e.mem.Allocated()
+	if pinned || e.mem.HugePages() || e.life.in(held) || allocated == e.neededMemory {
+		return nil
+	}
+	_, load := e.shardsWithRoom()
+	e.neededMemory = allocated
+	for _, s := range e.shards[:len(e.shards)-len(e.workers)] {
+		if load[s.index] > 0 || !e.mem.HasPages(s.region) {
+			continue
+		}
+		e.neededMemory = 0
+		empty := false
+		e.runOn(e.workers[s.owner], func() {
+			if empty = len(s.free) == s.total; empty {
+				s.accounts = nil
+			}
+		})
+		if !empty {
+			continue
+		}
+		if err := e.mem.Release(s.region); err != nil {
+			return err
+		}
+	}
+	return nil
+}

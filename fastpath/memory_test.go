@@ -1,0 +1,91 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package fastpath
+
+import (
+	"errors"
+	"testing"
+
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/optiontest"
+	"picot.dev/picot/xsk"
+	"picot.dev/picot/xsk/xsktest"
+)
+
+const shardBytes = xsk.DefaultChunksPerShard * xsk.ChunkSize
+
+// newLimitedEngine returns an engine for 16 ports whose workers do not run.
+func newLimitedEngine(t *testing.T, limit MemoryLimit) *Engine {
+	e, err := New(optiontest.Override(DefaultConfig(), Config{MaxPorts: 16, UplinkQueues: []int{1}, MemoryLimit: limit}))
+	testnet.Must(t, err)
+	t.Cleanup(func() { testnet.Must(t, e.Stop()) })
+	return e
+}
+
+func openPort(t *testing.T, e *Engine, port int) error {
+	at, err := e.Place()
+	if err != nil {
+		return err
+	}
+	xs, _ := xsktest.New(t, e.Memory(), e.Memory().Shard(at.Shard), xsk.Options{})
+	return e.AddPort(port, 0, at, xs)
+}
+
+func TestOnlyShardsInUseHavePages(t *testing.T) {
+	e := newLimitedEngine(t, nil)
+	var waiting xsk.Addr
+	for _, step := range []struct {
+		name   string
+		do     func() error
+		shards int
+	}{
+		{"two ports open", func() error { return errors.Join(openPort(t, e, 1), openPort(t, e, 2)) }, 2},
+		{"another process allocates all pages", e.mem.Populate, 3}, // the shard for UDP keeps them
+		{"a port closes while its frame waits", func() error {
+			waiting, _ = e.shards[0].take()
+			return e.RemovePort(1)
+		}, 3},
+		{"that frame is sent", func() error {
+			e.shards[0].put(waiting)
+			return nil
+		}, 2},
+		{"an uplink registers all pages", func() error {
+			xs, _ := xsktest.New(t, e.mem, e.mem.Whole(), xsk.Options{})
+			return errors.Join(e.mem.Populate(), e.AddUplink(0, 0, xs))
+		}, 6},
+		{"the other port closes", func() error { return e.RemovePort(2) }, 6},
+		{"the uplink closes", func() error { return e.RemoveUplink(0) }, 1},
+	} {
+		testnet.Must(t, step.do())
+		testnet.Must(t, errors.Join(e.ReleaseMemory(), e.ReleaseMemory()))
+		e.mem.TouchAllocated()
+		if got := e.mem.Allocated(); got != step.shards*shardBytes {
+			t.Errorf("%s: %.2f shards have pages, want %d", step.name, float64(got)/shardBytes, step.shards)
+		}
+	}
+}
+
+func TestPortsShareShardsBeforeTheLimitRefusesOne(t *testing.T) {
+	refusal, limit := errors.New("no room"), 0
+	e := newLimitedEngine(t, func(need, frames int) error {
+		if need+frames > limit {
+			return refusal
+		}
+		return nil
+	})
+	if _, err := e.StartCapture(CaptureOptions{}); !errors.Is(err, refusal) {
+		t.Errorf("a capture without memory: %v", err)
+	}
+	limit = e.config.memoryReserve() + 3*shardBytes - 1
+	for port := 1; port <= 8; port++ {
+		testnet.Must(t, openPort(t, e, port))
+	}
+	if err := openPort(t, e, 9); !errors.Is(err, refusal) {
+		t.Errorf("a port that needs a third shard: %v", err)
+	}
+	if _, err := e.PlaceAgain(); err != nil {
+		t.Errorf("a port that was open before: %v", err)
+	}
+	testnet.Must(t, e.RemovePort(1))
+	testnet.Must(t, openPort(t, e, 9))
+}

@@ -1,0 +1,229 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
+)
+
+// These bounds are in MiB. The agent's process alone must stay well below the 120 MiB of a pod without ports.
+const (
+	memoryWithoutPorts = 50
+	memoryPerPort      = 6
+	memoryWith110Ports = 380
+)
+
+// newMeteredSite starts two nodes without pods. The first has the default --max-ports, and its agent runs in the
+// given cgroup.
+func newMeteredSite(t *testing.T, in testnet.Cgroup, queues int, offloads bool) *site {
+	t.Helper()
+	l := newLabWith(t, lab.Options{Underlay: lab.Shared, Transport: model.UDP, ExtraMTU: model.UDPOverhead6, Offloads: offloads})
+	s := &site{cluster: cluster{Lab: l, t: t, ctx: testnet.Within(t, wholeTest)}}
+	s.must(s.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, "mtu: 1446"))
+	s.n1 = s.node(lab.NodeOptions{Queues: queues, Args: []string{"--max-ports=256", "--deletion-hold=0"}})
+	s.n2 = s.node(lab.NodeOptions{})
+	s.n1.SetCgroup(in.Dir)
+	s.startAll()
+	return s
+}
+
+// addThreePods adds a1, a2 and b1.
+func (s *site) addThreePods() {
+	s.t.Helper()
+	s.a1, s.a2, s.b1 = s.addPod(s.n1, 1), s.addPod(s.n1, 2), s.addPod(s.n2, 3)
+	s.ready()
+}
+
+// setIdlePorts gives the first node n ports that lead to no pod. It creates the devices from the number "from" on.
+func (s *site) setIdlePorts(from, n int) {
+	s.t.Helper()
+	endpoints := make([]string, n)
+	for i := range n {
+		if i >= from {
+			s.ip(s.n1.Netns(), fmt.Sprintf("link add idle%d mtu 1446 type veth peer name idle%[1]d mtu 1446 netns %s", i, netnsOf(s.UnderlayNetns())))
+		}
+		endpoints[i] = fmt.Sprintf("apiVersion: picot.dev/v1alpha1\nkind: NetworkEndpoint\nmetadata: {name: idle%d, namespace: default}\n"+
+			"spec: {network: red, nodeName: node1, interface: idle%[1]d}\n", i)
+	}
+	s.must(s.WriteManifest("idle", strings.Join(endpoints, "---\n")))
+}
+
+// wantPorts waits until the first node has opened or refused n ports, and has no problem except one with the given
+// code, which may be empty. It returns the number of open ports.
+func (s *site) wantPorts(n int, code finding.Code) (open int) {
+	s.t.Helper()
+	s.at(s.n1, "the ports are open or refused", func(st status.Status) error {
+		open = 0
+		for _, p := range st.Ports {
+			if len(p.Sockets) > 0 {
+				open++
+			} else if code == "" || !strings.Contains(p.Error, "raise the limit") {
+				return fmt.Errorf("port %s: %s", p.Device, p.Error)
+			}
+		}
+		problems := st.Findings.AtLeast(finding.Problem)
+		expected := len(problems) == 0 && code == "" || len(problems) == 1 && problems[0].Code == code
+		if len(st.Ports) != n || !st.Ready || !expected {
+			return fmt.Errorf("%d of %d ports are open, ready: %t, problems: %q", open, len(st.Ports), st.Ready, problems)
+		}
+		return nil
+	})
+	return open
+}
+
+// usesAtMost waits until the cgroups together use at most the given MiB, and returns their use.
+func (s *site) usesAtMost(when string, bound float64, groups ...testnet.Cgroup) (used float64) {
+	s.t.Helper()
+	testnet.Eventually(s.t, patience/4, "the memory "+when, func() error {
+		used = 0
+		for _, g := range groups {
+			used += g.Used()
+		}
+		if used > bound {
+			return fmt.Errorf("%.1f MiB, want at most %.1f", used, bound)
+		}
+		return nil
+	})
+	s.t.Logf("%s: %.1f MiB", when, used)
+	return used
+}
+
+func TestMemoryFollowsThePorts(t *testing.T) {
+	t.Parallel()
+	for _, driver := range []string{status.DriverXDP, status.DriverPacket} {
+		t.Run(driver, func(t *testing.T) {
+			pod, container := testnet.PodCgroups(t)
+			s := newMeteredSite(t, container, 64, driver == status.DriverPacket)
+			empty := s.usesAtMost("without ports", memoryWithoutPorts, pod)
+			had := 0
+			for _, n := range []int{1, 2, 3, 10, 110} {
+				s.setIdlePorts(had, n)
+				had = s.wantPorts(n, "")
+				s.usesAtMost(fmt.Sprintf("with %d ports", n), min(empty+float64(n*memoryPerPort), memoryWith110Ports), pod)
+			}
+			s.must(s.RemoveManifest("idle"))
+			s.wantPorts(0, "")
+			s.usesAtMost("after the ports have closed", memoryWithoutPorts, pod)
+			s.addThreePods()
+			s.reachAll()
+		})
+	}
+}
+
+// With PICOT_PREVIOUS_BUILD, the old agent may have allocated all frame memory.
+func TestMemoryOfTheOldPodIsReturnedAfterAnUpgrade(t *testing.T) {
+	t.Parallel()
+	oldPod, oldContainer := testnet.PodCgroups(t)
+	newPod, newContainer := testnet.PodCgroups(t)
+	s := newMeteredSite(t, oldContainer, 64, false)
+	s.addThreePods()
+	s.setIdlePorts(0, 20)
+	s.wantPorts(22, "")
+
+	// The inherited ports alone need more than the new pod's limit, although the kernel charges them to the old pod.
+	newPod.SetLimit(100)
+	s.n1.SetCgroup(newContainer.Dir)
+	s.must(s.n1.TakeOver(s.ctx))
+	s.setIdlePorts(20, 21)
+	if open := s.wantPorts(23, finding.MemoryLimitReached); open != 22 {
+		t.Errorf("%d ports are open, want the 22 inherited ones", open)
+	}
+	s.must(s.RemoveManifest("idle"))
+	s.wantPorts(2, "")
+	s.usesAtMost("with 2 ports", memoryWithoutPorts+2*memoryPerPort, oldPod, newPod)
+	s.reachAll()
+}
+
+func TestMemoryLimitRefusesPortsUntilThereIsRoom(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ ofPod, offloads bool }{
+		"limit of the container, af_xdp": {},
+		"limit of the pod, af_packet":    {true, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			pod, container := testnet.PodCgroups(t)
+			limited := container
+			if c.ofPod {
+				limited = pod
+			}
+			limited.SetLimit(88)
+			s := newMeteredSite(t, container, 64, c.offloads)
+			s.addThreePods()
+			s.setIdlePorts(0, 40)
+			t.Logf("%d ports fit", s.wantPorts(42, finding.MemoryLimitReached))
+			for _, way := range [][2]*lab.Pod{{s.a1, s.a2}, {s.a1, s.b1}, {s.b1, s.a2}} {
+				s.must(lab.Upload(way[0], way[1], way[1].IP4(), 16<<20))
+			}
+
+			// After a restart, the refused ports must not take the memory of those that were open.
+			s.must(s.n1.Stop(s.ctx))
+			s.must(s.n1.Start(s.ctx))
+			s.wantPorts(42, finding.MemoryLimitReached)
+			s.reachAll()
+
+			limited.SetLimit(200)
+			s.wantPorts(42, "")
+		})
+	}
+}
+
+func TestMemoryOfNativeSRv6IsRefusedTakenAndReturned(t *testing.T) {
+	t.Parallel()
+	pod, container := testnet.PodCgroups(t)
+	pod.SetLimit(200)
+	s := newMeteredSite(t, container, testnet.Size(4, 64), false)
+	s.addThreePods()
+	s.must(s.n1.SetTransport(model.Native))
+	s.wantPorts(2, finding.UplinkExceedsMemoryLimit)
+	s.reachAll()
+
+	// The chart requests 800 MiB for native SRv6, of which 70 are for the rest of the pod and for the API client.
+	pod.SetLimit(730)
+	s.must(s.n2.SetTransport(model.Native))
+	idle := testnet.Size(2, 108)
+	s.setIdlePorts(0, idle)
+	s.wantPorts(2+idle, "")
+	s.reachAll()
+	t.Logf("with native SRv6: %.1f MiB", pod.Used())
+
+	s.must(s.RemoveManifest("idle"))
+	s.must(s.n1.SetTransport(model.UDP))
+	s.at(s.n1, "the uplink is detached", func(st status.Status) error {
+		if queues := st.Uplinks[0].Queues; queues > 0 {
+			return fmt.Errorf("%d queues have sockets", queues)
+		}
+		return nil
+	})
+	s.usesAtMost("with UDP again", memoryWithoutPorts+2*memoryPerPort, pod)
+	s.reachAll()
+}
+
+func TestMemoryLimitStopsARolloutOfNativeSRv6BeforeTheTakeover(t *testing.T) {
+	t.Parallel()
+	_, oldContainer := testnet.PodCgroups(t)
+	_, newContainer := testnet.PodCgroups(t)
+	s := newMeteredSite(t, oldContainer, 1, false)
+	s.addThreePods()
+	old := s.n1.PID()
+	s.n1.SetCgroup(newContainer.Dir)
+	s.n1.AddArgs("--transport=native")
+
+	newContainer.SetLimit(200)
+	if err := s.n1.TakeOver(s.ctx); err == nil || !strings.Contains(err.Error(), "raise the limit") || s.n1.PID() != old {
+		t.Fatalf("the new agent must leave the old one running, and name the remedy: %v", err)
+	}
+	s.reachAll()
+
+	newContainer.SetLimit(450)
+	s.must(s.n1.TakeOver(s.ctx))
+	s.wantPorts(2, "")
+	s.reachAll()
+}
