@@ -21,12 +21,9 @@ import (
 func TestInstallationGuide(t *testing.T) {
 	g := readGuide(t)
 	c := start(t)
-	if out := c.try("kubectl kustomize deploy/overlays/plain | diff -q - deploy/install.yaml"); out != "" {
-		t.Errorf("deploy/install.yaml is not the plain overlay: run make generate")
-	}
 	before := c.snapshot(t)
 
-	g.follow(t, c, "The short way")
+	g.follow(t, c, "Without Helm")
 	g.follow(t, c, "First networks, first pods")
 	pods := c.pods(t)
 	c.pingAllPairs(t, pods)
@@ -40,6 +37,8 @@ func TestInstallationGuide(t *testing.T) {
 	c.pingAllPairs(t, pods)
 
 	g.follow(t, c, "Uninstall")
+	c.run(t, "kubectl get networks red blue")
+	g.follow(t, c, "Delete the data")
 	testnet.Eventually(t, 2*time.Minute, "Kubernetes to delete namespaces and CRDs", func() error {
 		if c.try("kubectl get namespaces,crds -o name | grep picot") != "" {
 			return errors.New("some are left")
@@ -60,7 +59,7 @@ func TestInstallAndUpgrade(t *testing.T) {
 	g := readGuide(t)
 	c := startOn(t, "dual-stack")
 	c.run(t, c.packPicot(nextTag)+"\ntest/lab/cluster/cluster load "+c.files+"/"+nextTag+".tar")
-	g.follow(t, c, "The short way")
+	g.follow(t, c, "Without Helm")
 	g.follow(t, c, "First networks, first pods")
 	c.pingDuring(t, c.pods(t), func() {
 		c.run(t, `old=$(kubectl -n picot-system get pods -o name)

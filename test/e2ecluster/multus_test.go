@@ -55,11 +55,11 @@ func TestMultus(t *testing.T) {
 	c.scale(t, 0, 0)
 }
 
-// installWithMultus installs picot's overlay for Multus, and Multus. It removes Multus at the end of the test, because the
+// installWithMultus installs picot for Multus, and Multus. It removes Multus at the end of the test, because the
 // other tests run without it. If the cluster has Multus already, Multus stays.
 func (c *cluster) installWithMultus(t *testing.T) {
 	t.Helper()
-	c.run(t, `kubectl apply -k deploy/overlays/multus
+	c.run(t, c.applyWith("cni.multus=true")+`
 		kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m
 		for node in node1 node2; do
 			timeout 120 test/lab/cluster/cluster exec $node sh -c 'while [ -e /etc/cni/net.d/00-picot.conflist ]; do sleep 0.2; done'

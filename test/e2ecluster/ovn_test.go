@@ -18,14 +18,14 @@ func TestGatewayOverlay(t *testing.T) {
 	c.run(t, "test/lab/cluster/cluster exec node1 tee /run/ovn-lab.sh <test/lab/ovn/ovn-lab.sh")
 	t.Cleanup(func() {
 		c.install(t)
-		c.run(t, "kubectl delete --ignore-not-found -f deploy/gateway/rbac.yaml")
+		c.run(t, "kubectl delete --ignore-not-found clusterrole,clusterrolebinding picot-gateway")
 		c.on(t, "node1", lab+"down; rm /run/openvswitch")
 	})
 	c.on(t, "node2", "mkdir -p /run/openvswitch")
 	c.on(t, "node1", lab+"up 3 && "+lab+`flows gate-off && ln -s ovn-lab/run /run/openvswitch &&
 		cd /run/openvswitch && ln -s nb.sock ovnnb_db.sock && ln -s sb.sock ovnsb_db.sock`)
 	c.run(t, fmt.Sprintf(`kubectl annotate --overwrite node node1 k8s.ovn.org/l3-gateway-config='{"default":{"mode":"shared","mac-address":%q,"ip-addresses":["%s/16"],"vlan-id":"0"}}'
-		kubectl apply -k deploy/overlays/gateway
+		`+c.applyWith("gateway.enabled=true")+`
 		kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m
 		timeout 60 bash -c 'until kubectl picot show --nodes node1 status | tee /dev/stderr | grep "gateway ready *true"; do sleep 2; done'
 		kubectl picot show --nodes node1 gateway | grep br-ex`, ovn.NodeMAC, ovn.NodeIP4))

@@ -170,19 +170,28 @@ func (p peerCommand) read(t *testing.T, values ...any) {
 func (c *cluster) install(t *testing.T) {
 	t.Helper()
 	c.run(t, `kubectl annotate nodes --all --overwrite picot.dev/transport=native
-		kubectl apply -k deploy/overlays/plain
+		kubectl apply -f deploy/data.yaml -f deploy/install.yaml
 		kubectl -n picot-system rollout status deployment/picot-controller --timeout=5m
 		kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m
 		kubectl apply -f test/e2ecluster/testdata/peers.yaml`)
 }
 
-// rollOut returns a script that replaces the agents' settings by one line of YAML, and starts a rollout.
-func rollOut(settings string) string {
-	return fmt.Sprintf(`kubectl -n picot-system patch configmap picot -p '{"data": {"agent.yaml": "%s\n"}}'
-		kubectl -n picot-system rollout restart daemonset/picot-agent`, settings)
+// applyWith returns a script that applies the manifests with these values of the chart.
+func (c *cluster) applyWith(values string) string {
+	return fmt.Sprintf("scripts/render-chart %[1]s --set %[2]s; kubectl apply -f %[1]s/data.yaml -f %[1]s/install.yaml", c.files+"/rendered", values)
 }
 
-// defaultSettings is the content of agent.yaml in deploy/base/config.yaml.
+// configure returns a script that replaces the agents' settings by one line of YAML.
+func configure(settings string) string {
+	return "kubectl -n picot-system create configmap picot --from-literal=agent.yaml='" + settings + "' --dry-run=client -o yaml | kubectl apply -f -"
+}
+
+// rollOut is like configure, but the script also starts a rollout.
+func rollOut(settings string) string {
+	return configure(settings) + "\nkubectl -n picot-system rollout restart daemonset/picot-agent"
+}
+
+// defaultSettings is an agent.yaml that changes nothing.
 const defaultSettings = "log-level: info"
 
 // forceTransport sets the transport by a rollout, in place of the Nodes' annotations. When the test ends, another

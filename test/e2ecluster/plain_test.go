@@ -35,10 +35,10 @@ func TestPlainPodsNeverDependOnPicot(t *testing.T) {
 	plainPod("hung")
 	_ = syscall.Kill(agent, syscall.SIGCONT) // the liveness probe may have ended it
 
-	if out := c.run(t, "kubectl delete -k deploy/overlays/plain --wait=false"); !strings.Contains(out, "kubectl apply -f uninstall.yaml") {
+	if out := c.run(t, "kubectl delete -f deploy/install.yaml"); !strings.Contains(out, "kubectl apply -f uninstall.yaml") {
 		t.Errorf("the deletion does not name the next step:\n%s", out)
 	}
-	c.run(t, "kubectl wait --for=delete namespace/picot-system --timeout=3m")
+	c.run(t, "kubectl -n picot-system wait --for=delete pods --all --timeout=3m")
 	const primary = " /etc/cni/net.d/10-primary.conflist"
 	c.on(t, "node1", `sed -i "s/\"isGateway\"/\"mtu\": 1400, &/"`+primary)
 	c.run(t, "kubectl run asks --annotations=picot.dev/networks=west "+on+" -- sleep 600")
@@ -50,7 +50,6 @@ func TestPlainPodsNeverDependOnPicot(t *testing.T) {
 		kubectl delete pod asks --timeout=2m`)
 
 	c.run(t, "cd "+c.files+"\n"+readGuide(t).commands["Uninstall"][1])
-	c.run(t, `timeout 120 bash -c 'while kubectl get crds -o name | grep picot; do sleep 1; done'`)
 	if left := c.on(t, "node1", "ls -A /opt/cni/bin /etc/cni/net.d"); strings.Contains(left, "picot") {
 		t.Errorf("files are left:\n%s", left)
 	}

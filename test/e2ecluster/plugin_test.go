@@ -121,7 +121,7 @@ func TestPluginCommands(t *testing.T) {
 	for _, x := range commands {
 		want(x.args, x.good)
 	}
-	c.run(t, "kubectl apply -k deploy/overlays/plain; kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m")
+	c.run(t, "kubectl apply -f deploy/data.yaml -f deploy/install.yaml; kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m")
 	c.checkPeers(t, 2)
 	c.run(t, `kubectl -n picot-system logs -l app.kubernetes.io/name=picot-agent -c agent --tail=-1 --prefix |
 		grep "$(kubectl -n picot-system get pods -l app.kubernetes.io/name=picot-agent --field-selector spec.nodeName=node1 --sort-by .metadata.creationTimestamp -o name | tail -n 1).*took over"`)
@@ -178,8 +178,8 @@ func TestStatusAndTraceNameMistakes(t *testing.T) {
 func TestConfigMapIsFollowed(t *testing.T) {
 	c := start(t)
 	c.install(t)
-	defer c.install(t)
-	c.run(t, `kubectl -n picot-system patch configmap picot -p '{"data": {"agent.yaml": "answer-rate: 777"}}'
+	defer c.run(t, configure(defaultSettings))
+	c.run(t, configure("answer-rate: 777")+`
 		kubectl -n picot-system annotate pods --all --overwrite changed=$RANDOM # the kubelet updates volumes at once
 		timeout 150 bash -c 'until kubectl -n picot-system logs daemonset/picot-agent -c agent | grep "configuration reloaded"; do sleep 1; done'`)
 }

@@ -49,8 +49,8 @@ func TestRelease(t *testing.T) {
 	guide := readGuide(t).commands
 	helm := c.helm(t)
 	for _, way := range []struct{ name, install, uninstall string }{
-		{"install.yaml", strings.Join(guide["The short way"], ""), strings.Join(guide["Uninstall"], "")},
-		{"Helm", helm + "install picot picot-*.tgz --wait --timeout 5m", helm + "uninstall picot\n" + guide["Uninstall"][1]},
+		{"install.yaml", strings.Join(guide["Without Helm"], ""), strings.Join(guide["Uninstall"], "")},
+		{"Helm", helm + "install picot picot-*.tgz -n picot-system --create-namespace --wait --timeout 5m", helm + "uninstall picot -n picot-system\n" + guide["Uninstall"][1]},
 	} {
 		passed := t.Run(way.name, func(t *testing.T) {
 			t.Log(inRelease(t, way.install+"\nkubectl picot status --wait 3m; kubectl picot connectivity test"))
@@ -61,7 +61,7 @@ func TestRelease(t *testing.T) {
 			if out := c.on(t, "node1", "/opt/cni/bin/picot"); !strings.Contains(out, "picot "+version+"\n") {
 				t.Errorf("want the CNI plugin in version %s:\n%s", version, out)
 			}
-			inRelease(t, way.uninstall)
+			inRelease(t, way.uninstall+guide["Delete the data"][0])
 			c.checkUninstalled(t)
 		})
 		if !passed {

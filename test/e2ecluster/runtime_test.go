@@ -30,7 +30,7 @@ func TestRuntimeWithAnotherDirectory(t *testing.T) {
 		c.on(t, node, "cp -a /usr/lib/cni /var/lib/cni-plugins && mount --bind /var/lib/cni-plugins /usr/lib/cni")
 		restartContainerd(node, "/usr/lib/cni")
 	}
-	c.run(t, "kubectl apply -f deploy/install.yaml")
+	c.run(t, "kubectl apply -f deploy/data.yaml -f deploy/install.yaml")
 	plainPodsWorkAndStatusNames("/usr/lib/cni")
 
 	c.run(t, `sed 's|/opt/cni/bin|/usr/lib/cni|' deploy/install.yaml | kubectl apply -f -

@@ -45,7 +45,7 @@ func TestUnderlays(t *testing.T) {
 				t.Fatalf("want a foreign XDP program on each node, got %q", before)
 			}
 
-			c.run(t, `kubectl apply -f deploy/install.yaml
+			c.run(t, `kubectl apply -f deploy/data.yaml -f deploy/install.yaml
 				kubectl -n picot-system wait --for=jsonpath='{.status.numberReady}'=2 daemonset/picot-agent --timeout=3m`)
 			testnet.Eventually(t, time.Minute, "the default transport", func() error { return c.usesTransport(model.UDP) })
 			c.run(t, "kubectl annotate nodes --all picot.dev/transport="+string(x.want))

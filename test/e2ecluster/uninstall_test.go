@@ -22,12 +22,12 @@ func TestInstallBreakUninstall(t *testing.T) {
 	helm := c.helm(t)
 	c.run(t, "make -s chart BIN="+c.files)
 
-	const apply = "kubectl apply -k deploy/overlays/plain"
+	const apply = "kubectl apply -f data.yaml -f install.yaml"
 	for i, way := range []struct{ name, install, uninstall string }{
-		{"kubectl delete -k", apply, `kubectl delete -k deploy/overlays/plain --timeout=10m &
+		{"the data before the cleanup", apply, `kubectl delete -f install.yaml -f data.yaml --timeout=10m &
 			kubectl wait --for=delete namespace/picot-system --timeout=5m
 			` + cleanUp + "wait $!"},
-		{"Helm", helm + "install picot picot-*.tgz", helm + "uninstall picot\n" + cleanUp},
+		{"Helm", helm + "install picot picot-*.tgz -n picot-system --create-namespace", helm + "uninstall picot -n picot-system\n" + cleanUp},
 		{"the guide", apply, strings.Join(uninstall, "")},
 	} {
 		passed := t.Run(way.name, func(t *testing.T) {
@@ -43,7 +43,7 @@ func TestInstallBreakUninstall(t *testing.T) {
 				}
 			}
 			c.streamBetweenPeers(t) // it ends with its network
-			c.run(t, "cd "+c.files+"\n"+way.uninstall)
+			c.run(t, "cd "+c.files+"\n"+way.uninstall+"\n"+readGuide(t).commands["Delete the data"][0])
 
 			c.run(t, "kubectl delete namespace peers --timeout=5m")
 			c.checkUninstalled(t)

@@ -4,14 +4,11 @@
 package packages
 
 import (
-	"encoding/json"
 	"os"
 	"os/exec"
 	"runtime"
 	"strings"
 	"testing"
-
-	"sigs.k8s.io/yaml"
 
 	"picot.dev/picot/internal/lab/testnet"
 )
@@ -21,7 +18,7 @@ import (
 func run(t *testing.T, bin, script string) string {
 	t.Helper()
 	cmd := exec.Command("bash", "-euo", "pipefail", "-c", `make() { command make -s BIN="$BIN" BUILD="go build" "$@" >&2; }
-		helm() { command ${HELM:-go run -modfile=scripts/tools/packages.mod helm.sh/helm/v4/cmd/helm} "$@"; }
+		helm() { scripts/helm "$@"; }
 		`+script)
 	cmd.Dir = "../.."
 	cmd.Env = append(cmd.Environ(), "BIN="+bin, "ARCH="+runtime.GOARCH, "GOGC=400") // compiles faster
@@ -78,67 +75,6 @@ func TestPackages(t *testing.T) {
 	}
 }
 
-// withMetrics prints the install file with the flag that deploy/chart/monitoring adds.
-const withMetrics = `sed '/^kind: DaemonSet/,/^---/s/^        - --node-name=.*/&\n        - --metrics-addr=:9415/
-	/^kind: Deployment/,/^---/s/^        - --config=.*/&\n        - --metrics-addr=:9417/' deploy/install.yaml`
-
-// The overlay of a distribution and its cleanup use that distribution's CNI directories. On OpenShift both may use the
-// SecurityContextConstraints that their pods need.
-func TestOverlaysOfDistributions(t *testing.T) {
-	for overlay, wanted := range map[string][]string{
-		"k3s":       {"path: /var/lib/rancher/k3s/data/cni", "path: /var/lib/rancher/k3s/agent/etc/cni/net.d"},
-		"openshift": {"path: /var/lib/cni/bin", "path: /etc/kubernetes/cni/net.d", "securitycontextconstraints", "type: spc_t"},
-	} {
-		for _, dir := range []string{overlay, overlay + "/uninstall"} {
-			manifest := run(t, "", "scripts/kustomize build deploy/overlays/"+dir)
-			for _, want := range append(wanted, "pod-security.kubernetes.io/enforce: privileged") {
-				if !strings.Contains(manifest, want) {
-					t.Errorf("deploy/overlays/%s lacks %q", dir, want)
-				}
-			}
-		}
-	}
-}
-
-// The chart makes the same objects as the overlays of kustomize, with what the values change.
-func TestChart(t *testing.T) {
-	bin := t.TempDir()
-	run(t, bin, "make chart; helm lint --strict $BIN/picot-*.tgz >&2")
-	const k3s = "/var/lib/rancher/k3s/"
-	for _, c := range []struct{ values, want string }{
-		{"", "cat deploy/install.yaml"},
-		{"--set cni.multus=true", "scripts/kustomize build deploy/overlays/multus"},
-		{"--set dedicated.enabled=true", "scripts/kustomize build deploy/overlays/dedicated"},
-		{"--set cni.binDir=" + k3s + "data/cni,cni.confDir=" + k3s + "agent/etc/cni/net.d", "scripts/kustomize build deploy/overlays/k3s"},
-		{"--set settings.workers=2", `sed 's/log-level: info/&\n    workers: 2/' deploy/install.yaml`},
-		{"--set image.repository=example.com/p,image.tag=1,image.pullPolicy=Always",
-			`sed -E 's|^( *)image: .*|\1image: example.com/p:1\n\1imagePullPolicy: Always|' deploy/install.yaml`},
-		{"--set imagePullSecrets[0].name=registry,nodeSelector.pool=l2,tolerations[0].key=l2,tolerations[0].operator=Exists",
-			`sed 's/^      tolerations:/      imagePullSecrets: [{name: registry}]\n&/
-				s/^      serviceAccountName: picot-agent/      nodeSelector: {pool: l2}\n&/
-				s/^      - operator: Exists/&\n        key: l2/' deploy/install.yaml`},
-		{"--set resources.requests.cpu=2,resources.limits.memory=1Gi",
-			`sed 's/cpu: 500m/cpu: 2/; s/^            memory: 450Mi/&\n          limits: {memory: 1Gi}/' deploy/install.yaml`},
-		{"--set controller.replicas=1,controller.nodeSelector.pool=safe,controller.tolerations[0].key=safe,controller.resources.requests.cpu=1",
-			`sed 's/replicas: 2/replicas: 1/; s/cpu: 20m/cpu: 1/; s/^        kubernetes.io.os: linux/&\n        pool: safe/
-				s/^      topologySpreadConstraints:/      - key: safe\n&/' deploy/install.yaml`},
-		{"--set metrics.enabled=true", withMetrics},
-		{"--set metrics.podMonitor=true,metrics.alerts=true,metrics.labels.release=p", withMetrics + `
-			for file in podmonitor rules; do echo ---; sed 's/^metadata: {/&labels: {release: p}, /' deploy/chart/monitoring/$file.yaml; done`},
-	} {
-		got := objects(t, run(t, bin, "helm template picot $BIN/picot-*.tgz "+c.values))
-		want := objects(t, run(t, bin, c.want))
-		for name, object := range want {
-			if got[name] != object {
-				t.Errorf("with %q %s is\n%s\nwant\n%s", c.values, name, got[name], object)
-			}
-		}
-		if len(got) != len(want) {
-			t.Errorf("with %q the chart has %d objects, want %d", c.values, len(got), len(want))
-		}
-	}
-}
-
 // No manifest of a release names another image of picot than the release's, and the chart has the release's version.
 func TestManifestsNameTheReleasedImage(t *testing.T) {
 	bin := t.TempDir()
@@ -172,33 +108,6 @@ func TestReleaseRefusesWrongSettings(t *testing.T) {
 			t.Errorf("make release %s: want only %q, got\n%s", settings, want, out)
 		}
 	}
-}
-
-// objects returns the documents of a manifest by kind and name.
-func objects(t *testing.T, manifest string) map[string]string {
-	t.Helper()
-	all := map[string]string{}
-	for _, document := range strings.Split(manifest, "\n---\n") {
-		var o struct {
-			Kind     string
-			Metadata struct{ Namespace, Name string }
-		}
-		var whole any
-		if err := yaml.Unmarshal([]byte(document), &whole); err != nil {
-			t.Fatalf("%v in\n%s", err, document)
-		}
-		text, err := json.Marshal(whole)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := json.Unmarshal(text, &o); err != nil {
-			t.Fatal(err)
-		}
-		if o.Kind != "" {
-			all[o.Kind+" "+o.Metadata.Namespace+"/"+o.Metadata.Name] = string(text)
-		}
-	}
-	return all
 }
 
 // The programs for ARM run, built as make image builds them.

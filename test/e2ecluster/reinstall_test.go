@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ecluster
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"k8s.io/apimachinery/pkg/api/resource"
+)
+
+// The chart works in any namespace, and beside nodes that cannot run picot. Pods keep running and get their networks
+// back after an upgrade without surge on a full node, and after an uninstall.
+func TestPodsOutliveAHelmRelease(t *testing.T) {
+	c := startOn(t, "dual-stack")
+	helm := c.helm(t) + "--namespace network "
+	const rolledOut = "\nkubectl -n network rollout status daemonset/picot-agent --timeout=5m\n"
+	c.run(t, `kubectl create -f - <<EOF
+---
+{apiVersion: v1, kind: Node, metadata: {name: windows, labels: {kubernetes.io/os: windows, kubernetes.io/arch: amd64}}}
+---
+{apiVersion: v1, kind: Node, metadata: {name: mainframe, labels: {kubernetes.io/os: linux, kubernetes.io/arch: s390x}}}
+EOF`)
+	c.run(t, helm+"install picot deploy/chart --create-namespace"+rolledOut)
+	c.run(t, "kubectl apply -f deploy/demo.yaml; kubectl rollout status deployment/picot-demo --timeout=3m")
+	pods := c.pods(t)
+	t.Log("installed")
+
+	c.fillNode(t, "node1")
+	const identities = "kubectl get pods,networks,networkendpoints -o custom-columns=:metadata.name,:metadata.uid,:metadata.deletionTimestamp"
+	before := c.run(t, identities)
+	c.run(t, helm+"upgrade picot deploy/chart --set upgrade.surge=false,settings.answer-rate=777"+rolledOut)
+	t.Log("upgraded")
+
+	c.run(t, helm+`uninstall picot
+		kubectl -n network wait --for=delete pods --all --timeout=3m
+		kubectl run plain --image=busybox:1.35 -- sleep 600
+		kubectl wait --for=condition=Ready pod/plain --timeout=2m
+		kubectl delete pod plain --now --timeout=2m`)
+	t.Log("uninstalled")
+
+	c.run(t, helm+"install picot deploy/chart"+rolledOut+"kubectl picot status --wait 2m")
+	if after := c.run(t, identities); after != before {
+		t.Errorf("pods or objects were replaced: %v", difference(before, after))
+	}
+	c.pingAllPairs(t, pods)
+}
+
+// fillNode starts a pod that leaves 300m of a node's CPU unrequested, which is too little for a second agent.
+func (c *cluster) fillNode(t *testing.T, node string) {
+	t.Helper()
+	free := resource.MustParse(c.run(t, "kubectl get node "+node+" -o jsonpath={.status.allocatable.cpu}"))
+	requests := c.run(t, "kubectl get pods -A --field-selector spec.nodeName="+node+" -o jsonpath='{.items[*].spec..requests.cpu}'")
+	for request := range strings.FieldsSeq(requests + " 300m") {
+		free.Sub(resource.MustParse(request))
+	}
+	c.run(t, fmt.Sprintf(`kubectl run tenant --image=busybox:1.35 --override-type=strategic \
+			--overrides='{"spec": {"nodeName": %q, "containers": [{"name": "tenant", "resources": {"requests": {"cpu": %q}}}]}}' -- sleep 3600
+		kubectl wait --for=condition=Ready pod/tenant --timeout=2m`, node, free.String()))
+}

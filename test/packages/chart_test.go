@@ -1,0 +1,66 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package packages
+
+import (
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"picot.dev/picot/internal/lab/testnet"
+)
+
+// allOptions are values with which the chart renders every object that needs no foreign CRD.
+const allOptions = "dedicated.enabled=true,gateway.enabled=true,openshift=true,metrics.enabled=true,metrics.dashboard=true," +
+	"settings.evict-pods=true,settings.remove-startup-taint=true,imagePullSecrets[0].name=registry"
+
+// withEachHelm runs a test with the commands of Helm 3 and of Helm 4. HELM3 names a prebuilt Helm 3.
+func withEachHelm(t *testing.T, test func(t *testing.T, helm string)) {
+	t.Run("Helm 4", func(t *testing.T) { test(t, "scripts/helm") })
+	t.Run("Helm 3", func(t *testing.T) {
+		if os.Getenv("HELM3") == "" && !testnet.Long() {
+			t.Skip("it compiles Helm 3, which takes minutes: set HELM3, or PICOT_LONG=1")
+		}
+		test(t, "${HELM3:-go run helm.sh/helm/v3/cmd/helm@v3.19.0}")
+	})
+}
+
+func TestChartPassesLintAndRefusesTypos(t *testing.T) {
+	withEachHelm(t, func(t *testing.T, helm string) {
+		run(t, "", helm+" lint --strict deploy/chart")
+		run(t, "", helm+" lint --strict deploy/chart --set "+allOptions)
+		for _, parent := range []string{"", "cni.", "settings.", "resources.requests."} {
+			out := run(t, "", "! "+helm+" template deploy/chart --set "+parent+"typo=1 2>&1")
+			if !strings.Contains(out, "schema") || !strings.Contains(out, "typo") {
+				t.Errorf("%stypo: want an error that names it, got\n%s", parent, out)
+			}
+		}
+	})
+}
+
+// The chart has four kinds of pods: the agent, the controller, and two for the cleanup.
+func TestValuesReachTheObjects(t *testing.T) {
+	for values, counts := range map[string]map[string]int{
+		"image.repository=example.com/p,image.tag=1,image.pullPolicy=Always": {`image: example.com/p:1\s+imagePullPolicy: Always`: 7, "image: picot": 0},
+		"image.architectures={arm64},nodeSelector.pool=l2,tolerations[0].key=l2": {
+			"kubernetes.io/os: linux": 4, `kubernetes.io/arch, operator: In, values: \[arm64]`: 4, "pool: l2": 3, "key: l2": 3,
+		},
+		"controller.replicas=7,controller.nodeSelector.pool=safe,controller.tolerations[0].key=safe,controller.resources.requests.cpu=9": {
+			"replicas: 7": 1, "pool: safe": 1, "key: safe": 1, "cpu: 9": 1,
+		},
+		"resources.limits.memory=1Gi,upgrade.surge=false":    {`limits:\s+memory: 1Gi`: 1, "maxSurge: 0, maxUnavailable: 1": 2},
+		"cni.multus=true,cni.binDir=/k3s,cni.confDir=/net.d": {"--chain=false": 1, "path: /k3s,": 2, "path: /net.d,": 2, "/opt/cni|[ =]/etc/cni": 0},
+		allOptions + ",metrics.podMonitor=true,metrics.alerts=true,metrics.labels.release=p": {
+			"picot-system": 0, "--polling": 1, "name: gateway\n": 2, "--metrics-addr=": 5, "release: p\n": 2, "alert: PicotNotReady": 1,
+			"securitycontextconstraints": 2, "type: spc_t": 4, "name: registry": 5, "pods/eviction": 1,
+		},
+	} {
+		manifest := run(t, "", "helm template deploy/chart --namespace network --set 'cleanup=true,"+values+"'")
+		for pattern, want := range counts {
+			if got := len(regexp.MustCompile(pattern).FindAllString(manifest, -1)); got != want {
+				t.Errorf("with %s: %q occurs %d times, want %d", values, pattern, got, want)
+			}
+		}
+	}
+}

@@ -1,0 +1,100 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package packages
+
+import (
+	"strings"
+	"testing"
+
+	"picot.dev/picot/k8s/apitest"
+)
+
+// shell runs kubectl and helm in one namespace of a new API server without picot.
+type shell struct {
+	t            *testing.T
+	dir, prelude string
+}
+
+func newShell(t *testing.T, helm, namespace string) *shell {
+	server := apitest.Start(t, apitest.Options{Bare: true})
+	return &shell{t, t.TempDir(), `export KUBECONFIG=` + server.Kubeconfig + ` KUBECACHEDIR=$BIN/cache
+		programs=${KUBERNETES_BIN:-$(dirname "$(scripts/build-apiserver k8s.io/kubernetes/cmd/kubectl)")}
+		kubectl() { "$programs/kubectl" --namespace ` + namespace + ` "$@"; }
+		helm() { ` + helm + ` --namespace ` + namespace + ` "$@"; }
+		`}
+}
+
+func (s *shell) run(script string) string {
+	s.t.Helper()
+	return run(s.t, s.dir, s.prelude+script)
+}
+
+// want fails the test unless a script prints the text.
+func (s *shell) want(script, text string) {
+	s.t.Helper()
+	if out := s.run(script); !strings.Contains(out, text) {
+		s.t.Fatalf("%s: want %q, got\n%s", script, text, out)
+	}
+}
+
+// wantDataKept creates a Network and fills the Secret. No step may then change or delete these, or the settings.
+func (s *shell) wantDataKept(steps ...string) {
+	s.t.Helper()
+	s.run(`kubectl wait --for=condition=Established crds --all --timeout=2m
+		kubectl create -f deploy/demo.yaml --namespace default
+		kubectl patch secret picot-udp -p '{"stringData": {"current": "0123456789abcdef"}}'`)
+	const data = `kubectl get networks.picot.dev/red crd/networkendpoints.picot.dev secret/picot-udp configmap/picot \
+			-o custom-columns=:metadata.uid,:metadata.deletionTimestamp,:data
+		kubectl get namespaces -o custom-columns=:metadata.name,:status.phase`
+	before := s.run(data)
+	for _, step := range steps {
+		s.want(step+"\n"+data, before)
+	}
+}
+
+func TestHelmKeepsObjectsAndSettings(t *testing.T) {
+	withEachHelm(t, func(t *testing.T, helm string) {
+		s := newShell(t, helm, "network")
+		s.run(`cp -r deploy/chart $BIN/older
+			sed -i 's/- pnet$/- older/' $BIN/older/templates/crd/*
+			helm install picot $BIN/older --create-namespace`)
+		const shortNames = "kubectl get crd networks.picot.dev -o jsonpath={.spec.names.shortNames}"
+		s.want(shortNames, "older")
+
+		s.run("helm upgrade picot deploy/chart --set settings.max-ports=77")
+		s.want(shortNames, "pnet")
+		s.want("kubectl get daemonsets,deployments -o jsonpath='{.items[*].metadata.generation}'", "2 2")
+		const settings = "kubectl get configmap picot -o jsonpath={.data}"
+		s.want(settings, "max-ports: 77")
+
+		s.wantDataKept("helm uninstall picot", "helm install picot deploy/chart", "helm upgrade picot deploy/chart --set image.tag=next")
+
+		s.want("helm upgrade picot deploy/chart --set "+allOptions+"; "+settings, "evict-pods")
+		s.want("helm upgrade picot deploy/chart; "+settings, `"{}\n"`)
+
+		s.want("! helm upgrade picot deploy/chart --set cleanup=true 2>&1", "only for helm template")
+		s.run("kubectl label namespace network pod-security.kubernetes.io/enforce=baseline")
+		s.want("! helm upgrade picot deploy/chart 2>&1", "enforce=privileged")
+	})
+}
+
+// An earlier chart contained the namespace, and Helm deletes the objects that a new chart lacks.
+func TestUpgradeKeepsTheNamespaceOfAnEarlierChart(t *testing.T) {
+	s := newShell(t, "scripts/helm", "picot-system")
+	s.run(`mkdir -p $BIN/older/templates; cp deploy/chart/Chart.yaml $BIN/older
+		kubectl create namespace picot-system --dry-run=client -o yaml >$BIN/older/templates/namespace.yaml
+		helm install picot $BIN/older --create-namespace
+		helm upgrade picot deploy/chart
+		helm uninstall picot`)
+	s.want("kubectl get namespace picot-system", "Active")
+}
+
+func TestKubectlKeepsObjectsAndSettings(t *testing.T) {
+	s := newShell(t, "scripts/helm", "picot-system")
+	const apply = "kubectl apply --namespace= -f deploy/data.yaml -f deploy/install.yaml"
+	// An earlier install.yaml contained this ConfigMap, and kubectl apply remembers its keys.
+	s.run(apply + `
+		kubectl create configmap picot --from-literal=agent.yaml='log-level: info' --dry-run=client -o yaml | kubectl apply -f -
+		kubectl patch configmap picot -p '{"data": {"agent.yaml": "max-ports: 77"}}'`)
+	s.wantDataKept(apply, "kubectl delete --namespace= -f deploy/install.yaml", apply)
+}
