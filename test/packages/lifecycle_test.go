@@ -70,7 +70,7 @@ func TestHelmKeepsObjectsAndSettings(t *testing.T) {
 		s.wantDataKept("helm uninstall picot", "helm install picot deploy/chart", "helm upgrade picot deploy/chart --set image.tag=next")
 
 		s.want("helm upgrade picot deploy/chart --set "+allOptions+"; "+settings, "evict-pods")
-		s.want("helm upgrade picot deploy/chart; "+settings, `"{}\n"`)
+		s.want("helm upgrade picot deploy/chart --reset-values; "+settings, `"{}\n"`)
 
 		s.want("! helm upgrade picot deploy/chart --set cleanup=true 2>&1", "only for helm template")
 		s.run("kubectl label namespace network pod-security.kubernetes.io/enforce=baseline")
