@@ -45,8 +45,9 @@ else
 endif
 
 # The Kubernetes programs of test/lab/cluster. KUBERNETES_BIN may name a directory with all but the API server.
-kubernetes:
+kubernetes: needs-cluster
 	@scripts/build-apiserver >/dev/null
+	@test/lab/coredns/image >/dev/null
 ifndef KUBERNETES_BIN
 	@scripts/build-apiserver ./kube >/dev/null
 	@scripts/build-apiserver k8s.io/kubernetes/cmd/kubectl >/dev/null

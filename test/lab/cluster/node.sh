@@ -12,6 +12,8 @@ read -r pid _ </proc/self/stat # as processes outside see it
 mount -t proc proc /proc
 hostname "$node"
 ip link set lo up
+# kubeadm requires forwarding. The other values are those of systemd's 50-default.conf.
+sysctl -qw net.ipv4.ip_forward=1 net.ipv4.conf.default.{rp_filter=2,accept_source_route=0,promote_secondaries=1}
 
 for part in etc opt var; do
 	mkdir -p "$dir/$part" "$dir/$part.work"
@@ -19,9 +21,13 @@ for part in etc opt var; do
 done
 mount -t tmpfs tmpfs /run
 mount -t bpf bpf /sys/fs/bpf
-mkdir -p /var/lib/containerd "$dir/containerd" /var/lib/kubelet /etc/cni/net.d /etc/containerd /opt/cni/bin /run/netns
+mkdir -p /var/lib/containerd "$dir/containerd" /var/lib/kubelet "$dir/kubelet" /etc/cni/net.d /etc/containerd /opt/cni/bin /run/netns
 mount --bind "$dir/containerd" /var/lib/containerd # containerd's overlayfs cannot lie on another overlayfs
+mount --bind "$dir/kubelet" /var/lib/kubelet       # the kubelet measures the disk that holds this directory
 ln -sf /usr/lib/cni/* /opt/cni/bin/
+# The node cannot reach this machine's name servers. The control machine refuses each query at once.
+rm -f /etc/resolv.conf
+echo "nameserver 10.96.0.1" >/etc/resolv.conf
 
 # A kubelet would set these sysctls for the whole machine. It gets files that already have the values.
 tunable() {
@@ -49,12 +55,15 @@ else
 	done
 fi
 
+# Lowering an OOM score needs CAP_SYS_RESOURCE, which root lacks in some sandboxes. No pod would start there.
+restrict_oom_score=false
+(echo -999 >/proc/self/oom_score_adj) 2>/dev/null || restrict_oom_score=true
+
 cat >/etc/containerd/config.toml <<TOML
 version = 2
 [plugins."io.containerd.grpc.v1.cri"]
   sandbox_image = "localhost/pause:1"
-  disable_apparmor = true
-  restrict_oom_score_adj = true
+  restrict_oom_score_adj = $restrict_oom_score
   [plugins."io.containerd.grpc.v1.cri".cni]
     bin_dir = "/opt/cni/bin"
     conf_dir = "/etc/cni/net.d"
@@ -67,15 +76,12 @@ kind: KubeletConfiguration
 failCgroupV1: false
 cgroupDriver: cgroupfs
 cgroupRoot: /$cgroup
-enforceNodeAllocatable: []
 containerRuntimeEndpoint: unix:///run/containerd/containerd.sock
-resolvConf: ""
-makeIPTablesUtilChains: false
-localStorageCapacityIsolation: false
 failSwapOn: false
 protectKernelDefaults: true
 authentication: {anonymous: {enabled: false}, webhook: {enabled: true}, x509: {clientCAFile: $dir/../control/data/ca.crt}}
 authorization: {mode: Webhook}
+clusterDNS: [10.96.0.10]
 clusterDomain: cluster.local
 imageMinimumGCAge: 24h
 evictionHard: {}
@@ -89,10 +95,14 @@ ranges="[{\"subnet\": \"10.244.$number.0/24\"}]" routes='{"dst": "0.0.0.0/0"}'
 if grep -q , "$dir/addresses"; then
 	ranges+=", [{\"subnet\": \"fd00:244:$number::/64\"}]" routes+=', {"dst": "::/0"}'
 fi
+# A new network namespace inherits rp_filter from the machine's first one. On a real node that is the node's, so the
+# plugin "tuning" gives the pods the node's value.
 cat >/etc/cni/net.d/10-primary.conflist <<JSON
 {"cniVersion": "1.0.0", "name": "primary", "plugins": [{
   "type": "bridge", "bridge": "cni0", "isGateway": true,
   "ipam": {"type": "host-local", "ranges": [$ranges], "routes": [$routes]}
+}, {
+  "type": "tuning", "sysctl": {"net.ipv4.conf.default.rp_filter": "2", "net.ipv4.conf.eth0.rp_filter": "2"}
 }]}
 JSON
 
@@ -112,7 +122,7 @@ kubelet() {
 }
 # The size of the connection table is the whole machine's, so it stays.
 kube-proxy() {
-	exec -a kube-proxy "$kube/kube-proxy" --kubeconfig="$dir/../control/admin.kubeconfig" --proxy-mode=iptables --conntrack-max-per-core=0
+	exec -a kube-proxy "$kube/kube-proxy" --kubeconfig="$dir/../control/kube-proxy.kubeconfig" --proxy-mode=iptables --conntrack-max-per-core=0
 }
 
 keep containerd &
