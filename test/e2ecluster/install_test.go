@@ -67,6 +67,7 @@ func TestInstallAndUpgrade(t *testing.T) {
 			kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m
 			kubectl -n picot-system wait --for=delete $old --timeout=2m`)
 	})
+	c.resolvesServices(t, c.pods(t)[0].name)
 }
 
 // pod is one of the guide's pods with its addresses in each network.

@@ -113,7 +113,7 @@ func TestUpgradeUnderNumberedPackets(t *testing.T) {
 	rate, err := strconv.Atoi(cmp.Or(os.Getenv("PICOT_RATE"), "50000"))
 	testnet.Must(t, err)
 
-	receiver := c.startPeer(t, to, "count")
+	receiver := c.startCounter(t, to)
 	receiver.read(t, new(string))
 	sender := c.startPeer(t, from, fmt.Sprint("stream ", to.Spec.Addresses[0], " ", rate))
 	c.run(t, `kubectl -n picot-system rollout restart daemonset/picot-agent
@@ -145,7 +145,21 @@ type peerCommand struct {
 func (c *cluster) startPeer(t *testing.T, in v1alpha1.NetworkEndpoint, args string) peerCommand {
 	t.Helper()
 	pod, _, _ := strings.Cut(in.Name, ".")
-	cmd := c.command("kubectl -n peers exec -i " + pod + " -- /peer " + args + " 2>&1")
+	return c.startPeerScript(t, "kubectl -n peers exec -i "+pod+" -- /peer "+args)
+}
+
+// startCounter starts "peer count" in the network namespace of an endpoint's pod. Its large socket buffer needs
+// CAP_NET_ADMIN, which the pod does not have, so the node runs it.
+func (c *cluster) startCounter(t *testing.T, in v1alpha1.NetworkEndpoint) peerCommand {
+	t.Helper()
+	namespace := c.on(t, in.Spec.NodeName, "ip link show "+in.Spec.Interface+` | grep -oP "link-netns \K\S+"`)
+	return c.startPeerScript(t, fmt.Sprintf("test/lab/cluster/cluster exec %s nsenter --net=/run/netns/%s %s/peer/peer count",
+		in.Spec.NodeName, strings.TrimSpace(namespace), c.files))
+}
+
+func (c *cluster) startPeerScript(t *testing.T, script string) peerCommand {
+	t.Helper()
+	cmd := c.command(script + " 2>&1")
 	input, err := cmd.StdinPipe()
 	testnet.Must(t, err)
 	out, err := cmd.StdoutPipe()

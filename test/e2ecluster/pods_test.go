@@ -15,7 +15,7 @@ const slowPod = `kubectl create namespace %[1]s
 	kubectl -n %[1]s apply -f - <<<'{"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "slow"}, "spec": {
 		"selector": {"matchLabels": {"app": "slow"}},
 		"template": {"metadata": {"labels": {"app": "slow"}, "annotations": {"picot.dev/networks": "west"}}, "spec": {
-			"nodeName": "%[2]s", "dnsPolicy": "Default", "terminationGracePeriodSeconds": 300,
+			"nodeName": "%[2]s", "terminationGracePeriodSeconds": 300,
 			"containers": [{"name": "c", "image": "busybox:1.35", "command": ["sh", "-c", "until [ -e /tmp/end ]; do sleep 1; done"]}]}}}}'
 	`
 

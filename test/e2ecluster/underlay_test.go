@@ -73,6 +73,7 @@ func (c *cluster) forgeFromAPod(t *testing.T) {
 	t.Helper()
 	c.run(t, `kubectl run forger --image=busybox:1.35 --overrides='{"spec": {"nodeName": "node1"}}' -- sleep 777
 		kubectl wait --for=condition=Ready pod/forger --timeout=2m`)
+	c.resolvesServices(t, "forger")
 	dropped := func(node string) (n uint64) {
 		s, err := c.agentStatus(node)
 		testnet.Must(t, err)

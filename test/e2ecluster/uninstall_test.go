@@ -129,7 +129,7 @@ func (c *cluster) streamBetweenPeers(t *testing.T) (stop func() (sent, arrived i
 	if ends[0].Spec.NodeName == ends[1].Spec.NodeName {
 		t.Fatalf("both pods are on %s", ends[0].Spec.NodeName)
 	}
-	receiver := c.startPeer(t, ends[1], "count")
+	receiver := c.startCounter(t, ends[1])
 	receiver.read(t, new(string))
 	sender := c.startPeer(t, ends[0], fmt.Sprint("stream ", ends[1].Spec.Addresses[0], " 100"))
 	return func() (sent, arrived int) {

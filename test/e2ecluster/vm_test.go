@@ -58,7 +58,7 @@ func TestVirtualMachine(t *testing.T) {
 // podInMachines returns a script that creates a pod in the example's network. The pod sleeps for the given number of seconds.
 func podInMachines(name string, seconds int) string {
 	return fmt.Sprintf(`kubectl run %s --image=busybox:1.35 --annotations='k8s.v1.cni.cncf.io/networks=clients' \
-		--overrides='{"spec": {"nodeName": "node1", "dnsPolicy": "Default"}}' -- sleep %d
+		--overrides='{"spec": {"nodeName": "node1"}}' -- sleep %d
 		`, name, seconds)
 }
 

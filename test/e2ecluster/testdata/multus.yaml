@@ -16,7 +16,6 @@ metadata:
       [{"name": "data", "interface": "data0", "mac": "02:00:00:00:00:05", "ips": ["10.102.0.5/24", "fd00:102::5/64"]}]
 spec:
   nodeName: node1
-  dnsPolicy: Default
   terminationGracePeriodSeconds: 0
   containers:
   - {name: peer, image: "picot.dev/peer:test", command: [/peer, serve]}
@@ -29,7 +28,6 @@ metadata:
   annotations: {k8s.v1.cni.cncf.io/networks: data}
 spec:
   nodeName: node2
-  dnsPolicy: Default
   terminationGracePeriodSeconds: 0
   containers:
   - {name: peer, image: "picot.dev/peer:test", command: [/peer, serve]}

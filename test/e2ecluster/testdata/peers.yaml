@@ -40,7 +40,6 @@ spec:
       annotations: {picot.dev/networks: "east, west", k8s.v1.cni.cncf.io/networks: "east, west"}
     spec:
       terminationGracePeriodSeconds: 0
-      dnsPolicy: Default
       topologySpreadConstraints:
       - {maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {segment: "7"}}}
       containers:
@@ -48,7 +47,6 @@ spec:
         image: picot.dev/peer:test
         command: [/peer, serve]
         resources: {requests: {cpu: 10m}}
-        securityContext: {capabilities: {add: [NET_ADMIN]}} # for the socket buffer of "peer count"
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -64,7 +62,6 @@ spec:
       annotations: {picot.dev/networks: "east, west", k8s.v1.cni.cncf.io/networks: "east, west", picot.dev/segment: "8"}
     spec:
       terminationGracePeriodSeconds: 0
-      dnsPolicy: Default
       topologySpreadConstraints:
       - {maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {segment: "8"}}}
       containers:

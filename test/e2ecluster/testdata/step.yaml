@@ -7,7 +7,6 @@ metadata:
   annotations: {picot.dev/networks: "east, west"}
 spec:
   nodeName: NODE
-  dnsPolicy: Default
   terminationGracePeriodSeconds: 0
   containers:
   - {name: peer, image: "picot.dev/peer:test", command: [/peer, serve]}

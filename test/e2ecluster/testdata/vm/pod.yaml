@@ -25,7 +25,6 @@ spec:
   nodeName: {{.Node}}
   hostname: fedora
   restartPolicy: Never
-  dnsPolicy: Default
   terminationGracePeriodSeconds: 1
   containers:
   - name: compute
