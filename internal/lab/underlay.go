@@ -55,8 +55,7 @@ func (l *Lab) makeUnderlay() (err error) {
 		return err
 	}
 	if l.options.Underlay == Shared {
-		// Multicast snooping is off, so that the bridge passes all of the nodes' Neighbor Discovery messages.
-		return l.underlay.ip("link add "+bridge+" type bridge mcast_snooping 0", "link set "+bridge+" up")
+		return l.underlay.ip("link add "+bridge+" type bridge", "link set "+bridge+" up")
 	}
 	return nil
 }

@@ -36,12 +36,16 @@ func Names() ([]string, error) {
 
 // Add creates a named namespace with loopback up and duplicate address detection off, so that
 // addresses are usable at once. The caller must call [Delete], also after an error.
+//
+// The namespace does not inherit the machine's reverse path filter, which would hide the frames that a
+// test looks for, and only on some distributions.
 func Add(ctx context.Context, name string) error {
 	if _, err := Output(exec.CommandContext(ctx, "ip", "netns", "add", name)); err != nil {
 		return err
 	}
 	return DoAt(Path(name), func() error {
-		return errors.Join(sysctl("net.ipv6.conf.all.accept_dad=0", "net.ipv6.conf.default.accept_dad=0"), loopbackUp())
+		return errors.Join(sysctl("net.ipv6.conf.all.accept_dad=0", "net.ipv6.conf.default.accept_dad=0",
+			"net.ipv4.conf.all.rp_filter=0", "net.ipv4.conf.default.rp_filter=0"), loopbackUp())
 	})
 }
 
