@@ -120,8 +120,13 @@ rules:
 - apiGroups: [""]
   resources: [nodes]
   verbs: [list, watch]
+# A deleted endpoint of a dead node keeps its addresses while its Pod exists. The controller also
+# looks for pods that ask for a Network on a node without picot, directly or through Multus.
 - apiGroups: [""]
-  resources: [pods] # a deleted endpoint of a dead node keeps its addresses while its Pod exists
+  resources: [pods]
+  verbs: [get, list]
+- apiGroups: [k8s.cni.cncf.io]
+  resources: [network-attachment-definitions]
   verbs: [get]
 - apiGroups: [""]
   resources: [events]
@@ -260,6 +265,9 @@ rules:
 - apiGroups: [coordination.k8s.io]
   resources: [leases] # it watches those of the external ports, and recreates its own
   verbs: [list, watch, create]
+- apiGroups: [""]
+  resources: [pods] # the agents' pods show which nodes have picot
+  verbs: [watch]
 - apiGroups: [""]
   resources: [secrets]
   resourceNames: [picot-udp]

@@ -51,7 +51,9 @@ func (m *Manager) collectFindings() (list finding.List) {
 		}
 		t := s.probes.transport
 		works[t] = works[t] || s.probes.short.liveness() == forwarding
-		if s.fault.Code != "" {
+		if s.fault.Severity == finding.Note {
+			list = append(list, s.fault)
+		} else if s.fault.Code != "" {
 			faults[t] = append(faults[t], s.fault)
 		} else if size := m.underlay.Path(name).PathMTU; size > 0 {
 			// Anyone can forge that message, so it becomes a problem only when the probes confirm it.
@@ -79,6 +81,11 @@ func (m *Manager) fault(now time.Time, s *session, path underlay.Path, minMTU in
 		return f
 	case !p.short.failed():
 		f = longProbesLost(p, path, minMTU)
+	case p.transport == model.UDP && m.unpublished(s) && s.heard.IsZero():
+		return finding.Finding{
+			Code: finding.AgentNeverSeen, Object: finding.Node(s.name), Severity: finding.Note,
+			Cause: "it does not answer, and no agent has ever written the status of its SRv6Node", Remedy: "if the node should have picot, check that its agent runs",
+		}
 	case p.transport == model.UDP:
 		f.Code, f.Cause = finding.NodeSilent, fmt.Sprintf("it does not answer at UDP %s", path.UDP)
 		f.Remedy = fmt.Sprintf("check that its agent runs at that address, that firewalls and security groups allow UDP to port %d "+

@@ -181,9 +181,13 @@ func (m *Manager) send(now time.Time, s *session, o outgoing, r request) bool {
 // portguard), so any pod on that node could read the secret in them. A recent probe from the node proves that
 // it has an agent.
 func (m *Manager) mayLackAgent(now time.Time, s *session) bool {
-	// With manifests, no agent writes a status.
-	unpublished := m.config.Learns && m.tables.State().Nodes[s.name].Receives == nil
-	return (unpublished || s.liveness == down) && now.Sub(s.heard) >= heardFor
+	return (m.unpublished(s) || s.liveness == down) && now.Sub(s.heard) >= heardFor
+}
+
+// unpublished reports whether the SRv6Node of another node still waits for its agent's status. With manifests, no
+// agent writes a status.
+func (m *Manager) unpublished(s *session) bool {
+	return m.config.Learns && m.tables.State().Nodes[s.name].Receives == nil
 }
 
 // receive processes the answers that have arrived, then counts the packets that have timed out as lost.

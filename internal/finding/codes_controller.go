@@ -22,4 +22,6 @@ const (
 	NoExternalHolder Code = "NoExternalHolder"
 	// SecretNotWritten means that the controller cannot fill or rotate the Secret of the UDP transport.
 	SecretNotWritten Code = "SecretNotWritten"
+	// PodWithoutAgent means that a pod asks for picot's networks on a node without picot, and so lacks them.
+	PodWithoutAgent Code = "PodWithoutAgent"
 )

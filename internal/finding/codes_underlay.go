@@ -82,4 +82,6 @@ const (
 const (
 	// MTUTooLarge means that the packets of a Network, or of its pods, do not fit the underlay.
 	MTUTooLarge Code = "MTUTooLarge"
+	// AgentNeverSeen is a note: another node has an SRv6Node, but that no agent has ever run there.
+	AgentNeverSeen Code = "AgentNeverSeen"
 )

@@ -10,7 +10,8 @@
 //
 // For each Kubernetes Node it creates an SRv6Node, with the Node's addresses and a locator as configured by
 // [Locators], and deletes it when the node is gone. It does not change the spec of an SRv6Node that an
-// operator wrote. It sets the condition Alive to false when a node's Lease is stale.
+// operator wrote. It sets the condition Alive to false when a node's Lease is stale. A Node without picot
+// has no SRv6Node, and the controller reports its pods that ask for a Network.
 //
 // After a node has died, it deletes the node's learned bindings, and the static bindings and finalizers of
 // its deleted endpoints. It deletes the Lease once the node is gone and has no endpoints left. Package

@@ -36,6 +36,7 @@ func (r *Replica) termFindings() finding.List {
 	}
 	return slices.Concat(
 		r.settingsFindings(), t.watchFindings(r.o.Namespace), t.networks.findings(), t.networks.pools.findings(), t.nodes.findings(), t.secret.failure.Get(),
+		t.stranded.findings(),
 	).Sorted()
 }
 
@@ -90,6 +91,8 @@ func (r *Replica) recordEvent(f finding.Finding) {
 	uid := ""
 	switch t := r.term.Load(); {
 	case t == nil:
+	case f.Object.Kind == "Pod":
+		uid = t.stranded.uid(f.Object)
 	case f.Object.Kind == v1alpha1.KindNetwork:
 		x, _ := t.networks.view.Get(f.Object.Name)
 		uid = x.Version.UID

@@ -24,9 +24,11 @@ func (n *nodes) setLease(o *coordinationv1.Lease, gone bool) {
 	switch old := n.lease[o.Name]; {
 	case gone:
 		delete(n.lease, o.Name)
+		delete(n.renewed, o.Name)
 		n.witnesses.Forget(o.Name)
 	case old != o.ResourceVersion:
 		n.lease[o.Name], n.lastRenewal = o.ResourceVersion, n.mono()
+		n.renewed[o.Name] = n.lastRenewal
 		notes := lease.NotesOf(o.Annotations)
 		n.witnesses.Renewed(o.Name, notes.Silent, notes.Answering, n.lastRenewal)
 		if old == "" {

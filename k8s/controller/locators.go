@@ -65,6 +65,7 @@ type host struct {
 	podCIDR    netip.Prefix
 	addresses  string // the Node's primary address of each family, separated by commas
 	hasKubelet bool   // true if a kubelet has registered the Node
+	otherOS    bool   // true if the Node does not run Linux
 }
 
 // allocator decides the spec of each SRv6Node. Hold nodes.mu while calling its methods.
@@ -72,6 +73,8 @@ type allocator struct {
 	o     Locators
 	log   *slog.Logger
 	hosts map[string]host
+	// absent holds the Nodes without picot, which get no SRv6Node.
+	absent map[string]absence
 	// chosen holds the locators of new SRv6Nodes that the watch has not reported yet, so that no other node
 	// gets one of these locators meanwhile.
 	chosen map[string]netip.Prefix
@@ -86,7 +89,7 @@ type allocator struct {
 }
 
 func newAllocator(o Locators, log *slog.Logger) *allocator {
-	return &allocator{o: o, log: log, hosts: map[string]host{}, chosen: map[string]netip.Prefix{}, logged: map[string]string{},
+	return &allocator{o: o, log: log, hosts: map[string]host{}, absent: map[string]absence{}, chosen: map[string]netip.Prefix{}, logged: map[string]string{},
 		unplaced: map[string]finding.Finding{}, addresses: map[string][]netip.Addr{}, services: func(netip.Prefix) string { return "" }}
 }
 
@@ -100,6 +103,7 @@ func (p *allocator) setHost(o *corev1.Node, gone bool) bool {
 		addresses: o.Annotations[v1alpha1.AddressAnnotation], uplink: o.Annotations[v1alpha1.UplinkAnnotation], nextHop: o.Annotations[v1alpha1.NextHopAnnotation],
 		transport: o.Annotations[v1alpha1.TransportAnnotation]}}
 	h.hasKubelet = o.Status.NodeInfo.KubeletVersion != ""
+	h.otherOS = cmp.Or(o.Status.NodeInfo.OperatingSystem, "linux") != "linux"
 	for _, s := range o.Spec.PodCIDRs {
 		if x, err := netip.ParsePrefix(s); err == nil && x.Addr().Is6() {
 			h.podCIDR = x
@@ -123,6 +127,7 @@ func (p *allocator) setHost(o *corev1.Node, gone bool) bool {
 
 func (p *allocator) forget(name string) {
 	delete(p.hosts, name)
+	delete(p.absent, name)
 	delete(p.chosen, name)
 	delete(p.logged, name)
 	delete(p.unplaced, name)
@@ -144,7 +149,8 @@ func (p *allocator) due(stored map[string]srv6Node) []string {
 // missing returns the Nodes that should have an SRv6Node but have none.
 func (p *allocator) missing(stored map[string]srv6Node) (names []string) {
 	for name, h := range p.hosts {
-		if _, has := stored[name]; !has && (p.o.PodCIDR || p.o.Pool.IsValid() || h.locator != "") {
+		_, absent := p.absent[name]
+		if _, has := stored[name]; !has && !absent && (p.o.PodCIDR || p.o.Pool.IsValid() || h.locator != "") {
 			names = append(names, name)
 		}
 	}
@@ -160,7 +166,7 @@ func (p *allocator) decide(name string, stored map[string]srv6Node) writer.Op {
 	if has {
 		delete(p.chosen, name)
 	}
-	if !exists || has && !x.managed {
+	if _, absent := p.absent[name]; !exists || absent && !has || has && !x.managed {
 		delete(p.logged, name)
 		return writer.Op{}
 	}

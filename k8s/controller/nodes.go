@@ -46,13 +46,16 @@ type nodes struct {
 	detector *reclaim.Detector // decides which nodes are dead; only the goroutine of nodes.run uses it
 	ranges   *clusterRanges    // collects the Nodes' addresses and pod CIDRs, to find Networks that overlap them
 	mtus     *mtus             // receives the summary of the nodes' MTUs after each check
-	elected  time.Time         // when this replica's term began
+	agents   *client.Informer[*corev1.Pod]
+	elected  time.Time // when this replica's term began
 
 	mu             sync.Mutex
 	watching       [numWatches]bool  // for Nodes, Leases and SRv6Nodes, whether the watch worked at the latest check
 	exists         map[string]bool   // has an entry for each Node object; the value is true if the Node is out of service
 	allocator      *allocator        // decides the specs of SRv6Nodes
 	lease          map[string]string // the resourceVersion of each node's Lease
+	renewed        map[string]int64  // the monotonic time at which each node's Lease last changed
+	agentsInPods   bool              // true if any agent has a pod
 	stored         map[string]srv6Node
 	found          map[string]bool // names of the nodes that a binding or an endpoint refers to
 	dirty          map[string]bool
@@ -81,7 +84,7 @@ func newNodes(o Options, api *client.Client) (*nodes, error) {
 	}
 	locators.Covers = o.Covers
 	n := &nodes{
-		stale: o.Stale, log: o.Log, client: api, elected: time.Now(),
+		stale: o.Stale, log: o.Log, client: api, elected: time.Now(), agents: newAgentPods(o, api), renewed: map[string]int64{},
 		writer:    writer.New[string](writer.Options{API: api, Rate: o.Rate, Burst: 100, Workers: 4, Log: o.Log}),
 		allocator: newAllocator(locators, o.Log), witnesses: reclaim.NewWitnesses(o.Stale),
 		exists: map[string]bool{}, lease: map[string]string{}, stored: map[string]srv6Node{},
@@ -108,6 +111,7 @@ func (n *nodes) run(ctx context.Context) {
 		Trim: trimSRv6Node, Changed: n.setSRv6Node, Log: n.log})
 	wg.Go(func() { objects.Run(ctx) })
 	wg.Go(func() { leases.Run(ctx) })
+	wg.Go(func() { n.agents.Run(ctx) })
 	wg.Go(func() {
 		// Read the Service address ranges before watching the SRv6Nodes, so that no locator that overlaps a
 		// Service range is accepted. An error is ignored here, because followServices retries and logs it.
@@ -121,7 +125,9 @@ func (n *nodes) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			n.check([numWatches]bool{objects.Watching(), leases.Watching(), stored.Watching()}, cmp.Or(objects.Err(), leases.Err(), stored.Err()))
+			// Wait for the agents' pods, so that no node without picot gets an SRv6Node, unless they cannot be read.
+			nodesKnown := objects.Watching() && (n.agents.HasSynced() || n.agents.Err() != nil)
+			n.check([numWatches]bool{nodesKnown, leases.Watching(), stored.Watching()}, cmp.Or(objects.Err(), leases.Err(), stored.Err(), n.agents.Err()))
 		}
 	}
 }
@@ -137,6 +143,7 @@ func (n *nodes) checkInterval() time.Duration {
 // trimNode keeps the fields of a Node that the controller reads.
 func trimNode(o *corev1.Node) *corev1.Node {
 	out := &corev1.Node{Spec: corev1.NodeSpec{PodCIDRs: o.Spec.PodCIDRs, Taints: o.Spec.Taints}, Status: corev1.NodeStatus{Addresses: o.Status.Addresses}}
+	out.Status.NodeInfo.OperatingSystem = cmp.Or(o.Labels[corev1.LabelOSStable], o.Status.NodeInfo.OperatingSystem)
 	out.Status.NodeInfo.KubeletVersion = o.Status.NodeInfo.KubeletVersion
 	for _, key := range []string{v1alpha1.LocatorAnnotation, v1alpha1.AddressAnnotation, v1alpha1.UplinkAnnotation, v1alpha1.NextHopAnnotation, v1alpha1.TransportAnnotation} {
 		if value, ok := o.Annotations[key]; ok {
@@ -164,6 +171,7 @@ func (n *nodes) setNode(o *corev1.Node, gone bool) {
 		n.ranges.setNode(o.Name, nil)
 	} else {
 		n.ranges.setNode(o.Name, o)
+		n.checkAbsence(o.Name)
 		n.exists[o.Name] = slices.ContainsFunc(o.Spec.Taints, func(t corev1.Taint) bool { return t.Key == taint })
 	}
 	n.dirty[o.Name] = true
@@ -194,6 +202,7 @@ func (n *nodes) check(watching [numWatches]bool, watchErr error) {
 	n.watching, n.watchErr = watching, watchErr
 	now := n.mono()
 	if n.listed() {
+		n.findAbsent()
 		if !wasListed {
 			// Decide wrote no spec while a list was incomplete, so any SRv6Node may be out of date.
 			for name := range n.stored {
@@ -287,6 +296,9 @@ func (n *nodes) observe(name string, now int64) {
 	if !n.hasNodeObjects {
 		// This cluster does not use Node objects, so a missing one does not mean that a node was removed.
 		exists = true
+	}
+	if n.allocator.absent[name].confirmed && !out {
+		exists = false
 	}
 	alive := !meta.IsStatusConditionFalse(x.conditions, v1alpha1.ConditionAlive)
 	had := meta.FindStatusCondition(x.conditions, v1alpha1.ConditionAlive) != nil

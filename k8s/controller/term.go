@@ -24,6 +24,7 @@ type term struct {
 	nodes        *nodes
 	reservations *reservations
 	secret       *secretKeeper
+	stranded     *stranded
 }
 
 func newTerm(o Options, api *client.Client, secret *secretCache) (*term, error) {
@@ -32,7 +33,7 @@ func newTerm(o Options, api *client.Client, secret *secretCache) (*term, error) 
 		return nil, err
 	}
 	n := &networks{offered: map[int32]string{}}
-	t := &term{client: api, log: o.Log, networks: n, nodes: nodes}
+	t := &term{client: api, log: o.Log, networks: n, nodes: nodes, stranded: newStranded(o, api, nodes.withoutPicot)}
 	t.writer = writer.New[string](writer.Options{API: api, Rate: o.Rate, Burst: 100, Workers: 4, Log: o.Log})
 	enqueueAll := func() { t.enqueue(n.view.Names()) }
 
@@ -64,6 +65,7 @@ func (t *term) run(ctx context.Context) {
 	n := t.networks
 	var group sync.WaitGroup
 	group.Go(func() { t.nodes.run(ctx) })
+	group.Go(func() { t.stranded.run(ctx) })
 	group.Go(func() { t.secret.run(ctx) })
 	group.Go(func() { t.reservations.run(ctx) })
 	group.Go(func() { n.view.Run(ctx) })

@@ -109,7 +109,8 @@ func rarelyUsed(program string) []string {
 		},
 		"controller": {
 			"create fdbentries", "create neighbors", "patch fdbentries", "patch neighbors", "get networkendpoints", // for reservations
-			"get pods",                      // for a pod on a dead node
+			"get pods",                                        // for a pod on a dead node
+			"list pods", "get network-attachment-definitions", // for a node without picot
 			"create events", "patch events", // for findings
 		},
 	}[program]

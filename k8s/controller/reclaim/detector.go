@@ -81,8 +81,8 @@ func (w Scope) String() string { return [...]string{"nothing", "learned", "all"}
 // Node is the state of a node in the API server.
 type Node struct {
 	Name string
-	// Exists is true if the node has a Node object. OutOfService is true if that object has the taint
-	// node.kubernetes.io/out-of-service, which confirms that the node is shut down.
+	// Exists is true if the node has a Node object and should run picot. OutOfService is true if that object has
+	// the taint node.kubernetes.io/out-of-service, which confirms that the node is shut down.
 	Exists, OutOfService bool
 	// Lease is a value that changes with each renewal of the node's Lease, such as its resourceVersion. It is
 	// empty if the node has no Lease.
@@ -200,13 +200,13 @@ func (d *Detector) verdict(n *tracked, outage bool, mono int64) Verdict {
 	silence := d.silence(n, mono)
 	switch {
 	case !n.HadLease && !n.Exists && silence > d.opt.Stale:
-		v.Delete, v.Why = All, "it has neither Node object nor Lease"
+		v.Delete, v.Why = All, "it has neither a Lease nor a Node with picot"
 	case !n.HadLease:
 		v.Why = "it never had a Lease"
 	case !n.Exists && silence > d.opt.Stale:
-		n.dead, v.Delete, v.Why = true, All, "its Node object is gone and its Lease is stale"
+		n.dead, v.Delete, v.Why = true, All, "its Node or its agent is gone and its Lease is stale"
 	case !n.Exists:
-		v.Why = "its Node object is gone, but its Lease is renewed"
+		v.Why = "its Node or its agent is gone, but its Lease is renewed"
 	case silence > d.opt.Stale && outage:
 		v.Why = "its Lease is stale, but so are too many others at once"
 	case silence > d.opt.Stale:

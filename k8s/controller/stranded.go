@@ -1,0 +1,135 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package controller
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/retry"
+	"picot.dev/picot/k8s/client"
+	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/multus"
+)
+
+// strandedRate is the maximum number of requests per second in the search for stranded pods.
+const strandedRate = 5
+
+// stranded finds the pods that ask for picot's networks on a node without picot. They start without these
+// interfaces, and no agent can report them. It lists the pods of each such node in turn, because a cache of all pods
+// would multiply the controller's memory.
+type stranded struct {
+	client *client.Client
+	nodes  func() []string // returns the sorted names of the nodes without picot
+	every  time.Duration
+	log    *slog.Logger
+
+	// Only the goroutine of run uses these two.
+	limit    *rate.Limiter
+	networks map[types.NamespacedName]string // the Network of each NetworkAttachmentDefinition read in this round
+
+	mu   sync.Mutex
+	pods map[model.Ref]strandedPod
+}
+
+type strandedPod struct{ node, uid string }
+
+func newStranded(o Options, api *client.Client, nodes func() []string) *stranded {
+	return &stranded{
+		client: api, nodes: nodes, every: o.Stale / 4, log: o.Log,
+		limit: rate.NewLimiter(strandedRate, strandedRate), pods: map[model.Ref]strandedPod{},
+	}
+}
+
+func (s *stranded) run(ctx context.Context) {
+	for retry.Sleep(ctx, s.every) {
+		nodes := s.nodes()
+		s.replace(func(node string) bool { return !slices.Contains(nodes, node) }, nil)
+		s.networks = map[types.NamespacedName]string{}
+		for _, node := range nodes {
+			found, err := s.search(ctx, node)
+			if ctx.Err() != nil {
+				return
+			}
+			if err != nil {
+				s.log.Warn("cannot check the pods of a node without picot", "node", node, "error", err)
+				break
+			}
+			s.replace(func(other string) bool { return other == node }, found)
+		}
+	}
+}
+
+// replace forgets the pods of the selected nodes, and adds others.
+func (s *stranded) replace(selected func(node string) bool, found map[model.Ref]strandedPod) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.pods, func(_ model.Ref, p strandedPod) bool { return selected(p.node) })
+	maps.Copy(s.pods, found)
+}
+
+func (s *stranded) search(ctx context.Context, node string) (map[model.Ref]strandedPod, error) {
+	if err := s.limit.Wait(ctx); err != nil {
+		return nil, err
+	}
+	// The API server answers this from its cache, which has an index of the nodes.
+	onNode := metav1.ListOptions{ResourceVersion: "0", FieldSelector: "status.phase!=Succeeded,status.phase!=Failed,spec.nodeName=" + node}
+	found := map[model.Ref]strandedPod{}
+	err := client.Each(ctx, s.client.Core().Pods(""), onNode, func(p *corev1.Pod) error {
+		asks, err := s.asks(ctx, p)
+		if asks && p.DeletionTimestamp == nil {
+			found[model.Ref{Kind: "Pod", Namespace: p.Namespace, Name: p.Name}] = strandedPod{node: node, uid: string(p.UID)}
+		}
+		return err
+	})
+	return found, err
+}
+
+// asks reports whether a pod asks for a Network, directly or through Multus.
+func (s *stranded) asks(ctx context.Context, p *corev1.Pod) (_ bool, err error) {
+	for _, name := range multus.Definitions(p.Namespace, p.Annotations[multus.Annotation]) {
+		if _, read := s.networks[name]; !read {
+			if err := s.limit.Wait(ctx); err != nil {
+				return false, err
+			}
+			if s.networks[name], err = multus.ReadNetwork(ctx, s.client, name); err != nil {
+				return false, err
+			}
+		}
+		if s.networks[name] != "" {
+			return true, nil
+		}
+	}
+	return cniapi.AsksForNetworks(p.Annotations), nil
+}
+
+func (s *stranded) findings() (list finding.List) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for pod, p := range s.pods {
+		list = append(list, finding.Finding{
+			Code: finding.PodWithoutAgent, Object: pod, Severity: finding.Problem,
+			Cause:  fmt.Sprintf("it asks for picot's networks, but its node %s has no agent", p.node),
+			Remedy: "give the pod the nodeSelector and affinity of the DaemonSet picot-agent, or let that DaemonSet run on the node",
+		})
+	}
+	return list
+}
+
+func (s *stranded) uid(pod model.Ref) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.pods[pod].uid
+}

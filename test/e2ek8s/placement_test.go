@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/apitest"
+	"picot.dev/picot/k8s/controller/active"
+)
+
+// wantPeers waits until node1 knows exactly these other nodes, and has no problem.
+func (c *cluster) wantPeers(want ...string) {
+	c.t.Helper()
+	_, err := c.n1.WaitStatus(testnet.Within(c.t, time.Minute), func(s status.Status) error {
+		var got []string
+		for _, n := range s.Nodes {
+			got = append(got, n.Node)
+		}
+		if slices.Sort(got); !slices.Equal(got, want) || len(s.Findings.AtLeast(finding.Problem)) > 0 {
+			return fmt.Errorf("peers %v, want %v; findings %v", got, want, s.Findings)
+		}
+		return nil
+	})
+	testnet.Must(c.t, err)
+}
+
+// Nodes that never had picot, or no longer have it, cause no problem. Only their pods that ask for a network do.
+func TestNodesWithoutPicot(t *testing.T) {
+	t.Parallel()
+	c := newClusterOn(t, lab.Options{Transport: model.UDP}, apitest.Options{}, append([]string{"--locator-pool=fd70::/48"}, mortal...)...)
+	annotate := func(node string, address any) {
+		c.server.Patch(t, "/api/v1/nodes/"+node, fmt.Sprintf(`{"metadata": {"annotations": {%q: "%s"}}}`, v1alpha1.AddressAnnotation, address))
+	}
+	// The DaemonSet selects a node or not.
+	place := func(n *lab.Node, label string) {
+		c.server.Patch(t, "/api/v1/namespaces/picot-system/pods/picot-agent-"+n.Name, `{"metadata": {"labels": {"app.kubernetes.io/name": `+label+`}}}`)
+	}
+	annotate(c.n2.Name, c.n2.Address)
+	testnet.Must(t, c.api.SRv6Nodes().Delete(t.Context(), c.n2.Name, metav1.DeleteOptions{})) // the controller makes its own
+	free := c.n2.Address
+	for name, os := range map[string]string{"windows": "windows", "excluded": "linux"} {
+		c.server.Apply(t, fmt.Sprintf("apiVersion: v1\nkind: Node\nmetadata: {name: %s, labels: {kubernetes.io/os: %s}}", name, os))
+		free = free.Next()
+		annotate(name, free)
+	}
+	c.start(0)
+
+	// While the agents run from packages, any Linux node may still get one.
+	_, err := c.n1.WaitStatus(testnet.Within(t, time.Minute), func(s status.Status) error {
+		if len(s.Findings.About(finding.Node("excluded"))) == 0 {
+			return fmt.Errorf("findings %v, want one about the node without an agent", s.Findings)
+		}
+		return nil
+	})
+	testnet.Must(t, err)
+	c.wantPeers("excluded", "node2")
+
+	place(c.n1, `"picot-agent"`)
+	place(c.n2, `"picot-agent"`)
+	c.wantPeers("node2")
+
+	place(c.n2, "null")
+	testnet.Must(t, c.n2.Kill())
+	c.wantPeers()
+
+	c.server.Apply(t, fmt.Sprintf(podObject, "plain", "k8s.v1.cni.cncf.io/networks: other", "excluded"))
+	for _, node := range []string{"windows", "excluded", "node2"} {
+		c.server.Apply(t, fmt.Sprintf(podObject, "on-"+node, "picot.dev/networks: red", node))
+		c.wantPodEvent("on-"+node, string(finding.PodWithoutAgent), node)
+	}
+
+	place(c.n2, `"picot-agent"`)
+	testnet.Must(t, c.n2.Start(testnet.Within(t, time.Minute)))
+	c.wantPeers("node2")
+	c.server.Delete(t, podsPath+"on-windows")
+	c.eventually(time.Minute, "one finding to remain", func() error {
+		list, err := active.ReadFindings(t.Context(), c.api, v1alpha1.SystemNamespace)
+		if err == nil && (len(list) != 1 || list[0].Object.Name != "on-excluded") {
+			err = fmt.Errorf("the controller reports %v", list)
+		}
+		return err
+	})
+}
