@@ -86,7 +86,8 @@ func connect(ctx context.Context, o *options) (*cluster, error) {
 func agentsOf(pods []corev1.Pod) []agent {
 	best, ranks := map[string]agent{}, map[string]int{}
 	for _, p := range pods {
-		if p.Spec.NodeName == "" {
+		// A deleted pod that has never started stays until a kubelet confirms its end, but it is no agent.
+		if p.Spec.NodeName == "" || p.DeletionTimestamp != nil && p.Status.Phase == corev1.PodPending {
 			continue
 		}
 		a := agent{node: p.Spec.NodeName, namespace: p.Namespace, pod: p.Name, problem: notRunning(&p)}

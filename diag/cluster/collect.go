@@ -66,7 +66,8 @@ func (c *collected) sorted() []reported {
 	all := []reported{}
 	for object, list := range c.byObject {
 		for _, x := range list {
-			if x.Code != finding.NodeSilent || !c.lacksAgent(object) {
+			silent := x.Code == finding.NodeSilent || x.Code == finding.AgentNeverSeen
+			if !silent || !c.lacksAgent(object) && len(c.about(object).WithCode(finding.NoAgent)) == 0 {
 				all = append(all, x)
 			}
 		}
@@ -90,7 +91,11 @@ func lines(findings []reported) (all []string) {
 				lineOf[text], all = len(all), append(all, "")
 			}
 			nodes[text] = append(nodes[text], x.Object.Name)
-			all[lineOf[text]] = "Node " + someOf(nodes[text]) + text
+			names := someOf(nodes[text])
+			if x.Code == finding.NoRoomForUpgrade { // the operator must make room on each of them
+				names = strings.Join(nodes[text], ", ")
+			}
+			all[lineOf[text]] = "Node " + names + text
 		}
 	}
 	return all

@@ -62,12 +62,13 @@ func (f *facts) nodesWithoutAgent() (all finding.List) {
 		needed[p.Spec.NodeName] = needed[p.Spec.NodeName] || len(waitingPod(&p, f.failures[string(p.UID)])) > 0
 	}
 	for _, n := range f.nodes {
-		if served[n.Name] {
+		// picot cannot run on another operating system, so such a node is not even worth a note.
+		if served[n.Name] || cmp.Or(n.Labels[corev1.LabelOSStable], "linux") != "linux" && !needed[n.Name] {
 			continue
 		}
 		x := finding.Finding{
 			Code: finding.NoAgent, Object: finding.Node(n.Name), Severity: finding.Note,
-			Cause: "the node has no agent", Remedy: "to give it one, check the nodeSelector, affinity and events of the DaemonSet picot-agent",
+			Cause: "the node has no agent", Remedy: "to give it one, check the nodeSelector, affinity, tolerations and events of the DaemonSet picot-agent",
 		}
 		if needed[n.Name] {
 			x.Severity, x.Cause = finding.Problem, x.Cause+", and its pods need one"
@@ -122,7 +123,9 @@ func (f *facts) versions() finding.List {
 
 func (f *facts) waitingPods() (all finding.List) {
 	for _, p := range f.pending {
-		all = append(all, waitingPod(&p, f.failures[string(p.UID)])...)
+		if len(f.controller.About(podRef(&p))) == 0 {
+			all = append(all, waitingPod(&p, f.failures[string(p.UID)])...)
+		}
 	}
 	return all
 }

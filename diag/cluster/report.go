@@ -67,6 +67,8 @@ type facts struct {
 	networks   []v1alpha1.Network
 	endpoints  []v1alpha1.NetworkEndpoint
 	controller finding.List // the findings of picot controller
+	loads      loads
+	loadsErr   error // why the loads or the Nodes could not be read
 }
 
 func readReport(ctx context.Context, o *options) (*report, error) {
@@ -78,6 +80,9 @@ func readReport(ctx context.Context, o *options) (*report, error) {
 	nodes, err := c.core.Nodes().List(ctx, metav1.ListOptions{ResourceVersion: "0"})
 	if err != nil && !apierrors.IsForbidden(err) {
 		return nil, fmt.Errorf("list Nodes: %w", err)
+	}
+	if f.loadsErr = err; err == nil {
+		f.loads, f.loadsErr = c.readLoads(ctx)
 	}
 	pods, err := c.core.Pods("").List(ctx, metav1.ListOptions{FieldSelector: "status.phase=Pending"})
 	if err != nil && !apierrors.IsForbidden(err) {
@@ -124,7 +129,7 @@ func (f *facts) report() *report {
 	for _, x := range unserved.AtLeast(finding.Problem) {
 		r.Nodes = append(r.Nodes, nodeReport{Node: x.Object.Name, Error: "no agent"})
 	}
-	all.add("", slices.Concat(unserved, f.rollout(), f.versions(), f.waitingPods())...)
+	all.add("", slices.Concat(unserved, f.rollout(), f.versions(), f.waitingPods(), f.upgradeRoom())...)
 	f.countObjects(r, &all)
 	r.Findings = all.sorted()
 	r.Ready = !slices.ContainsFunc(r.Findings, func(x reported) bool { return x.Severity != finding.Note })

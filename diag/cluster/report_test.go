@@ -86,6 +86,13 @@ func TestStatusNamesTheCause(t *testing.T) {
 		}, false, "node2: the Node is not Ready"},
 		{"agent missing", func(f *facts, _ *status.Status) { f.agentPods, f.endpoints[0] = f.agentPods[:1], webEndpoint("node2") }, false, "node2: the node has no agent, and its pods need one"},
 		{"node that needs no agent", func(f *facts, _ *status.Status) { f.agentPods = f.agentPods[:1] }, true, "notes:\n  Node node2: the node has no agent"},
+		{"picot was just removed from a node", func(f *facts, s *status.Status) {
+			f.agentPods, s.Findings = f.agentPods[:1], finding.List{{Code: finding.NodeSilent, Object: finding.Node("node2"), Severity: finding.Problem}}
+		}, true, `notes:\n[^\n]*\[NoAgent\]\n$`},
+		{"a Windows node has a deleted agent's pod", func(f *facts, _ *status.Status) {
+			f.agentPods[1], f.nodes[1].Labels = pod("b", "node2", corev1.PodPending, ""), map[string]string{corev1.LabelOSStable: "windows"}
+			f.agentPods[1].DeletionTimestamp = new(metav1.Now())
+		}, true, `1 ready\n$`},
 		{"new agent does not get ready", func(f *facts, _ *status.Status) {
 			f.agentPods, f.lastLog = append([]corev1.Pod{pod("new", "node1", corev1.PodRunning, "")}, f.agentPods...), map[string]string{"new": "takeover delayed"}
 		}, false, "node1: the rollout waits for a new agent: pod new is not ready; its log ends with: takeover delayed.*ConfigMap picot.*rollout undo"},

@@ -1,0 +1,212 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/client"
+)
+
+// An upgrade with surge runs two agents on a node. This file finds the nodes that have no room for the second.
+
+// daemonSet has the fields of a DaemonSet that decide whether its upgrade needs room.
+type daemonSet struct {
+	Metadata struct{ Name string }
+	Spec     struct {
+		UpdateStrategy struct {
+			Type          string
+			RollingUpdate struct{ MaxSurge intstr.IntOrString }
+		}
+	}
+}
+
+func (d *daemonSet) surges() bool {
+	s := &d.Spec.UpdateStrategy
+	pods, _ := intstr.GetScaledValueFromIntOrPercent(&s.RollingUpdate.MaxSurge, 1, true) // the API server has validated it
+	return s.Type != "OnDelete" && pods > 0
+}
+
+// load holds the requests on a node whose agent is upgraded with surge.
+type load struct {
+	agent *corev1.Pod
+	all   corev1.ResourceList // the requests of all pods
+	fixed corev1.ResourceList // the requests of the pods that an agent cannot preempt
+}
+
+// loads maps the name of a node to its load.
+type loads map[string]*load
+
+// newLoads counts one agent on each node, also during a rollout.
+func newLoads(sets []daemonSet, agentPods []corev1.Pod) loads {
+	all := loads{}
+	for _, p := range agentPods {
+		owner := metav1.GetControllerOf(&p)
+		if owner == nil || !slices.ContainsFunc(sets, func(d daemonSet) bool { return d.Metadata.Name == owner.Name && d.surges() }) {
+			continue
+		}
+		if other := all[p.Spec.NodeName]; other == nil || other.agent.CreationTimestamp.Before(&p.CreationTimestamp) {
+			all[p.Spec.NodeName] = &load{agent: &p, all: requestsOf(&p), fixed: requestsOf(&p)}
+		}
+	}
+	return all
+}
+
+// add counts a pod other than an agent.
+func (all loads) add(p *corev1.Pod) {
+	l := all[p.Spec.NodeName]
+	if l == nil || p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed {
+		return
+	}
+	if owner := metav1.GetControllerOf(p); owner != nil && owner.UID == metav1.GetControllerOf(l.agent).UID {
+		return
+	}
+	requests := requestsOf(p)
+	if addTo(l.all, requests); priorityOf(p) >= priorityOf(l.agent) {
+		addTo(l.fixed, requests)
+	}
+}
+
+func priorityOf(p *corev1.Pod) int32 {
+	if p.Spec.Priority == nil {
+		return 0
+	}
+	return *p.Spec.Priority
+}
+
+// readLoads lists all pods of the cluster, unless no agent is upgraded with surge.
+func (c *cluster) readLoads(ctx context.Context) (loads, error) {
+	var sets struct{ Items []daemonSet }
+	result := c.core.RESTClient().Get().AbsPath("/apis/apps/v1/namespaces", c.system, "daemonsets").SetHeader("Accept", "application/json").Do(ctx)
+	text, err := result.Raw()
+	if err == nil {
+		err = json.Unmarshal(text, &sets)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("list DaemonSets: %w", err)
+	}
+	all := newLoads(sets.Items, c.pods)
+	if len(all) == 0 {
+		return all, nil
+	}
+	err = client.Each(ctx, c.core.Pods(""), metav1.ListOptions{}, func(p *corev1.Pod) error {
+		all.add(p)
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list pods: %w", err)
+	}
+	return all, nil
+}
+
+// upgradeRoom returns a note for each node that has no room for a second agent.
+func (f *facts) upgradeRoom() (list finding.List) {
+	if f.loadsErr != nil {
+		return finding.List{{
+			Code: finding.UpgradeRoomUnknown, Object: model.Ref{Kind: "DaemonSet", Namespace: f.answers[0].namespace, Name: "picot-agent"}, Severity: finding.Note,
+			Cause:  "cannot check whether the nodes have room for an upgrade: " + f.loadsErr.Error(),
+			Remedy: "before an upgrade, run this command as a user who may list Nodes, DaemonSets and all pods",
+		}}
+	}
+	for _, n := range f.nodes {
+		l := f.loads[n.Name]
+		if l == nil {
+			continue
+		}
+		need := requestsOf(l.agent)
+		lacking := shortages(need, n.Status.Allocatable, l.all)
+		if len(lacking) == 0 {
+			continue
+		}
+		effect := "an upgrade would preempt other pods"
+		if len(shortages(need, n.Status.Allocatable, l.fixed)) > 0 {
+			effect = "an upgrade would stop here, even if it could preempt all pods of lower priority"
+		}
+		list = append(list, finding.Finding{
+			Code: finding.NoRoomForUpgrade, Object: finding.Node(n.Name), Severity: finding.Note,
+			Cause:  effect + ", because a second agent needs " + strings.Join(lacking, " and "),
+			Remedy: "make room first, or upgrade with the chart's value upgrade.surge=false, which briefly interrupts picot's networks on each node",
+		})
+	}
+	return list
+}
+
+// shortages describes each resource of which less is free than needed.
+func shortages(need, allocatable, used corev1.ResourceList) (list []string) {
+	for _, name := range slices.Sorted(maps.Keys(need)) {
+		wanted, free := need[name], allocatable[name].DeepCopy()
+		if free.Sub(used[name]); !wanted.IsZero() && wanted.Cmp(free) > 0 {
+			list = append(list, fmt.Sprintf("%s %s (%s free)", name, &wanted, &free))
+		}
+	}
+	return list
+}
+
+// requestsOf returns the resources that the scheduler reserves for a pod, including its place among the node's pods.
+// It follows PodRequests of k8s.io/component-helpers.
+func requestsOf(p *corev1.Pod) corev1.ResourceList {
+	total, startup := corev1.ResourceList{}, corev1.ResourceList{}
+	for _, c := range p.Spec.InitContainers {
+		requests := containerRequests(p, &c)
+		if c.RestartPolicy != nil && *c.RestartPolicy == corev1.ContainerRestartPolicyAlways {
+			addTo(total, requests)
+			continue
+		}
+		// An ordinary init container runs only alongside the sidecars before it.
+		addTo(requests, total)
+		raiseTo(startup, requests)
+	}
+	for _, c := range p.Spec.Containers {
+		addTo(total, containerRequests(p, &c))
+	}
+	raiseTo(total, startup)
+	if p.Spec.Resources != nil {
+		maps.Copy(total, p.Spec.Resources.Requests)
+	}
+	addTo(total, p.Spec.Overhead)
+	total[corev1.ResourcePods] = *resource.NewQuantity(1, resource.DecimalSI)
+	return total
+}
+
+// containerRequests returns a container's requests. During a resize, the larger of the old and the new ones count.
+func containerRequests(p *corev1.Pod, c *corev1.Container) corev1.ResourceList {
+	requests := corev1.ResourceList{}
+	for _, s := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses) {
+		if s.Name == c.Name && s.Resources != nil {
+			raiseTo(requests, s.Resources.Requests)
+			raiseTo(requests, s.AllocatedResources)
+		}
+	}
+	if len(requests) == 0 || condition(p, corev1.PodResizePending).Reason != corev1.PodReasonInfeasible {
+		raiseTo(requests, c.Resources.Requests)
+	}
+	return requests
+}
+
+func addTo(total, more corev1.ResourceList) {
+	for name, amount := range more {
+		sum := total[name].DeepCopy()
+		sum.Add(amount)
+		total[name] = sum
+	}
+}
+
+func raiseTo(total, other corev1.ResourceList) {
+	for name, amount := range other {
+		if amount.Cmp(total[name]) > 0 {
+			total[name] = amount
+		}
+	}
+}
