@@ -15,8 +15,10 @@ tolerations:
 # The resources of the agent's container. On a busy node the agent gets little more CPU time than it requests, and frames
 # are lost while its worker waits: alongside pods that take all of two CPUs 0.4 % of 8,000 frames/s with 200m, 0.03 % with
 # 500m. A CPU limit also makes the agent lose frames.
+# Unless you set one, the memory request is 450Mi, or 800Mi if the settings have "transport: native". Both suffice for
+# 110 ports and an uplink with 64 queues.
 resources:
-  requests: {cpu: 500m, memory: 450Mi}
+  requests: {cpu: 500m}
 
 upgrade:
   # With true, a new agent starts alongside the old one, and no frame is lost. If a node has no room for both, Kubernetes

@@ -146,7 +146,9 @@ spec:
           requests: {{- toYaml .Values.dedicated.resources | nindent 12 }}
           limits: {{- toYaml .Values.dedicated.resources | nindent 12 }}
         {{- else }}
-        resources: {{- toYaml .Values.resources | nindent 10 }}
+        {{- $native := include "picot.settings" . | fromYaml | dig "transport" "" | toString | eq "native" }}
+        {{- $defaults := dict "requests" (dict "memory" (ternary "800Mi" "450Mi" $native)) }}
+        resources: {{- mergeOverwrite $defaults (.Values.resources | default dict) | toYaml | nindent 10 }}
         {{- end }}
         volumeMounts:
         - {name: config, mountPath: /etc/picot, readOnly: true}
