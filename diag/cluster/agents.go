@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/go-logr/logr"
 	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -174,7 +175,8 @@ func (c *cluster) stream(ctx context.Context, a agent, out, notes io.Writer, arg
 		return err
 	}
 	var stderr bytes.Buffer
-	err = e.StreamWithContext(ctx, remotecommand.StreamOptions{Stdout: out, Stderr: &stderr})
+	// After a timeout client-go would log an error for each of its streams. The returned error says enough.
+	err = e.StreamWithContext(logr.NewContext(ctx, logr.Discard()), remotecommand.StreamOptions{Stdout: out, Stderr: &stderr})
 	if _, exited := errors.AsType[exec.CodeExitError](err); exited {
 		if text := strings.TrimSpace(strings.TrimPrefix(stderr.String(), "picot: ")); text != "" {
 			return errors.New(text)
