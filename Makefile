@@ -22,7 +22,7 @@ TAG = $(if $(VERSION),v$(VERSION),dev)
 EPOCH = $(or $(shell git log -1 --format=%ct 2>/dev/null),0)
 
 .PHONY: build build-release build-amd64 build-arm64 image packages man chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos planted simulate soak fuzz demo demo-k8s lint generate check-generated check-reproducible check-vulnerabilities bench bench-check bench-gateway bench-k8s cover clean apiserver ovn
-.PHONY: kubernetes downloads test-cluster-short test-srv6 check-format check-workflows release test-release manifests plugins
+.PHONY: cluster-stock test-stock kubernetes downloads test-cluster-short test-srv6 check-format check-workflows release test-release manifests plugins
 
 build:
 	scripts/go-build -o bin/ ./cmd/...
@@ -141,13 +141,21 @@ cluster: needs-cluster
 	$(KUBECTL) apply -f bin/data.yaml -f bin/install.yaml
 	$(KUBECTL) -n picot-system rollout status daemonset/picot-agent --timeout=5m
 
+# Adds the node "stock" to that cluster: Debian in QEMU, which nobody prepared for picot.
+cluster-stock: needs-stock
+	test/lab/cluster/cluster stock
+
 cluster-down:
 	test/lab/cluster/cluster down
 
 # Follows docs/install.md line by line on a cluster of its own, then tests outages and underlays. Not part of make test-all: it
 # takes about an hour and needs an idle machine.
 test-cluster: needs-cluster needs-test-cluster
-	PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 90m
+	PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 90m -skip '^TestStockNode$$'
+
+# Installs, upgrades and removes picot on a cluster with the stock node. It takes half an hour and needs an idle machine.
+test-stock: needs-cluster needs-test-cluster needs-stock kubernetes
+	PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 2h -run '^TestStockNode$$'
 
 # Installs picot on a real cluster, starts pods on both nodes, and upgrades it once under their traffic.
 test-cluster-short: needs-cluster needs-test-cluster kubernetes

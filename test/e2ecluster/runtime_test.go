@@ -25,19 +25,19 @@ func TestRuntimeWithAnotherDirectory(t *testing.T) {
 			kubectl wait --for=condition=Ready pod/plain --timeout=2m
 			kubectl delete pod plain --timeout=2m`)
 	}
-	for _, node := range nodes {
-		// The nodes share this machine's /usr, so each gets a copy of the directory.
-		c.on(t, node, "cp -a /usr/lib/cni /var/lib/cni-plugins && mount --bind /var/lib/cni-plugins /usr/lib/cni")
-		restartContainerd(node, "/usr/lib/cni")
-	}
+	// The nodes share this machine's /usr, so node1 gets a copy of the directory. node2 keeps /opt/cni/bin.
+	c.on(t, "node1", "cp -a /usr/lib/cni /var/lib/cni-plugins && mount --bind /var/lib/cni-plugins /usr/lib/cni")
+	restartContainerd("node1", "/usr/lib/cni")
 	c.run(t, "kubectl apply -f deploy/data.yaml -f deploy/install.yaml")
-	plainPodsWorkAndStatusNames("/usr/lib/cni")
+	plainPodsWorkAndStatusNames(stockBinDir)
 
-	c.run(t, `sed 's|/opt/cni/bin|/usr/lib/cni|' deploy/install.yaml | kubectl apply -f -
+	c.run(t, c.applyWith("cni.binDir="+stockBinDir)+`
 		kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m`)
 	c.run(t, "cd "+c.files+"\n"+strings.Join(readGuide(t).commands["First networks, first pods"], ""))
 
 	// The directory can also change while picot is installed.
 	restartContainerd("node1", "/opt/cni/bin")
-	plainPodsWorkAndStatusNames("/opt/cni/bin")
+	c.await(t, "test/lab/cluster/cluster exec node1 test -x /opt/cni/bin/picot")
+	restartContainerd("node1", "/var/lib/cni-plugins")
+	plainPodsWorkAndStatusNames(stockBinDir + ":/var/lib/cni-plugins")
 }

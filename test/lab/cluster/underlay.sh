@@ -82,7 +82,7 @@ join_switch_ipv4() {
 route_pods() {
 	local other
 	on "$1" sysctl -qw net.ipv6.conf.all.forwarding=1
-	for other in 11 12 13; do
+	for other in 11 12 13 20; do # 20 is the stock node
 		[ "$other" != "$2" ] || continue
 		on "$1" ip route add "10.244.$other.0/24" via "172.30.0.$other"
 		on "$1" ip route add "fd00:244:$other::/64" via "fd00:30::$other"

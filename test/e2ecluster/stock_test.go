@@ -1,0 +1,124 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ecluster
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// On a node that nobody prepared for it, picot needs only the value that its finding names. It then passes the
+// connectivity test, an upgrade without loss, a reboot and its removal. A plain pod starts and ends after each step.
+// make test-stock runs this test. Its timeouts are long, because QEMU translates each instruction of that node.
+func TestStockNode(t *testing.T) {
+	s := &stockTest{cluster: startOn(t, "dual-stack")}
+	s.run(t, s.packPicot(nextTag)+"\ntest/lab/cluster/cluster load "+s.files+"/"+nextTag+".tar; test/lab/cluster/cluster stock")
+	for _, step := range []struct {
+		name string
+		run  func(*testing.T)
+	}{
+		{"install", s.installWithDefaults},
+		{"remedy", s.followRemedy},
+		{"connectivity", s.testConnectivity},
+		{"upgrade", s.upgrade},
+		{"reboot", s.reboot},
+		{"uninstall", s.uninstall},
+	} {
+		passed := t.Run(step.name, func(t *testing.T) {
+			step.run(t)
+			s.startPod(t, "plain", "stock", "")
+			s.run(t, "kubectl delete pod plain --timeout=5m")
+		})
+		if !passed {
+			return
+		}
+	}
+}
+
+// stockBinDir is the one value that the cluster needs. Its other nodes use the first directory.
+const stockBinDir = "/opt/cni/bin:/usr/lib/cni"
+
+// stockTest has the steps of TestStockNode.
+type stockTest struct{ *cluster }
+
+func (s *stockTest) installWithDefaults(t *testing.T) {
+	s.run(t, s.helm(t)+"install picot deploy/chart -n picot-system --create-namespace")
+	s.await(t, "kubectl get srv6node stock")
+	s.await(t, "(kubectl picot status --node-timeout 3m || true) | grep 'cni.binDir to "+stockBinDir+"'")
+}
+
+func (s *stockTest) followRemedy(t *testing.T) {
+	s.rollOut(t, "cni.binDir="+stockBinDir)
+	for script, want := range map[string]string{
+		`cat /proc/$(pgrep -of "^/picot agent")/attr/current`: "cri-containerd.apparmor.d (enforce)",
+		"stat -fc %T /sys/fs/cgroup":                          "cgroup2fs",
+		"nft list chain inet firewalld filter_INPUT":          "reject",
+		"ls /sys/class/net/en*/queues":                        "rx-1",
+	} {
+		if got := s.on(t, "stock", script); !strings.Contains(got, want) {
+			t.Errorf("%s: got %q, want %q", script, got, want)
+		}
+	}
+}
+
+func (s *stockTest) testConnectivity(t *testing.T) {
+	t.Log(s.run(t, "kubectl picot connectivity test --node-timeout 3m --timeout 10m"))
+	t.Log(s.run(t, "kubectl picot doctor --node-timeout 3m --nodes stock"))
+}
+
+func (s *stockTest) upgrade(t *testing.T) {
+	s.run(t, `kubectl apply -f - <<<'{"apiVersion": "picot.dev/v1alpha1", "kind": "Network", "metadata": {"name": "red"},
+		"spec": {"namespaceSelector": {}, "prefixes": ["10.7.0.0/24"]}}'`)
+	s.startPod(t, "client", "node1", "--annotations=picot.dev/networks=red")
+	s.startPod(t, "server", "stock", "--annotations=picot.dev/networks=red")
+	s.pingDuring(t, []pod{
+		{name: "client", node: "node1"},
+		{name: "server", node: "stock", addresses: map[string][]string{"net1": {s.pingServer(t)}}},
+	}, func() { s.rollOut(t, "image.tag="+nextTag) })
+}
+
+func (s *stockTest) reboot(t *testing.T) {
+	s.try("test/lab/cluster/cluster exec stock systemctl reboot") // the node may close the connection first
+	s.run(t, `kubectl wait pod/server --for=jsonpath='{.status.containerStatuses[0].restartCount}'=1 --timeout=20m
+		kubectl picot status --node-timeout 3m --wait 10m`)
+	s.pingServer(t)
+}
+
+func (s *stockTest) uninstall(t *testing.T) {
+	s.run(t, fmt.Sprintf(`kubectl delete pod client server --timeout=5m
+		%[1]s uninstall picot -n picot-system
+		%[1]s template picot deploy/chart -n picot-system --set cleanup=true,cni.binDir=%[2]s -s templates/cleanup.yaml | kubectl apply -f -
+		kubectl -n picot-cleanup rollout status daemonset/picot-cleanup --timeout=10m
+		kubectl -n picot-cleanup wait --for=condition=Complete job/picot-cleanup --timeout=10m`, s.helm(t), stockBinDir))
+	left := s.on(t, "stock", `ls -A /run /var/lib /sys/fs/bpf /opt/cni/bin /usr/lib/cni /etc/cni/net.d
+		ip -d link; nft list tables`)
+	if strings.Contains(left, "picot") || strings.Contains(left, "prog/xdp") {
+		t.Errorf("the node has files, devices, programs or nftables tables of picot:\n%s", left)
+	}
+}
+
+// rollOut changes one value of the chart, and waits until the old agents are gone and picot is ready.
+func (s *stockTest) rollOut(t *testing.T, value string) {
+	t.Helper()
+	t.Log(s.run(t, `old=$(kubectl -n picot-system get pods -l app.kubernetes.io/name=picot-agent -o name)
+		`+s.helm(t)+`upgrade picot deploy/chart -n picot-system --reuse-values --set `+value+` >/dev/null
+		kubectl -n picot-system rollout status daemonset/picot-agent --timeout=15m >/dev/null
+		kubectl -n picot-system wait --for=delete $old --timeout=5m
+		kubectl picot status --node-timeout 3m --wait 5m`))
+}
+
+// startPod starts a pod on a node, and waits until it is ready. The pod ends at once on SIGTERM.
+func (s *stockTest) startPod(t *testing.T, name, node, flags string) {
+	t.Helper()
+	s.run(t, fmt.Sprintf(`kubectl run %[1]s --image=busybox:1.35 --overrides='{"spec": {"nodeName": "%[2]s"}}' %[3]s -- sh -c 'trap exit TERM; sleep 86400 & wait'
+		kubectl wait --for=condition=Ready pod/%[1]s --timeout=5m`, name, node, flags))
+}
+
+// pingServer waits until the pod on the stock node answers the pod on node1, and returns its address.
+func (s *stockTest) pingServer(t *testing.T) string {
+	t.Helper()
+	address := s.run(t, "kubectl get networkendpoint server.net1 -o jsonpath='{.spec.addresses[0]}'")
+	s.await(t, "kubectl exec client -- ping -c 1 "+address)
+	return address
+}
