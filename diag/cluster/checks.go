@@ -162,7 +162,7 @@ func (t *connectivity) why(ctx context.Context, from, to *testPod, r status.Reac
 	var extra []string
 	switch r.Check {
 	case "tcp", "udp":
-		extra = []string{"--proto", r.Check, "--dport", "4646"}
+		extra = []string{"--proto", r.Check, "--dport", fmt.Sprint(status.EchoPort)}
 	case "mtu":
 		extra = []string{"--size", r.Detail}
 	}

@@ -20,7 +20,9 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/util/intstr"
 
+	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
@@ -272,6 +274,11 @@ func (p *testPod) object(image string) *corev1.Pod {
 			},
 			Containers: []corev1.Container{{
 				Name: "agent", Image: image, Command: []string{"/picot", "reach"}, ImagePullPolicy: corev1.PullIfNotPresent,
+				// On a busy node the echo server listens some seconds after its container has started.
+				StartupProbe: &corev1.Probe{
+					ProbeHandler:  corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(status.EchoPort)}},
+					PeriodSeconds: 1, FailureThreshold: 600,
+				},
 				SecurityContext: &corev1.SecurityContext{AllowPrivilegeEscalation: new(false), ReadOnlyRootFilesystem: new(true), Capabilities: &corev1.Capabilities{Drop: []corev1.Capability{"ALL"}}},
 			}},
 		},
@@ -326,8 +333,10 @@ func (t *connectivity) inspect(ctx context.Context, pods []*testPod) error {
 		return err
 	}
 	phases, warnings := map[string]corev1.PodPhase{}, map[string]string{}
+	starting := map[string]bool{}
 	for _, p := range all.Items {
 		phases[p.Name] = p.Status.Phase
+		starting[p.Name] = slices.ContainsFunc(p.Status.ContainerStatuses, func(s corev1.ContainerStatus) bool { return s.Started != nil && !*s.Started })
 	}
 	failures := map[string]int32{}
 	for _, e := range events.Items {
@@ -342,6 +351,8 @@ func (t *connectivity) inspect(ctx context.Context, pods []*testPod) error {
 		case phase != corev1.PodRunning:
 			p.problem = "the pod is " + cmp.Or(string(phase), "gone") + warnings[p.name]
 			p.gaveUp = phase == corev1.PodFailed || failures[p.name] >= maxFailures
+		case starting[p.name]:
+			p.problem = "its echo server does not listen yet"
 		case i < 0:
 			p.problem = "the pod has no NetworkEndpoint"
 		case !meta.IsStatusConditionTrue(endpoints.Items[i].Status.Conditions, v1alpha1.ConditionReady):

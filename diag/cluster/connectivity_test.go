@@ -150,3 +150,21 @@ func TestWaitEndsForAPodThatKeepsFailing(t *testing.T) {
 		t.Errorf("%v after %d warnings; printed %q", err, len(events), &log)
 	}
 }
+
+// A running pod refuses connections until its server listens. That is no fault of the network.
+func TestChecksWaitForTheEchoServer(t *testing.T) {
+	slow := &testPod{name: "slow"}
+	running := slow.object("picot")
+	started := running.Spec.Containers[0].StartupProbe == nil // as the kubelet reports it before the first probe
+	running.Status = corev1.PodStatus{Phase: corev1.PodRunning, ContainerStatuses: []corev1.ContainerStatus{{Started: &started}}}
+	test := testOn(t, func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/pods") {
+			answerWith(w, corev1.PodList{Items: []corev1.Pod{*running}})
+		} else {
+			answerWith(w, struct{}{})
+		}
+	})
+	if err := test.inspect(t.Context(), []*testPod{slow}); err != nil || !strings.Contains(slow.problem, "does not listen") {
+		t.Errorf("%v; the pod's problem is %q", err, slow.problem)
+	}
+}

@@ -20,13 +20,11 @@ import (
 	"picot.dev/picot/internal/control/status"
 )
 
-const port = 4646
-
 var errLost = errors.New("packets were lost")
 
 // Serve runs a TCP and UDP echo server until ctx ends. It closes its sockets before it returns.
 func Serve(ctx context.Context) error {
-	at := fmt.Sprintf("[::]:%d", port)
+	at := fmt.Sprintf("[::]:%d", status.EchoPort)
 	l, err := new(net.ListenConfig).Listen(ctx, "tcp", at)
 	if err != nil {
 		return err
@@ -152,7 +150,7 @@ func tryMTU(ctx context.Context, to netip.Addr) (string, error) {
 
 // mtuTo returns the MTU of the device through which the kernel routes to an address.
 func mtuTo(ctx context.Context, to netip.Addr) (int, error) {
-	c, err := new(net.Dialer).DialContext(ctx, "udp", netip.AddrPortFrom(to, port).String())
+	c, err := new(net.Dialer).DialContext(ctx, "udp", netip.AddrPortFrom(to, status.EchoPort).String())
 	if err != nil {
 		return 0, err
 	}
@@ -176,7 +174,7 @@ func mtuTo(ctx context.Context, to netip.Addr) (int, error) {
 // tryTCP sends one MiB to the echo server and checks that the same bytes come back.
 func tryTCP(ctx context.Context, to netip.Addr) (string, error) {
 	d := net.Dialer{Timeout: timeout}
-	conn, err := d.DialContext(ctx, "tcp", netip.AddrPortFrom(to, port).String())
+	conn, err := d.DialContext(ctx, "tcp", netip.AddrPortFrom(to, status.EchoPort).String())
 	if err != nil {
 		return "", cause(err)
 	}
@@ -202,7 +200,7 @@ func tryTCP(ctx context.Context, to netip.Addr) (string, error) {
 }
 
 func tryUDP(ctx context.Context, to netip.Addr) (string, error) {
-	conn, err := new(net.Dialer).DialContext(ctx, "udp", netip.AddrPortFrom(to, port).String())
+	conn, err := new(net.Dialer).DialContext(ctx, "udp", netip.AddrPortFrom(to, status.EchoPort).String())
 	if err != nil {
 		return "", err
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/lab/testnet"
 )
 
@@ -104,7 +105,7 @@ func TestServerClosesItsConnections(t *testing.T) {
 	go func() { ended <- ns.Do(func() error { return Serve(ctx) }) }()
 	var conn net.Conn
 	testnet.Eventually(t, 0, "the server listens", func() (err error) {
-		ns.Run(t, func() { conn, err = net.Dial("tcp", fmt.Sprint("127.0.0.1:", port)) })
+		ns.Run(t, func() { conn, err = net.Dial("tcp", fmt.Sprint("127.0.0.1:", status.EchoPort)) })
 		return err
 	})
 	defer conn.Close()

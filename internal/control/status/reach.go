@@ -4,6 +4,9 @@ package status
 
 import "net/netip"
 
+// EchoPort is the TCP and UDP port of the echo server in the pods of the connectivity test.
+const EchoPort = 4646
+
 // IsolationCheck names the check that passes if an address does not answer.
 const IsolationCheck = "isolation"
 
