@@ -179,7 +179,6 @@ func tryTCP(ctx context.Context, to netip.Addr) (string, error) {
 		return "", cause(err)
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(2 * timeout))
 	data := make([]byte, tcpBytes)
 	for i := range data {
 		data[i] = byte(rand.Uint32())
@@ -189,7 +188,7 @@ func tryTCP(ctx context.Context, to netip.Addr) (string, error) {
 		_, _ = conn.Write(data)
 		_ = conn.(*net.TCPConn).CloseWrite()
 	}()
-	got, err := io.ReadAll(conn)
+	got, err := readEcho(conn)
 	if err != nil {
 		return "", fmt.Errorf("after %d of %d bytes: %w", len(got), len(data), cause(err))
 	}
@@ -197,6 +196,21 @@ func tryTCP(ctx context.Context, to netip.Addr) (string, error) {
 		return "", fmt.Errorf("%d bytes came back, not the %d that were sent", len(got), len(data))
 	}
 	return fmt.Sprintf("1 MiB in %v", time.Since(began).Round(time.Millisecond)), nil
+}
+
+// readEcho reads until the server closes the connection. Each quarter of the data has its own deadline, so that
+// a slow node passes, but a stalled connection fails soon.
+func readEcho(conn net.Conn) ([]byte, error) {
+	var got bytes.Buffer
+	for got.Len() <= tcpBytes {
+		_ = conn.SetReadDeadline(time.Now().Add(2 * timeout))
+		if _, err := io.CopyN(&got, conn, tcpBytes/4); errors.Is(err, io.EOF) {
+			break
+		} else if err != nil {
+			return got.Bytes(), err
+		}
+	}
+	return got.Bytes(), nil
 }
 
 func tryUDP(ctx context.Context, to netip.Addr) (string, error) {

@@ -10,6 +10,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/lab/testnet"
@@ -123,5 +125,24 @@ func TestServerClosesItsConnections(t *testing.T) {
 	}
 	if echoed() {
 		t.Error("the connection is still served after Serve returned")
+	}
+}
+
+func TestSlowEchoPassesAndStalledEchoFails(t *testing.T) {
+	for pause, passes := range map[time.Duration]bool{4 * time.Second: true, 7 * time.Second: false} {
+		synctest.Test(t, func(t *testing.T) {
+			client, server := net.Pipe()
+			go func() {
+				defer client.Close()
+				if got, err := readEcho(client); (err == nil && len(got) == tcpBytes) != passes {
+					t.Errorf("with pauses of %v: %d bytes, %v", pause, len(got), err)
+				}
+			}()
+			defer server.Close()
+			for range 4 {
+				time.Sleep(pause)
+				_, _ = server.Write(make([]byte, tcpBytes/4))
+			}
+		})
 	}
 }
