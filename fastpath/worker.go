@@ -119,8 +119,8 @@ const (
 	// pollIdleEvery is how often a busy worker asks epoll about its idle sockets. Asking after every batch
 	// would cost too many system calls.
 	pollIdleEvery = 50 * time.Microsecond
-	// idleTick is the longest time that a worker sleeps. It must wake regularly, because epoll reports
-	// neither link loss nor the deletion of a device.
+	// idleTick is the longest time that a worker sleeps while work is pending. It must wake regularly then,
+	// because epoll reports neither sent frames nor that a device is up again.
 	idleTick = 10 * time.Millisecond
 	// restTick replaces idleTick once a worker has received no frame for the duration restAfter. The longer
 	// sleep saves CPU time, because each wake-up also wakes the Go runtime's monitor thread.
@@ -192,10 +192,8 @@ func (w *worker) run(ready chan<- error) {
 			idle, spin, w.fromRing = now, w.fromRing, false
 		case spin && now-idle < int64(spinFor):
 			w.pollIdle()
-		case now-idle < int64(restAfter):
-			w.sleep(idleTick)
 		default:
-			w.sleep(restTick)
+			w.sleep(w.tickAfter(time.Duration(now - idle)))
 		}
 	}
 }

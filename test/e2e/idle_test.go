@@ -1,0 +1,35 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"picot.dev/picot/internal/control"
+	"picot.dev/picot/internal/lab/testnet"
+)
+
+// Each wake-up costs CPU time, so a worker whose ports are idle sleeps until a frame arrives.
+func TestIdleWorkerRarelyWakes(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.reachAll()
+	rounds := func() uint64 {
+		st, err := control.Status(s.ctx, s.n1.RunDir())
+		s.must(err)
+		return st.Workers[0].Rounds
+	}
+	// The pods still send a few frames after their start, and reading the status wakes the worker too.
+	const window, maxRounds = 3 * time.Second, 20
+	testnet.Eventually(t, time.Minute, "the worker sleeps", func() error {
+		before := rounds()
+		time.Sleep(window)
+		if n := rounds() - before; n > maxRounds {
+			return fmt.Errorf("%d rounds in %v, want at most %d", n, window, maxRounds)
+		}
+		return nil
+	})
+	s.reachAll()
+}
