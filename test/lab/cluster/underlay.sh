@@ -24,6 +24,11 @@ underlay_names() {
 	join_switch_ipv4 "$1" "$2" "$device"
 }
 
+underlay_many-queues() {
+	cable "$1" eth0 numrxqueues 64 numtxqueues 64
+	join_switch "$1" "$2" eth0
+}
+
 underlay_bridge() {
 	cable "$1" eth0
 	on "$1" ip link add br-ex up type bridge
@@ -54,9 +59,9 @@ underlay_routed-ipv6() {
 
 disable_ipv6() { on "$1" sysctl -qw net.ipv6.conf.{all,default}.disable_ipv6=1; }
 
-# cable NODE DEVICE: connects the node's DEVICE to a device of the control machine that has the node's name.
+# cable NODE DEVICE [OPTION...]: connects the node's DEVICE to a device of the control machine that has the node's name.
 cable() {
-	ip link add "$1" netns "$(first_process control)" type veth peer name "$2" netns "$(first_process "$1")"
+	ip link add "$1" netns "$(first_process control)" "${@:3}" type veth peer name "$2" netns "$(first_process "$1")" "${@:3}"
 	on control ip link set "$1" up
 	on "$1" ip link set "$2" up
 }

@@ -1,0 +1,162 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ecluster
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"picot.dev/picot/internal/lab/testnet"
+)
+
+// These are the bounds of docs/operations.md#sizing. Memory is in MiB, and CPU time in percent of a core.
+const (
+	maxWithoutPorts = 120
+	maxPerPort      = 6
+	maxWith110Ports = 450
+	maxIdleCPU      = 1.5
+	// maxKept is the memory that the Go runtime and the kernel's caches may keep after all ports have closed.
+	maxKept = 30
+
+	portsPerPod = 5 // in testdata/idle.yaml
+)
+
+// With the default settings, the agent's pod on a server with 64 queues and 64 CPUs takes memory only for its open
+// ports, and little CPU time. The pod's cgroup also counts install-cni, the probes and the kernel's memory.
+func TestCostFollowsUse(t *testing.T) {
+	c := startOn(t, "many-queues")
+	// The pods are deleted, because after a takeover the inherited memory stays charged to the old pod.
+	c.run(t, `kubectl apply -f deploy/data.yaml -f deploy/install.yaml
+		kubectl -n picot-system set env daemonset/picot-agent GOMAXPROCS=64
+		kubectl -n picot-system delete pods -l app.kubernetes.io/name=picot-agent
+		kubectl -n picot-system rollout status daemonset/picot-agent --timeout=3m
+		kubectl apply -f test/e2ecluster/testdata/idle.yaml`)
+	pod := c.agentCgroup(t, "node1")
+
+	pod.checkCPU(t, "without ports")
+	base := pod.checkMemory(t, "without ports", maxWithoutPorts)
+	c.openPorts(t, 20)
+	pod.checkMemory(t, "with 20 ports", base+20*maxPerPort)
+	c.openPorts(t, 110)
+	pod.checkCPU(t, "with 110 ports")
+	pod.checkMemory(t, "with 110 ports", min(maxWith110Ports, pod.requested))
+	c.openPorts(t, 0)
+	pod.checkMemory(t, "after the ports have closed", min(maxWithoutPorts, base+maxKept))
+
+	t.Run("a takeover fails no probe", func(t *testing.T) {
+		events := c.run(t, `kubectl -n picot-system delete events --all >/dev/null
+			old=$(kubectl -n picot-system get pods -l app.kubernetes.io/name=picot-agent -o name)
+			kubectl -n picot-system rollout restart daemonset/picot-agent
+			kubectl -n picot-system wait --for=delete $old --timeout=3m
+			kubectl -n picot-system get events --field-selector reason=Unhealthy`)
+		t.Log(events)
+		// The kubelet may also probe a container that has just ended. Such an Event has no text of picot.
+		if regexp.MustCompile(`probe failed: .*(agent|install-cni)`).MatchString(events) {
+			t.Error("a probe failed")
+		}
+	})
+}
+
+// openPorts starts or ends idle pods on node1, and waits until its agent has this number of ports.
+func (c *cluster) openPorts(t *testing.T, ports int) {
+	t.Helper()
+	c.run(t, fmt.Sprintf("kubectl scale deployment/idle --replicas=%d; kubectl rollout status deployment/idle --timeout=5m", ports/portsPerPod))
+	testnet.Eventually(t, 3*time.Minute, "the agent's ports", func() error {
+		s, err := c.agentStatus("node1")
+		if err == nil && len(s.Ports) != ports {
+			return fmt.Errorf("node1 has %d ports, want %d", len(s.Ports), ports)
+		}
+		return err
+	})
+}
+
+// podCgroup is the cgroup of a pod, in version 1 or 2.
+type podCgroup struct {
+	path      string // relative to the root of a hierarchy
+	v2        bool
+	requested float64 // the memory requests of all containers, in MiB
+}
+
+func (c *cluster) agentCgroup(t *testing.T, node string) podCgroup {
+	t.Helper()
+	var pods corev1.PodList
+	c.get(t, "-n picot-system pods -l app.kubernetes.io/name=picot-agent --field-selector spec.nodeName="+node, &pods)
+	if len(pods.Items) != 1 {
+		t.Fatalf("%s has %d pods of the agent, want 1", node, len(pods.Items))
+	}
+	pod := pods.Items[0]
+	_, err := os.Stat("/sys/fs/cgroup/cgroup.controllers")
+	g := podCgroup{path: fmt.Sprintf("picot-%s-%s/kubepods/burstable/pod%s", c.name, node, pod.UID), v2: err == nil}
+	for _, container := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
+		g.requested += container.Resources.Requests.Memory().AsApproximateFloat64() / (1 << 20)
+	}
+	return g
+}
+
+// read returns the number that follows key in a file of the cgroup, or the file's only number if key is empty.
+func (g podCgroup) read(t *testing.T, file, key string) float64 {
+	t.Helper()
+	hierarchy, _, _ := strings.Cut(file, ".")
+	if g.v2 {
+		hierarchy = ""
+	}
+	text, err := os.ReadFile(filepath.Join("/sys/fs/cgroup", hierarchy, g.path, file))
+	testnet.Must(t, err)
+	words := strings.Fields(string(text))
+	n, err := strconv.ParseFloat(words[slices.Index(words, key)+1], 64)
+	testnet.Must(t, err)
+	return n
+}
+
+// memory returns the pod's memory in MiB without the page cache. The kernel counts shared memory as page cache,
+// but cannot reclaim it, so it is included.
+func (g podCgroup) memory(t *testing.T) float64 {
+	t.Helper()
+	usage, cache, shared := "memory.usage_in_bytes", "total_cache", "total_shmem"
+	if g.v2 {
+		usage, cache, shared = "memory.current", "file", "shmem"
+	}
+	return (g.read(t, usage, "") - g.read(t, "memory.stat", cache) + g.read(t, "memory.stat", shared)) / (1 << 20)
+}
+
+func (g podCgroup) cpuTime(t *testing.T) time.Duration {
+	t.Helper()
+	if g.v2 {
+		return time.Duration(g.read(t, "cpu.stat", "usage_usec")) * time.Microsecond
+	}
+	return time.Duration(g.read(t, "cpuacct.usage", ""))
+}
+
+// checkMemory waits until the pod's memory is within the bound, and returns it.
+func (g podCgroup) checkMemory(t *testing.T, when string, bound float64) (used float64) {
+	t.Helper()
+	testnet.Eventually(t, time.Minute, "the pod's memory "+when, func() error {
+		if used = g.memory(t); used > bound {
+			return fmt.Errorf("%.0f MiB, want at most %.0f", used, bound)
+		}
+		return nil
+	})
+	t.Logf("%s: %.0f MiB", when, used)
+	return used
+}
+
+// checkCPU measures the pod's CPU time for a minute, which is a multiple of each probe's period.
+func (g podCgroup) checkCPU(t *testing.T, when string) {
+	t.Helper()
+	began, before := time.Now(), g.cpuTime(t)
+	time.Sleep(time.Minute)
+	used := 100 * (g.cpuTime(t) - before).Seconds() / time.Since(began).Seconds()
+	t.Logf("%s: %.2f %% of a core", when, used)
+	if used > maxIdleCPU {
+		t.Errorf("the idle pod takes more than %.1f %% of a core %s", maxIdleCPU, when)
+	}
+}
