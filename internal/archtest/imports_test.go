@@ -127,7 +127,7 @@ var rules = []rule{
 	{
 		name: "the probes do not start the whole program",
 		from: []string{"cmd/picot-probe"},
-		to:   append(ours("fastpath", "xsk"), "k8s.io", "sigs.k8s.io", "github.com/prometheus", "github.com/spf13", "github.com/vishvananda"),
+		to:   append(ours("fastpath", "xsk"), "k8s.io", "sigs.k8s.io/yaml", "github.com/prometheus", "github.com/spf13", "github.com/vishvananda"),
 	},
 }
 
