@@ -188,10 +188,10 @@ func TestMissingRightOfTheControllerIsOneFinding(t *testing.T) {
 		verbs string
 		want  finding.Code
 	}{
-		{"namespaces/picot-system/roles/picot-controller", 1, `["list","watch"]`, finding.SecretNotWritten},
+		{"namespaces/picot-system/roles/picot-controller", 2, `["list","watch"]`, finding.SecretNotWritten},
 		{"namespaces/picot-nodes/roles/picot-reclaimer", 0, `["delete"]`, finding.ControllerWatchFailed},
 		{"clusterroles/picot-reclaimer", 0, `["get"]`, finding.ControllerWatchFailed},
-		{"clusterroles/picot-reclaimer", 9, `["get"]`, finding.ControllerWithoutLease},
+		{"clusterroles/picot-reclaimer", 10, `["get"]`, finding.ControllerWithoutLease},
 	} {
 		s.JSONPatch(t, rbac+c.role, fmt.Sprintf(`[{"op":"replace","path":"/rules/%d/verbs","value":%s}]`, c.rule, c.verbs))
 		r := startController(t, s, controller.Options{})
