@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
 	"slices"
 	"sync"
 
@@ -70,6 +71,11 @@ func (a *Agent) handleCNI(mux *http.ServeMux) {
 }
 
 func deviceExists(name string) (bool, error) {
+	// The agent asks this for every pod every few seconds, and finding the device's sysctls costs much less than
+	// a netlink request.
+	if _, err := os.Stat("/proc/sys/net/ipv4/conf/" + name); err == nil {
+		return true, nil
+	}
 	_, err := netlink.LinkByName(name)
 	var none netlink.LinkNotFoundError
 	if errors.As(err, &none) {

@@ -383,7 +383,7 @@ spec:
           valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
         readinessProbe:
           exec: {command: [/picot-probe, cni]}
-          periodSeconds: 20
+          periodSeconds: 30
           timeoutSeconds: 15
           failureThreshold: 2
         securityContext:
@@ -439,9 +439,9 @@ spec:
           failureThreshold: 2
         readinessProbe:
           exec: {command: [/picot-probe, ready]}
-          periodSeconds: 10
+          periodSeconds: 20
           timeoutSeconds: 15
-          failureThreshold: 3 # a restart of the agent must not let a rollout pass this node
+          failureThreshold: 2 # a restart of the agent must not let a rollout pass this node
         resources:
           requests:
             cpu: 500m
