@@ -8,6 +8,7 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/internal/netdev"
 	"picot.dev/picot/xsk/xdp"
 )
 
@@ -17,12 +18,13 @@ const (
 	extFilterNoStats = 1 << 3 // RTEXT_FILTER_SKIP_STATS, which asks the kernel to list devices without their counters
 )
 
+func withoutCounters() *nl.RtAttr {
+	return nl.NewRtAttr(unix.IFLA_EXT_MASK, nl.Uint32Attr(extFilterNoStats))
+}
+
 // Attached implements Kernel.
 func (Netlink) Attached() (map[int]uint32, error) {
-	req := nl.NewNetlinkRequest(unix.RTM_GETLINK, unix.NLM_F_DUMP)
-	req.AddData(nl.NewIfInfomsg(unix.AF_UNSPEC))
-	req.AddData(nl.NewRtAttr(unix.IFLA_EXT_MASK, nl.Uint32Attr(extFilterNoStats)))
-	links, err := req.Execute(unix.NETLINK_ROUTE, unix.RTM_NEWLINK)
+	links, err := netdev.Request(unix.RTM_GETLINK, unix.NLM_F_DUMP, nl.NewIfInfomsg(unix.AF_UNSPEC), withoutCounters())
 	if err != nil {
 		return nil, fmt.Errorf("listing the XDP programs of all devices: %w", err)
 	}

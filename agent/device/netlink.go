@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/agent/portguard"
@@ -34,15 +35,29 @@ func (Netlink) Query(ifindex int) (Device, error) {
 }
 
 func find(ifindex int) (netlink.Link, error) {
-	l, err := netlink.LinkByIndex(ifindex)
-	var none netlink.LinkNotFoundError
-	if errors.As(err, &none) {
+	device := nl.NewIfInfomsg(unix.AF_UNSPEC)
+	device.Index = int32(ifindex)
+	answer, err := netdev.Request(unix.RTM_GETLINK, 0, device, withoutCounters())
+	if errors.Is(err, unix.ENODEV) || err == nil && len(answer) == 0 {
 		return nil, fmt.Errorf("interface index %d: %w", ifindex, xdp.ErrNoDevice)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("look it up: %w", err)
 	}
-	return l, nil
+	return netlink.LinkDeserialize(nil, answer[0])
+}
+
+// addressesOf returns the IP addresses of a device. A port normally has none, so addressesOf checks that first:
+// the netlink library reads the addresses of all devices.
+func addressesOf(l netlink.Link) ([]netlink.Addr, error) {
+	for _, family := range []int{unix.AF_INET, unix.AF_INET6} {
+		device := nl.NewIfAddrmsg(family)
+		device.Index = uint32(l.Attrs().Index)
+		if found, err := netdev.Request(unix.RTM_GETADDR, unix.NLM_F_DUMP, device); err != nil || len(found) > 0 {
+			return netlink.AddrList(l, netlink.FAMILY_ALL)
+		}
+	}
+	return nil, nil
 }
 
 // Up implements Kernel.
@@ -78,7 +93,7 @@ func (Netlink) Silence(ifindex int) error {
 	if err := setIPv6(l.Attrs().Name, false); err != nil {
 		return fmt.Errorf("disable IPv6 on it: %w", err)
 	}
-	addrs, err := netlink.AddrList(l, netlink.FAMILY_ALL)
+	addrs, err := addressesOf(l)
 	if err != nil {
 		return fmt.Errorf("list its addresses: %w", err)
 	}

@@ -11,10 +11,10 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
-	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/agent/linkmon"
+	"picot.dev/picot/internal/netdev"
 )
 
 // ErrWorkload marks a device that may not become a workload port: the node, or
@@ -69,7 +69,7 @@ func (Netlink) CheckWorkload(ifindex int) error {
 	if err := checkKind(l); err != nil {
 		return err
 	}
-	addrs, err := netlink.AddrList(l, netlink.FAMILY_ALL)
+	addrs, err := addressesOf(l)
 	if err != nil {
 		return fmt.Errorf("list its addresses: %w", err)
 	}
@@ -170,19 +170,8 @@ func findRoute(ifindex int, counts func(protocol uint8, dst netip.Addr) bool) (n
 // dumpRoutes returns the routes through a device as netlink messages. The kernel filters the dump by device
 // (strict checking, Linux 5.0).
 func dumpRoutes(ifindex int, family uint8) ([][]byte, error) {
-	s, err := nl.GetNetlinkSocketAt(netns.None(), netns.None(), unix.NETLINK_ROUTE)
-	if err != nil {
-		return nil, err
-	}
-	defer s.Close()
-	if err := unix.SetsockoptInt(s.GetFd(), unix.SOL_NETLINK, unix.NETLINK_GET_STRICT_CHK, 1); err != nil {
-		return nil, err
-	}
-	req := nl.NewNetlinkRequest(unix.RTM_GETROUTE, unix.NLM_F_DUMP)
-	req.Sockets = map[int]*nl.SocketHandle{unix.NETLINK_ROUTE: {Socket: s}}
-	req.AddData(&nl.RtMsg{RtMsg: unix.RtMsg{Family: family}})
-	req.AddData(nl.NewRtAttr(unix.RTA_OIF, nl.Uint32Attr(uint32(ifindex))))
-	return req.Execute(unix.NETLINK_ROUTE, unix.RTM_NEWROUTE)
+	device := nl.NewRtAttr(unix.RTA_OIF, nl.Uint32Attr(uint32(ifindex)))
+	return netdev.Request(unix.RTM_GETROUTE, unix.NLM_F_DUMP, &nl.RtMsg{RtMsg: unix.RtMsg{Family: family}}, device)
 }
 
 func destination(r *nl.RtMsg, attributes []byte) (netip.Prefix, error) {

@@ -36,7 +36,7 @@ func ReadPeer(device string) (p Peer, err error) {
 	p.Name, p.MAC = peer.Attrs().Name, peer.Attrs().HardwareAddr
 	namespace := nl.Uint32Attr(uint32(l.Attrs().NetNsID))
 	for _, family := range []int{unix.AF_INET, unix.AF_INET6} {
-		messages, err := strictRequest(unix.RTM_GETADDR, unix.NLM_F_DUMP, unix.RTM_NEWADDR, nl.NewIfAddrmsg(family), nl.NewRtAttr(unix.IFA_TARGET_NETNSID, namespace))
+		messages, err := Request(unix.RTM_GETADDR, unix.NLM_F_DUMP, nl.NewIfAddrmsg(family), nl.NewRtAttr(unix.IFA_TARGET_NETNSID, namespace))
 		if err != nil {
 			return p, fmt.Errorf("read the addresses at the other end of %s: %w", device, err)
 		}
@@ -58,7 +58,7 @@ func PeerLink(l netlink.Link) (netlink.Link, error) {
 	link := nl.NewIfInfomsg(unix.AF_UNSPEC)
 	link.Index = int32(a.ParentIndex)
 	namespace := nl.NewRtAttr(unix.IFLA_TARGET_NETNSID, nl.Uint32Attr(uint32(a.NetNsID)))
-	messages, err := strictRequest(unix.RTM_GETLINK, unix.NLM_F_ACK, unix.RTM_NEWLINK, link, namespace)
+	messages, err := Request(unix.RTM_GETLINK, 0, link, namespace)
 	if err == nil && len(messages) == 0 {
 		err = unix.ENODEV
 	}
@@ -82,23 +82,4 @@ func localAddress(m []byte) (a netip.Addr, ok bool) {
 		}
 	}
 	return a, ok
-}
-
-// strictRequest sends a netlink request with NETLINK_GET_STRICT_CHK. Without that option, the kernel ignores
-// the target namespace of a dump request.
-func strictRequest(kind, flags int, answer uint16, data ...nl.NetlinkRequestData) ([][]byte, error) {
-	s, err := nl.Subscribe(unix.NETLINK_ROUTE)
-	if err != nil {
-		return nil, err
-	}
-	defer s.Close()
-	if err := unix.SetsockoptInt(s.GetFd(), unix.SOL_NETLINK, unix.NETLINK_GET_STRICT_CHK, 1); err != nil {
-		return nil, err
-	}
-	req := nl.NewNetlinkRequest(kind, flags)
-	req.Sockets = map[int]*nl.SocketHandle{unix.NETLINK_ROUTE: {Socket: s}}
-	for _, d := range data {
-		req.AddData(d)
-	}
-	return req.Execute(unix.NETLINK_ROUTE, answer)
 }
