@@ -110,11 +110,12 @@ func (w *worker) transmitUDP() {
 		}
 		// The address comes from the tables, also for an answer. The source address of a received packet
 		// could be any host's.
+		var source netip.Addr
 		var to netip.AddrPort
 		if node, ok := w.destinationNode(d); ok {
-			to = w.snap.Nodes[node].UDP
+			source, to = w.snap.Nodes[node].UDPSource, w.snap.Nodes[node].UDP
 		}
-		u.sender.Add(to, b[packet.EthernetLen:])
+		u.sender.Add(source, to, b[packet.EthernetLen:])
 	}
 	// The descriptors u.staged[from:at] were sent, but are not counted yet.
 	from, at := 0, 0

@@ -32,14 +32,36 @@ func (c *control) set(level, kind int32, size int) []byte {
 	return c.value[:size]
 }
 
+// sourceControl is a control message that has room for struct in_pktinfo or in6_pktinfo.
+type sourceControl struct {
+	unix.Cmsghdr
+	value [24]byte
+}
+
+// set makes the zero message c choose the source address a, and returns the space that it takes.
+func (c *sourceControl) set(a netip.Addr) int {
+	size := unix.SizeofInet6Pktinfo
+	if a.Is4() {
+		c.Level, c.Type, size = unix.SOL_IP, unix.IP_PKTINFO, unix.SizeofInet4Pktinfo
+		(*unix.Inet4Pktinfo)(unsafe.Pointer(&c.value)).Spec_dst = a.As4()
+	} else {
+		c.Level, c.Type = unix.SOL_IPV6, unix.IPV6_PKTINFO
+		(*unix.Inet6Pktinfo)(unsafe.Pointer(&c.value)).Addr = a.As16()
+	}
+	c.SetLen(unix.CmsgLen(size))
+	return unix.CmsgSpace(size)
+}
+
 // envelope holds the address and the control messages that the header of one message points to.
 type envelope struct {
 	controls [2]control
+	_        sourceControl // room for a last message, which directly follows the controls in use
 	name     unix.RawSockaddrInet6
 }
 
 // A Datagram is one message for [DatagramWriter.Send].
 type Datagram struct {
+	From   netip.Addr // if it is zero, the kernel chooses the source address
 	To     netip.AddrPort
 	Pieces [][]byte // the payload is the concatenation of the pieces, none of which may be empty
 	TOS    byte     // the DSCP and ECN fields of the IP header
@@ -106,7 +128,11 @@ func (e *envelope) address(h *unix.Msghdr, d *Datagram) {
 		n++
 	}
 	h.Control = (*byte)(unsafe.Pointer(&e.controls))
-	h.SetControllen(n * int(unsafe.Sizeof(control{})))
+	size := n * int(unsafe.Sizeof(control{}))
+	if d.From.IsValid() {
+		size += (*sourceControl)(unsafe.Add(unsafe.Pointer(e), size)).set(d.From)
+	}
+	h.SetControllen(size)
 }
 
 // maxDatagram is enough bytes for the payload of any UDP datagram, also if the kernel merged several.

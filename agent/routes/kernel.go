@@ -22,6 +22,8 @@ type Kernel interface {
 	Link(index int) (Link, error)
 	// Paths returns how the kernel sends UDP packets to each of the IPv4 or IPv6 destinations, in their order.
 	Paths(to ...netip.AddrPort) []Path
+	// PathFrom is like Paths for a sender that chooses its source address.
+	PathFrom(source netip.Addr, to netip.AddrPort) Path
 	// LinkAddresses returns the IPv4 and IPv6 addresses of each device, by device index. It omits temporary
 	// IPv6 addresses, and those for which duplicate address detection has failed.
 	LinkAddresses() (map[int][]netip.Addr, error)

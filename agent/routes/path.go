@@ -28,7 +28,8 @@ type Path struct {
 	// Err is set if the kernel cannot send to the destination. All other fields are then zero.
 	Err    error
 	Link   int        // the index of the outgoing device
-	Source netip.Addr // the source address that the kernel chooses
+	Source netip.Addr // the source address
+	Bound  bool       // true if the sender chooses Source, and false if the kernel does
 	// MTU is the size in bytes of the largest IP packet that the kernel sends without fragments. It allows
 	// for the device, the route, a cached path MTU and the headers of IPsec.
 	MTU int
@@ -43,16 +44,22 @@ type Path struct {
 }
 
 // Paths implements [Kernel]. It opens sockets, so the calling thread must be in k's network namespace.
-func (k *Netlink) Paths(to ...netip.AddrPort) []Path {
+func (k *Netlink) Paths(to ...netip.AddrPort) []Path { return k.paths(netip.Addr{}, to...) }
+
+// PathFrom implements [Kernel]. The calling thread must be in k's network namespace.
+func (k *Netlink) PathFrom(source netip.Addr, to netip.AddrPort) Path { return k.paths(source, to)[0] }
+
+// paths lets the kernel choose the source address if from is zero.
+func (k *Netlink) paths(from netip.Addr, to ...netip.AddrPort) []Path {
 	if len(to) == 0 {
 		return nil
 	}
 	policies, policyErr := outboundPolicies()
 	paths := make([]Path, len(to))
 	for i, dst := range to {
-		p, err := k.route(dst)
+		p, err := k.route(from, dst)
 		if err == nil {
-			p.Source, p.MTU, err = sourceAndMTU(dst)
+			p.Source, p.MTU, err = sourceAndMTU(from, dst)
 		}
 		// A router does not forward packets with a link-local source (RFC 4291 section 2.5.6).
 		if errors.Is(err, unix.EADDRNOTAVAIL) || p.Source.Is6() && p.Source.IsLinkLocalUnicast() && !p.OnLink {
@@ -80,10 +87,13 @@ const (
 	rtaDPort   = 29
 )
 
-// route returns a Path in which only Link, RouteMTU and OnLink are set.
-func (k *Netlink) route(dst netip.AddrPort) (Path, error) {
+// route returns a Path in which only Link, Bound, RouteMTU and OnLink are set.
+func (k *Netlink) route(from netip.Addr, dst netip.AddrPort) (Path, error) {
 	req := k.request(unix.RTM_GETROUTE, 0)
-	req.AddData(&nl.RtMsg{RtMsg: unix.RtMsg{Family: uint8(nl.GetIPFamily(dst.Addr().AsSlice())), Dst_len: uint8(dst.Addr().BitLen())}})
+	req.AddData(&nl.RtMsg{RtMsg: unix.RtMsg{Family: uint8(nl.GetIPFamily(dst.Addr().AsSlice())), Dst_len: uint8(dst.Addr().BitLen()), Src_len: uint8(from.BitLen())}})
+	if from.IsValid() {
+		req.AddData(nl.NewRtAttr(unix.RTA_SRC, from.AsSlice()))
+	}
 	req.AddData(nl.NewRtAttr(unix.RTA_DST, dst.Addr().AsSlice()))
 	req.AddData(nl.NewRtAttr(rtaIPProto, nl.Uint8Attr(unix.IPPROTO_UDP)))
 	req.AddData(nl.NewRtAttr(rtaDPort, binary.BigEndian.AppendUint16(nil, dst.Port())))
@@ -102,7 +112,7 @@ func (k *Netlink) route(dst netip.AddrPort) (Path, error) {
 		return Path{}, fmt.Errorf("the route is of type %d, not unicast", kind)
 	}
 	attrs, err := nl.ParseRouteAttr(msgs[0][unix.SizeofRtMsg:])
-	p := Path{OnLink: true}
+	p := Path{OnLink: true, Bound: from.IsValid()}
 	for _, a := range attrs {
 		switch {
 		case a.Attr.Type == unix.RTA_OIF && len(a.Value) == 4:
@@ -129,19 +139,22 @@ func mtuMetric(value []byte) int {
 
 // sourceAndMTU connects a UDP socket to dst, which sends no packet, and returns the socket's source address
 // and MTU. A route lookup cannot replace this, because its MTU does not allow for the headers of IPsec.
-func sourceAndMTU(dst netip.AddrPort) (source netip.Addr, mtu int, err error) {
+func sourceAndMTU(from netip.Addr, dst netip.AddrPort) (source netip.Addr, mtu int, err error) {
 	family, level, option := unix.AF_INET6, unix.IPPROTO_IPV6, unix.IPV6_MTU
-	var to unix.Sockaddr = &unix.SockaddrInet6{Addr: dst.Addr().As16(), Port: int(dst.Port())}
 	if dst.Addr().Is4() {
 		family, level, option = unix.AF_INET, unix.IPPROTO_IP, unix.IP_MTU
-		to = &unix.SockaddrInet4{Addr: dst.Addr().As4(), Port: int(dst.Port())}
 	}
 	fd, err := unix.Socket(family, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return source, 0, err
 	}
 	defer func() { _ = unix.Close(fd) }()
-	if err := unix.Connect(fd, to); err != nil {
+	if from.IsValid() {
+		if err := unix.Bind(fd, sockaddr(from, 0)); err != nil {
+			return source, 0, err
+		}
+	}
+	if err := unix.Connect(fd, sockaddr(dst.Addr(), dst.Port())); err != nil {
 		return source, 0, err
 	}
 	local, err := unix.Getsockname(fd)
@@ -155,6 +168,13 @@ func sourceAndMTU(dst netip.AddrPort) (source netip.Addr, mtu int, err error) {
 	}
 	mtu, err = unix.GetsockoptInt(fd, level, option)
 	return source, mtu, err
+}
+
+func sockaddr(a netip.Addr, port uint16) unix.Sockaddr {
+	if a.Is4() {
+		return &unix.SockaddrInet4{Addr: a.As4(), Port: int(port)}
+	}
+	return &unix.SockaddrInet6{Addr: a.As16(), Port: int(port)}
 }
 
 // selector holds the source and destination prefixes of an xfrm policy.

@@ -13,9 +13,10 @@ import (
 
 // Path is the way by which packets reach another node.
 type Path struct {
-	NextHops []table.NextHop // the next hops of the transport in use
-	PathMTU  int             // the MTU that a router reported for native next hops, or 0
-	UDP      netip.AddrPort  // the other node's address for the UDP transport
+	NextHops  []table.NextHop // the next hops of the transport in use
+	PathMTU   int             // the MTU that a router reported for native next hops, or 0
+	UDP       netip.AddrPort  // the other node's address for the UDP transport
+	UDPSource netip.Addr      // the source address towards UDP; if it is zero, the kernel chooses one
 }
 
 // Liveness holds the results of probing another node. The zero value means that nothing is known.
@@ -82,7 +83,7 @@ func (t *Tables) setNode(name string) {
 	}
 	p := t.paths[name]
 	t.setFailure(nodeRef(name), t.builder.SetNode(table.Node{
-		Name: name, Locator: l, NextHops: p.NextHops, PathMTU: p.PathMTU, UDP: p.UDP,
+		Name: name, Locator: l, NextHops: p.NextHops, PathMTU: p.PathMTU, UDP: p.UDP, UDPSource: p.UDPSource,
 		Alive: t.Alive(name), Unreachable: t.liveness[name].Unreachable,
 	}))
 }

@@ -52,7 +52,7 @@ func (n *nodes) updatePath(now time.Time, name string, res routes.Result, known 
 	path := Path{Transport: p.transport, Reason: p.reason}
 	// The tables get the UDP address for both transports, because the workers answer a UDP packet by UDP.
 	var fault finding.Finding
-	path.NextHops, path.UDP, fault = n.udpHop(&node, p)
+	path.Path, fault = n.udpHop(&node, p)
 	if n.transport.asks(&node) {
 		path.AskOver = path.NextHops
 	}

@@ -12,6 +12,7 @@ import (
 
 	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/agent/routes"
+	"picot.dev/picot/agent/tables"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/finding"
@@ -41,12 +42,34 @@ func (n *nodes) askKernel(now time.Time, list []*model.Node, previous map[netip.
 	to = slices.Compact(to)
 	paths := make(map[netip.AddrPort]routes.Path, len(to))
 	for i, p := range n.config.Routes.Paths(to...) {
+		p = n.fromOwnAddress(to[i], p)
 		if last, known := previous[to[i]]; n.retryIfTransient(now, p.Err) && known {
 			p = last
 		}
 		paths[to[i]] = p
 	}
 	return paths
+}
+
+// fromOwnAddress returns the path from this node's published address, if the kernel's path p has another source.
+// Firewalls expect the nodes' addresses. It returns p if IPsec protects p, or if the packets would leave by one
+// card with the address of another, which a reverse path filter drops.
+func (n *nodes) fromOwnAddress(to netip.AddrPort, p routes.Path) routes.Path {
+	self := n.tables.State().Nodes[n.config.NodeName]
+	own := slices.DeleteFunc(slices.Clone(self.UDPAddresses(0)), func(a netip.AddrPort) bool { return a.Addr().BitLen() != p.Source.BitLen() })
+	if len(own) == 0 || p.IPsec || slices.ContainsFunc(own, func(a netip.AddrPort) bool { return a.Addr() == p.Source }) {
+		return p
+	}
+	bound := n.config.Routes.PathFrom(own[0].Addr(), to)
+	if routes.IsTransient(bound.Err) {
+		return bound
+	}
+	for l := range n.links.All() {
+		if (l.Index == bound.Link || l.Name == "lo" || l.Type == "dummy") && slices.Contains(n.uplinks.survey.addresses[l.Index], bound.Source) {
+			return bound
+		}
+	}
+	return p
 }
 
 // An IPv6 address becomes usable only after duplicate address detection, which takes a second or two. While the
@@ -115,24 +138,28 @@ func (n *nodes) reachableAddresses(node *model.Node, paths map[netip.AddrPort]ro
 	return nil, why
 }
 
-// udpHop returns the next hop of the UDP transport to a node and the address that it sends to, or else the fault.
-func (n *nodes) udpHop(node *model.Node, p *plan) ([]table.NextHop, netip.AddrPort, finding.Finding) {
+// udpHop returns the next hop of the UDP transport to a node with its addresses, or else the fault.
+func (n *nodes) udpHop(node *model.Node, p *plan) (tables.Path, finding.Finding) {
 	i := slices.IndexFunc(p.addresses, func(a address) bool { return n.udp.carries(a.Addr()) })
 	if i < 0 || !receivesUDP(node) {
-		return nil, netip.AddrPort{}, n.udpFault(node, p)
+		return tables.Path{}, n.udpFault(node, p)
 	}
 	a := p.addresses[i]
 	size := a.path.MTU - model.UDPOverhead(a.Addr())
 	if size <= model.SRv6Overhead {
 		cause := fmt.Sprintf("the route to %s has an MTU of only %d", a.Addr(), a.path.MTU)
-		return nil, netip.AddrPort{}, unreachable(node, finding.NoRouteToNode, cause, "correct that route")
+		return tables.Path{}, unreachable(node, finding.NoRouteToNode, cause, "correct that route")
 	}
 	e, err := n.encap(node, srv6.EncapConfig{SrcMAC: srv6.UDPMAC, DstMAC: srv6.UDPMAC})
 	if err != nil {
-		return nil, netip.AddrPort{}, finding.Finding{} // the tables report an invalid locator
+		return tables.Path{}, finding.Finding{} // the tables report an invalid locator
 	}
 	hop := table.NextHop{Uplink: uint8(n.udp.number()), Encap: e, MTU: min(size, n.config.MaxMTU)}
-	return []table.NextHop{hop}, a.AddrPort, finding.Finding{}
+	path := tables.Path{NextHops: []table.NextHop{hop}, UDP: a.AddrPort}
+	if a.path.Bound {
+		path.UDPSource = a.path.Source
+	}
+	return path, finding.Finding{}
 }
 
 // udpFault explains why this node cannot send UDP to another node. It returns the zero value if the cause is this

@@ -65,8 +65,9 @@ type Node struct {
 	PathMTU  int       // the MTU of the underlay path to the node, as a router reported it; 0 if none did
 	// UDP is the address to which the UDP transport sends packets for this node. It is also set while
 	// NextHops are native, so that the node's UDP probes get an answer.
-	UDP   netip.AddrPort
-	Alive bool
+	UDP       netip.AddrPort
+	UDPSource netip.Addr // the source address of those packets; if it is zero, the kernel chooses one
+	Alive     bool
 	// Unreachable is true if the node does not answer this node's probes. An external port then answers no ARP
 	// or ND request for the node's hosts.
 	Unreachable bool

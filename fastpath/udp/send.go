@@ -34,6 +34,7 @@ type Sender struct {
 
 // outgoing is a packet that waits in a Sender. Its bytes are Sender.parts[first:end].
 type outgoing struct {
+	from       netip.Addr
 	to         netip.AddrPort
 	first, end int
 	size       int // the length of the UDP payload in bytes
@@ -41,15 +42,16 @@ type outgoing struct {
 }
 
 // Add queues an SRv6 packet, of which start has at least the IPv6 header. The bytes must not change until
-// Flush has returned.
-func (s *Sender) Add(to netip.AddrPort, start []byte) {
+// Flush has returned. If from is zero, the kernel chooses the source address. All packets for one destination
+// must have the same from.
+func (s *Sender) Add(from netip.Addr, to netip.AddrPort, start []byte) {
 	result := unix.EDESTADDRREQ
 	if to.IsValid() {
 		q := &s.queues[start[flowByte]%SourcePorts]
 		*q, result = append(*q, len(s.packets)), 0
 	}
 	s.results = append(s.results, result)
-	s.packets = append(s.packets, outgoing{to: to, first: len(s.parts), size: HeaderLen, tos: trafficClass(start)})
+	s.packets = append(s.packets, outgoing{from: from, to: to, first: len(s.parts), size: HeaderLen, tos: trafficClass(start)})
 	s.Extend(start)
 }
 
@@ -141,7 +143,7 @@ func (s *Sender) pack(queue []int, limit int) {
 			s.pieces = append(append(s.pieces, s.header[:]), s.parts[p.first:p.end]...)
 		}
 		first := &s.packets[queue[0]]
-		m := xsk.Datagram{To: first.to, TOS: first.tos, Pieces: s.pieces[start:]}
+		m := xsk.Datagram{From: first.from, To: first.to, TOS: first.tos, Pieces: s.pieces[start:]}
 		if n > 1 {
 			m.Segment = first.size
 		}

@@ -47,7 +47,7 @@ func newHost(t testing.TB, receivers int) *host {
 func (h *host) send(to netip.AddrPort, packets ...[]byte) {
 	h.t.Helper()
 	for _, p := range packets {
-		h.Add(to, p[:40])
+		h.Add(netip.Addr{}, to, p[:40])
 		if len(p) > 40 {
 			h.Extend(p[40:])
 		}
@@ -167,7 +167,7 @@ func TestRefusedPacketCostsOnlyItself(t *testing.T) {
 			{to, longest, 0}, {to, longest + 1, unix.EMSGSIZE}, {to, longest + 1, unix.EMSGSIZE}, {to, 100, 0},
 			{netip.MustParseAddrPort("192.0.2.1:4754"), 100, unix.ENETUNREACH}, {netip.AddrPort{}, 100, unix.EDESTADDRREQ}, {to, 100, 0},
 		} {
-			h.Add(c.to, srv6Packet(c.size, 0, 1, 0))
+			h.Add(netip.Addr{}, c.to, srv6Packet(c.size, 0, 1, 0))
 			want = append(want, c.want)
 		}
 		if got := h.Flush(h.Sockets, secret); !slices.Equal(got, want) {
@@ -181,7 +181,7 @@ func TestRefusedPacketCostsOnlyItself(t *testing.T) {
 
 func TestZeroIsNeverSentAsTheSecret(t *testing.T) {
 	h := newHost(t, 1)
-	h.Add(loopbacks[0], srv6Packet(100, 0, 1, 0))
+	h.Add(netip.Addr{}, loopbacks[0], srv6Packet(100, 0, 1, 0))
 	if got := h.Flush(h.Sockets, 0); !slices.Equal(got, []unix.Errno{unix.ENOKEY}) {
 		t.Errorf("results: %v", got)
 	}
@@ -282,7 +282,7 @@ func TestBufferHoldsAPauseAndOverflowIsCounted(t *testing.T) {
 // exchange sends n packets of the given number of flows, and receives those that have arrived.
 func (h *host) exchange(flows [][]byte, n int) {
 	for i := range n {
-		h.Add(loopbacks[0], flows[i%len(flows)])
+		h.Add(netip.Addr{}, loopbacks[0], flows[i%len(flows)])
 	}
 	h.Flush(h.Sockets, secret)
 	for more := true; more; {

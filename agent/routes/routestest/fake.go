@@ -208,6 +208,15 @@ func (k *Kernel) Paths(to ...netip.AddrPort) []routes.Path {
 	return out
 }
 
+// PathFrom implements routes.Kernel. The source address does not change the route.
+func (k *Kernel) PathFrom(source netip.Addr, to netip.AddrPort) routes.Path {
+	p := k.Paths(to)[0]
+	if p.Err == nil {
+		p.Source, p.Bound = source, true
+	}
+	return p
+}
+
 // Link implements routes.Kernel.
 func (k *Kernel) Link(index int) (routes.Link, error) {
 	k.mu.Lock()
