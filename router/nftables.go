@@ -4,25 +4,16 @@ package router
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
-	"time"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
-	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/internal/nft"
 )
 
-const (
-	tableName = "picot-router"
-	// timeout limits one exchange with the kernel. The library waits for one answer to each message of a
-	// transaction, but the kernel sends only one answer if it refuses the whole transaction.
-	timeout = 10 * time.Second
-	// bufferSize is the size in bytes of the netlink socket's buffers. They must hold a whole transaction and its
-	// answers, and the default is too small for about 100 forwarded ports.
-	bufferSize = 16 << 20
-)
+const tableName = "picot-router"
 
 // These constants come from the kernel's netfilter_arp.h, nf_conntrack_common.h and nf_conntrack_tuple_common.h.
 const (
@@ -33,59 +24,44 @@ const (
 
 type rule = []expr.Any
 
-type chain struct {
-	*nftables.Chain
-	rules []rule
+type chain = nft.Chain
+
+// keep gives the router's two tables the given chains, and names the tables that differed.
+func keep(inet, arp []chain) (written []string, err error) {
+	written, err = nft.Keep(
+		nft.Table{Family: nftables.TableFamilyINet, Name: tableName, Chains: inet},
+		nft.Table{Family: nftables.TableFamilyARP, Name: tableName, Chains: arp})
+	if err != nil {
+		return nil, fmt.Errorf("%w: the kernel needs the modules nft_chain_nat, nft_ct, nft_masq, nft_nat and nft_reject_inet", err)
+	}
+	return written, nil
 }
 
-func table(family nftables.TableFamily) *nftables.Table {
-	return &nftables.Table{Family: family, Name: tableName}
-}
-
-func connect() *nftables.Conn {
-	// New fails only for a lasting connection. This one opens a socket for each exchange.
-	c, _ := nftables.New(nftables.WithSockOptions(func(c *netlink.Conn) error {
-		return errors.Join(c.SetDeadline(time.Now().Add(timeout)), c.SetReadBuffer(bufferSize), c.SetWriteBuffer(bufferSize))
-	}))
-	return c
-}
-
-// write replaces the content of the router's tables in one transaction, so each packet meets the old or the new rules.
-func write(chains []chain) error {
-	c := connect()
-	for _, t := range []*nftables.Table{table(nftables.TableFamilyINet), table(nftables.TableFamilyARP)} {
-		c.AddTable(t) // deleting a table that does not exist would fail the transaction
-		c.DelTable(t)
-		c.AddTable(t)
-	}
-	for _, ch := range chains {
-		c.AddChain(ch.Chain)
-		for _, r := range ch.rules {
-			c.AddRule(&nftables.Rule{Table: ch.Table, Chain: ch.Chain, Exprs: r})
-		}
-	}
-	if err := c.Flush(); err != nil {
-		return fmt.Errorf("write the nftables tables %s: %w: the kernel needs the modules nft_chain_nat, nft_ct, nft_masq, nft_nat and nft_reject_inet", tableName, err)
-	}
-	return nil
+// writeSilent gives the router the given chains, and keeps it from answering ARP and ND.
+func writeSilent(chains ...chain) error {
+	nd, arp := silence()
+	_, err := keep(append(chains, nd), []chain{arp})
+	return err
 }
 
 func filter(name string, hook *nftables.ChainHook, rules ...rule) chain {
-	return chain{&nftables.Chain{
-		Table: table(nftables.TableFamilyINet), Name: name, Type: nftables.ChainTypeFilter, Hooknum: hook, Priority: nftables.ChainPriorityFilter,
-	}, rules}
+	c := chain{Name: name, Type: nftables.ChainTypeFilter, Hook: hook, Priority: *nftables.ChainPriorityFilter}
+	for _, r := range rules {
+		c.Rules = append(c.Rules, nft.Rule{Exprs: r})
+	}
+	return c
 }
 
 // forwardChain returns the chain that drops every forwarded packet that none of the rules accepts.
 func forwardChain(rules ...rule) chain {
 	c := filter("forward", nftables.ChainHookForward, rules...)
-	c.Policy = new(nftables.ChainPolicyDrop)
+	c.Drop = true
 	return c
 }
 
 func nat(name string, hook *nftables.ChainHook, priority *nftables.ChainPriority, rules ...rule) chain {
 	c := filter(name, hook, rules...)
-	c.Type, c.Priority = nftables.ChainTypeNAT, priority
+	c.Type, c.Priority = nftables.ChainTypeNAT, *priority
 	return c
 }
 

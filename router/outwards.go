@@ -5,6 +5,7 @@ package router
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -16,8 +17,11 @@ const outwardsTable = 7068
 
 // routeOutwards makes the pod forward the packets from its network by the routes of eth0 alone. The pod also has the
 // Network's routes as they were at its start. These could contain the cluster's addresses, and would then lead back
-// into the network.
-func (r *Router) routeOutwards() error {
+// into the network. routeOutwards names the routes and rules that it had to write.
+func (r *Router) routeOutwards() (written []string, err error) {
+	if !r.masquerades() {
+		return nil, nil
+	}
 	for _, p := range r.cluster.addresses {
 		rule := netlink.NewRule()
 		rule.Priority, rule.Table, rule.IifName, rule.Family = outwardsTable, outwardsTable, r.networks[0].name, netlink.FAMILY_V6
@@ -26,17 +30,36 @@ func (r *Router) routeOutwards() error {
 		}
 		routes, err := netlink.RouteListFiltered(rule.Family, &netlink.Route{LinkIndex: r.cluster.index}, netlink.RT_FILTER_OIF)
 		if err != nil {
-			return fmt.Errorf("list the routes of %s: %w", ClusterInterface, err)
+			return written, fmt.Errorf("list the routes of %s: %w", ClusterInterface, err)
 		}
-		for _, route := range routes {
+		copies, err := netlink.RouteListFiltered(rule.Family, &netlink.Route{Table: outwardsTable}, netlink.RT_FILTER_TABLE)
+		if err != nil {
+			return written, fmt.Errorf("list routing table %d: %w", outwardsTable, err)
+		}
+		// No link-local packet is forwarded, and the kernel may add that route after the router's start.
+		routes = slices.DeleteFunc(routes, func(o netlink.Route) bool { return o.Dst.String() == "fe80::/64" })
+		for i, route := range routes {
+			// Of several routes with the same destination and metric, the table can hold only one copy.
+			sameKey := func(o netlink.Route) bool {
+				return o.Dst.String() == route.Dst.String() && o.Priority == route.Priority
+			}
+			same := func(o netlink.Route) bool {
+				return sameKey(o) && o.Type == route.Type && o.LinkIndex == route.LinkIndex && o.Gw.Equal(route.Gw) && o.MTU == route.MTU
+			}
+			if slices.ContainsFunc(routes[:i], sameKey) || slices.ContainsFunc(copies, same) {
+				continue
+			}
 			route.Table, route.Flags = outwardsTable, route.Flags&unix.RTNH_F_ONLINK
 			if err := netlink.RouteReplace(&route); err != nil {
-				return fmt.Errorf("copy the route to %s into routing table %d: %w", route.Dst, outwardsTable, err)
+				return written, fmt.Errorf("copy the route to %s into routing table %d: %w", route.Dst, outwardsTable, err)
 			}
+			written = append(written, "route to "+route.Dst.String())
 		}
-		if err := netlink.RuleAdd(rule); err != nil && !errors.Is(err, unix.EEXIST) {
-			return fmt.Errorf("add the routing rule for packets from %s: %w", rule.IifName, err)
+		if err := netlink.RuleAdd(rule); err == nil {
+			written = append(written, "routing rule for "+rule.IifName)
+		} else if !errors.Is(err, unix.EEXIST) {
+			return written, fmt.Errorf("add the routing rule for packets from %s: %w", rule.IifName, err)
 		}
 	}
-	return nil
+	return written, nil
 }

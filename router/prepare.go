@@ -8,7 +8,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/google/nftables"
+	"picot.dev/picot/internal/nft"
 )
 
 // Annotation is the annotation of a Pod that, with the value "true", makes the CNI plugin call [Prepare].
@@ -27,7 +27,7 @@ var (
 // no packet through. It leaves the rules of a prepared namespace as they are.
 func Prepare() error {
 	if err := checkPrepared(); errors.Is(err, ErrNotPrepared) {
-		if err := write(slices.Concat(silence(), []chain{forwardChain()})); err != nil {
+		if err := writeSilent(forwardChain()); err != nil {
 			return err
 		}
 	} else if err != nil {
@@ -49,13 +49,13 @@ func checkPrepared() error {
 	if _, err := os.Stat("/proc/sys/net/core/netdev_max_backlog"); err == nil {
 		return ErrHostNamespace
 	}
-	tables, err := connect().ListTablesOfFamily(nftables.TableFamilyINet)
+	tables, err := nft.Names()
 	switch {
 	case errors.Is(err, os.ErrPermission):
-		return fmt.Errorf("list the nftables tables: %w: run the container as user 0 with the capability NET_ADMIN", err)
+		return fmt.Errorf("%w: run the container as user 0 with the capability NET_ADMIN", err)
 	case err != nil:
-		return fmt.Errorf("list the nftables tables: %w: the kernel needs the module nf_tables", err)
-	case !slices.ContainsFunc(tables, func(t *nftables.Table) bool { return t.Name == tableName }):
+		return fmt.Errorf("%w: the kernel needs the module nf_tables", err)
+	case !slices.Contains(tables, tableName):
 		return ErrNotPrepared
 	}
 	return nil

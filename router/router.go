@@ -135,19 +135,18 @@ func (r *Router) checkForward(f Forward, earlier []Forward) error {
 
 // Open makes the pod forward packets and attract flows. Existing connections continue.
 func (r *Router) Open() error {
-	if r.masquerades() {
-		if err := r.routeOutwards(); err != nil {
-			return err
-		}
+	if _, err := r.routeOutwards(); err != nil {
+		return err
 	}
-	return write(r.chains())
+	_, err := keep(r.chains(), nil)
+	return err
 }
 
 // Drain makes the nodes send their flows to other next hops. The pod still forwards the packets that arrive.
-func (r *Router) Drain() error { return write(append(r.chains(), silence()...)) }
+func (r *Router) Drain() error { return writeSilent(r.chains()...) }
 
-// Run opens the router and accepts readiness probes at [ReadyPort]. When ctx ends, Run drains the router and
-// returns a few seconds later.
+// Run opens the router, keeps it open, and accepts readiness probes at [ReadyPort]. When ctx ends, Run drains
+// the router and returns a few seconds later.
 func (r *Router) Run(ctx context.Context, log *slog.Logger) error {
 	if err := r.Open(); err != nil {
 		return err
@@ -158,8 +157,8 @@ func (r *Router) Run(ctx context.Context, log *slog.Logger) error {
 	}
 	r.describe(log)
 	go answerProbes(probes)
-	<-ctx.Done()
-	if err := errors.Join(probes.Close(), r.Drain()); err != nil {
+	err = r.keepOpen(ctx, log)
+	if err := errors.Join(err, probes.Close(), r.Drain()); err != nil {
 		return err
 	}
 	log.Info("the router was terminated, and keeps forwarding until the nodes have moved its flows", "for", drainTime)

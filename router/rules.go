@@ -82,7 +82,7 @@ func (r *Router) forwardedPorts() (rules []rule) {
 				transport(2, 2), equals(binary.BigEndian.AppendUint16(nil, f.Port)...),
 				&expr.Immediate{Register: 1, Data: f.To.Addr().AsSlice()},
 				&expr.Immediate{Register: 2, Data: binary.BigEndian.AppendUint16(nil, f.To.Port())},
-				&expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(family(p.Addr())), RegAddrMin: 1, RegProtoMin: 2, Specified: true},
+				&expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(family(p.Addr())), RegAddrMin: 1, RegAddrMax: 1, RegProtoMin: 2, RegProtoMax: 2, Specified: true},
 			}))
 		}
 	}
@@ -114,15 +114,15 @@ func rejectFromNetworks() rule {
 
 // silence returns the chains that drop the ARP requests and Neighbor Solicitations from the networks. Answers to the
 // router's own requests still arrive.
-func silence() []chain {
+func silence() (nd, arp chain) {
 	const opOffset, request, solicitation = 6, 1, 135 // RFC 826, RFC 4861 section 4.3
-	arp := filter("silence", nftables.ChainHookRef(arpInput),
+	arp = filter("silence", nftables.ChainHookRef(arpInput),
 		// iifname != eth0 arp operation request drop
 		slices.Concat(fromNetworks(), rule{network(opOffset, 2), equals(0, request)}, verdict(expr.VerdictDrop)))
-	arp.Table = table(nftables.TableFamilyARP)
-	return []chain{arp, filter("silence", nftables.ChainHookInput,
+	nd = filter("silence", nftables.ChainHookInput,
 		// iifname != eth0 icmpv6 type nd-neighbor-solicit drop
-		slices.Concat(fromNetworks(), protocol(unix.IPPROTO_ICMPV6), rule{transport(0, 1), equals(solicitation)}, verdict(expr.VerdictDrop)))}
+		slices.Concat(fromNetworks(), protocol(unix.IPPROTO_ICMPV6), rule{transport(0, 1), equals(solicitation)}, verdict(expr.VerdictDrop)))
+	return nd, arp
 }
 
 func destination(a netip.Addr) rule {

@@ -1,0 +1,138 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package nft keeps picot's nftables tables in the kernel. It compares a table by its content, replaces it as a
+// whole, and never changes a table that the caller has not named.
+//
+// Any goroutine may call the functions. They act on the network namespace of the calling thread.
+package nft
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
+	"github.com/google/nftables/userdata"
+	"github.com/mdlayher/netlink"
+	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/internal/nlwatch"
+)
+
+const (
+	// timeout limits one exchange with the kernel. The library waits for one answer to each message of a
+	// transaction, but the kernel sends only one answer if it refuses the whole transaction.
+	timeout = 5 * time.Second
+	// bufferSize is the size in bytes of the netlink socket's buffers. They must hold a whole transaction and its
+	// answers, and the default is too small for about 100 rules.
+	bufferSize = 16 << 20
+)
+
+// Table is the whole content of a table. Its name must begin with "picot-".
+type Table struct {
+	Family nftables.TableFamily
+	Name   string
+	Chains []Chain
+}
+
+// Chain is a base chain.
+type Chain struct {
+	Name     string
+	Type     nftables.ChainType
+	Hook     *nftables.ChainHook
+	Priority nftables.ChainPriority
+	Drop     bool // true if the chain drops the packets that no rule accepts
+	Rules    []Rule
+}
+
+func (c Chain) policy() nftables.ChainPolicy {
+	if c.Drop {
+		return nftables.ChainPolicyDrop
+	}
+	return nftables.ChainPolicyAccept
+}
+
+// Rule is a rule with an optional comment. A NAT expression must name both ends of each range, as the kernel
+// reports it.
+type Rule struct {
+	Comment string
+	Exprs   []expr.Any
+}
+
+func connect() *nftables.Conn {
+	// New fails only for a lasting connection. This one opens a socket for each exchange.
+	c, _ := nftables.New(nftables.WithSockOptions(func(c *netlink.Conn) error {
+		return errors.Join(c.SetDeadline(time.Now().Add(timeout)), c.SetReadBuffer(bufferSize), c.SetWriteBuffer(bufferSize))
+	}))
+	return c
+}
+
+// Keep replaces the tables that are missing or differ, and names them for the log. It uses one transaction, so
+// each packet meets the old or the new rules.
+func Keep(tables ...Table) (written []string, err error) {
+	c := connect()
+	for _, t := range tables {
+		same, err := t.installed()
+		if err != nil && !errors.Is(err, unix.ENOENT) {
+			return nil, fmt.Errorf("read the nftables table %s: %w", t.Name, err)
+		}
+		if !same {
+			t.replace(c)
+			written = append(written, "nftables table "+t.Name)
+		}
+	}
+	if err := c.Flush(); err != nil {
+		return nil, fmt.Errorf("write the %s: %w", written[0], err)
+	}
+	return written, nil
+}
+
+func (t Table) replace(c *nftables.Conn) {
+	table := &nftables.Table{Family: t.Family, Name: t.Name}
+	c.AddTable(table) // deleting a table that does not exist would fail the transaction
+	c.DelTable(table)
+	c.AddTable(table)
+	for _, ch := range t.Chains {
+		chain := c.AddChain(&nftables.Chain{Table: table, Name: ch.Name, Type: ch.Type, Hooknum: ch.Hook, Priority: &ch.Priority, Policy: new(ch.policy())})
+		for _, r := range ch.Rules {
+			rule := &nftables.Rule{Table: table, Chain: chain, Exprs: r.Exprs}
+			if r.Comment != "" {
+				rule.UserData = userdata.AppendString(nil, userdata.TypeComment, r.Comment)
+			}
+			c.AddRule(rule)
+		}
+	}
+}
+
+// Names returns the names of all tables of the family inet.
+func Names() (names []string, err error) {
+	tables, err := connect().ListTablesOfFamily(nftables.TableFamilyINet)
+	if err != nil {
+		return nil, fmt.Errorf("list the nftables tables: %w", err)
+	}
+	for _, t := range tables {
+		names = append(names, t.Name)
+	}
+	return names, nil
+}
+
+// Remove deletes a table of the family inet.
+func Remove(name string) error {
+	c := connect()
+	c.DelTable(&nftables.Table{Family: nftables.TableFamilyINet, Name: name})
+	if err := c.Flush(); err != nil {
+		return fmt.Errorf("delete the nftables table %s: %w", name, err)
+	}
+	return nil
+}
+
+// Subscribe subscribes to the changes of all tables. Use [Concerns] to select those of picot's tables.
+func Subscribe() (*nlwatch.Socket, error) {
+	return nlwatch.Subscribe(unix.NETLINK_NETFILTER, unix.NFNLGRP_NFTABLES)
+}
+
+// Concerns reports whether a datagram may be about one of picot's tables. Each notification of a change contains
+// its table's name. A false match costs only a comparison.
+func Concerns(datagram []byte) bool { return bytes.Contains(datagram, []byte("picot-")) }
