@@ -79,6 +79,8 @@ type Agent struct {
 	links    chan []linkmon.Event
 	desired  chan update
 	routes   chan struct{}
+	touched  chan int
+	nftables chan struct{}
 	unpinned chan string // the names of devices that lost a BPF pin
 	// A send on rewatch tells the goroutine that watches the BPF pins that their directory was recreated.
 	rewatch  chan struct{}
@@ -172,6 +174,7 @@ func assemble(base platform, c Config, queues []int, owner *upgrade.Owner) (*Age
 		config: c, log: c.Log, base: base, owner: owner, queues: queues, timings: metrics.NewTimings(),
 		incoming: model.NewState(), checkpoint: checkpoint.New(c.RunDir, c.NodeName),
 		links: make(chan []linkmon.Event, 16), desired: make(chan update, 16),
+		touched: make(chan int, 256), nftables: make(chan struct{}, 1),
 		routes: make(chan struct{}, 1), unpinned: make(chan string, 16), rewatch: make(chan struct{}, 1), requests: make(chan request), failed: make(chan error, 4),
 		reload: make(chan struct{}, 1), dhcp: dhcp.New(c.Log),
 	}

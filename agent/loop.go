@@ -54,6 +54,10 @@ func (a *Agent) loop(ctx context.Context) error {
 			a.onDesired(u)
 		case <-a.routes:
 			a.node.OnRoutes()
+		case ifindex := <-a.touched:
+			a.node.OnTouched(ifindex)
+		case <-a.nftables:
+			a.node.OnNFTables()
 		case <-a.reload:
 			a.node.Refresh()
 		case device := <-a.unpinned:

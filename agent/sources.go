@@ -4,14 +4,19 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
 
+	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/linkmon"
 	"picot.dev/picot/agent/manifests"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/nft"
 	"picot.dev/picot/internal/retry"
 	"picot.dev/picot/k8s/resolve"
 )
@@ -39,8 +44,8 @@ type update struct {
 	explicitDeletes int
 }
 
-// watch starts the goroutines that watch links, routes, pins, the desired state and the findings. After ctx has
-// ended, the returned function waits for them to exit.
+// watch starts the goroutines that watch links, routes, nftables, pins, the desired state and the findings. After
+// ctx has ended, the returned function waits for them to exit.
 func (a *Agent) watch(ctx context.Context) (wait func(), err error) {
 	monitor, err := linkmon.New(linkmon.Options{OnError: func(err error) { a.log.Warn("link monitor restarted", "error", err) }})
 	if err != nil {
@@ -58,15 +63,25 @@ func (a *Agent) watch(ctx context.Context) (wait func(), err error) {
 		defer monitor.Close()
 		return monitor.Run(ctx, func(events []linkmon.Event) { send(ctx, a.links, events) })
 	})
-	source("route watch", func() error {
-		for {
-			if err := a.node.WatchRoutes(ctx, a.routes); ctx.Err() != nil {
-				return nil
-			} else if err != nil {
-				a.log.Warn("route watch failed, restarting", "error", err)
+	restarting := func(name string, run func() error) {
+		running.Go(func() {
+			for err := run(); ctx.Err() == nil; err = run() {
+				a.log.Warn(name+" failed, restarting", "error", err)
+				retry.Sleep(ctx, time.Second)
 			}
-			retry.Sleep(ctx, time.Second)
+		})
+	}
+	restarting("route watch", func() error { return a.node.WatchRoutes(ctx, a.routes) })
+	restarting("device watch", func() error { return device.Watch(ctx, func(ifindex int) { send(ctx, a.touched, ifindex) }) })
+	restarting("nftables watch", func() error {
+		s, err := nft.Subscribe()
+		if errors.Is(err, unix.EPROTONOSUPPORT) {
+			retry.Sleep(ctx, a.config.Refresh) // the kernel lacks a module, which a finding reports
 		}
+		if err != nil {
+			return err
+		}
+		return s.Signal(ctx, nft.Concerns, a.nftables)
 	})
 	source("pin watch", func() error {
 		for {

@@ -33,7 +33,8 @@ func TestCheckOfAPortDoesNotGrowWithTheNode(t *testing.T) {
 		for range 10 {
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
-			testnet.Must(t, Netlink{}.CheckWorkload(port.Index), Netlink{}.Silence(port.Index))
+			_, err := Netlink{}.Silence(port.Index)
+			testnet.Must(t, err, Netlink{}.CheckWorkload(port.Index))
 			runtime.ReadMemStats(&after)
 			smallest = min(smallest, after.TotalAlloc-before.TotalAlloc)
 		}

@@ -96,7 +96,7 @@ func TestPortTakesFramesToEveryHost(t *testing.T) {
 	ns.IP(t, "link add pod type veth peer name inside")
 	index := ns.Link(t, "pod").Attrs().Index
 	for range 2 {
-		if err := ns.Do(func() error { return Netlink{}.Silence(index) }); err != nil {
+		if err := ns.Do(func() error { return errorOf(Netlink{}.Silence(index)) }); err != nil {
 			t.Fatal(err)
 		}
 		if ns.Link(t, "pod").Attrs().RawFlags&unix.IFF_PROMISC == 0 {

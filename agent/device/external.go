@@ -5,12 +5,10 @@ package device
 import (
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"net/netip"
 	"slices"
 
-	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/agent/linkmon"
@@ -146,9 +144,9 @@ func (Netlink) NodeUse(ifindex int, own []netip.Addr) (use Use, err error) {
 	if err != nil {
 		return use, err
 	}
-	addrs, err := netlink.AddrList(l, netlink.FAMILY_ALL)
+	addrs, err := addresses(l)
 	if err != nil {
-		return use, fmt.Errorf("list its addresses: %w", err)
+		return use, err
 	}
 	for _, a := range addrs {
 		ip, _ := netip.AddrFromSlice(a.IP)
@@ -163,7 +161,7 @@ func (Netlink) NodeUse(ifindex int, own []netip.Addr) (use Use, err error) {
 		}
 	}
 	// The kernel's routes follow from the addresses and from Router Advertisements.
-	to, err := findRoute(ifindex, func(protocol uint8, _ netip.Addr) bool {
+	to, err := findRoute(ifindex, addrs, func(protocol uint8, _ netip.Addr) bool {
 		return protocol != unix.RTPROT_KERNEL && protocol != unix.RTPROT_RA
 	})
 	if to.IsValid() {
@@ -178,4 +176,10 @@ func SLAACRemedy(name string) string {
 }
 
 // GuardSpare implements Kernel.
-func (Netlink) GuardSpare(ifindex int) (io.Closer, error) { return xdp.GuardSpare(ifindex) }
+func (Netlink) GuardSpare(ifindex int) (SpareGuard, error) {
+	g, err := xdp.GuardSpare(ifindex)
+	if err != nil {
+		return nil, err // a nil pointer would become a non-nil SpareGuard
+	}
+	return g, nil
+}

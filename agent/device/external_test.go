@@ -91,6 +91,8 @@ func TestOnlyConfiguredAddressesAndRoutesAreTheNodesUse(t *testing.T) {
 	ns := testnet.New(t, "node")
 	for _, c := range []struct{ commands, configured, slaac string }{
 		{commands: "addr add fe80::5/64 dev ext0"},
+		{commands: "addr add 169.254.7.7/16 dev ext0 noprefixroute; route add 169.254.0.0/16 dev ext0; route add default dev ext0 metric 1001"},
+		{commands: "addr add 169.254.7.7/16 dev ext0; route add default via 169.254.0.1", configured: "route to 0.0.0.0/0"},
 		{commands: "addr add 2001:db8::5/64 dev ext0" + lease + "; -6 route add default via fe80::1 dev ext0 proto ra", slaac: "2001:db8::5"},
 		{commands: "addr add 2001:db8:f::1/64 dev ext0" + lease, configured: "address 2001:db8:f::1/64"},
 		{commands: "addr add 2001:db8::5/128 dev ext0" + lease, configured: "address 2001:db8::5/128"},
@@ -197,7 +199,13 @@ func TestGuardOfASpareDevicePassesOnlyDHCPAnswers(t *testing.T) {
 		send(other, "attack")
 		send(server, "offer")
 		receive("offer")
-		testnet.Must(t, guard.Close())
+		lostBefore := guard.Lost()
+		inFront, err := Netlink{}.GuardSpare(node.Link(t, "ext0").Attrs().Index)
+		testnet.Must(t, err)
+		if lostBefore || !guard.Lost() {
+			t.Errorf("the guard counts as lost: alone %t, behind another program %t", lostBefore, guard.Lost())
+		}
+		testnet.Must(t, inFront.Close(), guard.Close())
 		send(other, "after the guard")
 		receive("after the guard")
 	})

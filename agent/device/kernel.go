@@ -3,7 +3,6 @@
 package device
 
 import (
-	"io"
 	"net/netip"
 
 	"picot.dev/picot/fastpath"
@@ -11,7 +10,8 @@ import (
 	"picot.dev/picot/xsk/xdp"
 )
 
-// Kernel has the kernel operations that the agent needs to turn a device into a port.
+// Kernel has the kernel operations that the agent needs to turn a device into a port. A result with the name
+// "changed" describes for the log each change that was necessary.
 type Kernel interface {
 	// Query returns the name, queues and state of a device.
 	Query(ifindex int) (Device, error)
@@ -25,11 +25,14 @@ type Kernel interface {
 	Restore(ifindex int, s Settings) error
 	// Silence prevents the host from sending frames on a workload port: it disables IPv6 and removes
 	// link-local addresses. It also enables promiscuous mode.
-	Silence(ifindex int) error
+	Silence(ifindex int) (changed []string, err error)
 	// BlockIP makes the node drop the IP and ARP packets that a pod sends past the tc program of an af_packet
 	// port; see [portguard.WorkloadTable]. It does nothing for a tap or a representor, whose workloads cannot
 	// do that. The effect lasts after the agent has ended, until Restore.
-	BlockIP(ifindex int) error
+	BlockIP(ifindex int) (changed []string, err error)
+	// Reclaim removes all addresses and the master from a device that picot has created, and gives it the wanted
+	// settings.
+	Reclaim(ifindex int, want Own) (changed []string, err error)
 	// Up and Down set the device administratively up and down.
 	Up(ifindex int) error
 	Down(ifindex int) error
@@ -42,10 +45,10 @@ type Kernel interface {
 	// even if they come from SLAAC.
 	NodeUse(ifindex int, own []netip.Addr) (Use, error)
 	// GuardSpare closes an unused device to the node until the result is closed; see [xdp.GuardSpare].
-	GuardSpare(ifindex int) (io.Closer, error)
+	GuardSpare(ifindex int) (SpareGuard, error)
 	// AddVLAN creates picot's VLAN device on a device, or repairs an existing one, and returns its index. The
 	// new device is up. No frame passes from it to the node's network stack, also after the agent has ended.
-	AddVLAN(parent, vlan int) (ifindex int, err error)
+	AddVLAN(parent, vlan int) (ifindex int, changed []string, err error)
 	// RemoveVLANsExcept deletes picot's VLAN devices, except those with the given indices.
 	RemoveVLANsExcept(keep []int) error
 
@@ -66,7 +69,7 @@ type Kernel interface {
 
 	// GuardPort lets only sockets with the mark receive the UDP transport's packets at a port, also after the
 	// agent has ended. UnguardPortsExcept removes the guards of all other ports. See package portguard.
-	GuardPort(port uint16, mark uint32) error
+	GuardPort(port uint16, mark uint32) (changed []string, err error)
 	UnguardPortsExcept(keep []uint16) error
 }
 
@@ -78,6 +81,12 @@ type Device struct {
 	// PeerHasMaster is true for a veth whose other end is in another network namespace, and is a port of a bridge
 	// or a similar device there.
 	PeerHasMaster bool
+}
+
+// SpareGuard is the tc program on an unused device. [xdp.SpareGuard] implements it.
+type SpareGuard interface {
+	Lost() bool
+	Close() error
 }
 
 // Program is an attached XDP or tc program. [xdp.Program] implements it.

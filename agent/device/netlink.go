@@ -47,17 +47,17 @@ func find(ifindex int) (netlink.Link, error) {
 	return netlink.LinkDeserialize(nil, answer[0])
 }
 
-// addressesOf returns the IP addresses of a device. A port normally has none, so addressesOf checks that first:
-// the netlink library reads the addresses of all devices.
-func addressesOf(l netlink.Link) ([]netlink.Addr, error) {
+// hasNoAddress reports whether a device is known to have no IP address, as is normal for a port. It asks only
+// about that device, whereas the netlink library reads the addresses of all.
+func hasNoAddress(l netlink.Link) bool {
 	for _, family := range []int{unix.AF_INET, unix.AF_INET6} {
 		device := nl.NewIfAddrmsg(family)
 		device.Index = uint32(l.Attrs().Index)
 		if found, err := netdev.Request(unix.RTM_GETADDR, unix.NLM_F_DUMP, device); err != nil || len(found) > 0 {
-			return netlink.AddrList(l, netlink.FAMILY_ALL)
+			return false
 		}
 	}
-	return nil, nil
+	return true
 }
 
 // Up implements Kernel.
@@ -80,56 +80,6 @@ func (Netlink) Down(ifindex int) error {
 	}
 	if err := netlink.LinkSetDown(l); err != nil {
 		return fmt.Errorf("set it down: %w", err)
-	}
-	return nil
-}
-
-// Silence implements Kernel.
-func (Netlink) Silence(ifindex int) error {
-	l, err := find(ifindex)
-	if err != nil {
-		return err
-	}
-	if err := setIPv6(l.Attrs().Name, false); err != nil {
-		return fmt.Errorf("disable IPv6 on it: %w", err)
-	}
-	addrs, err := addressesOf(l)
-	if err != nil {
-		return fmt.Errorf("list its addresses: %w", err)
-	}
-	for _, a := range addrs {
-		if !isLinkLocal(a) {
-			// Remove only link-local addresses. Any other address shows that the node itself uses the device,
-			// and must remain so that CheckWorkload refuses the device as a port.
-			continue
-		}
-		if err := netlink.AddrDel(l, &a); err != nil {
-			return fmt.Errorf("remove the host's address %s from it: %w", a.IPNet, err)
-		}
-	}
-	if l.Attrs().RawFlags&unix.IFF_PROMISC != 0 {
-		return nil
-	}
-	if err := netlink.SetPromiscOn(l); err != nil {
-		return fmt.Errorf("enable promiscuous mode: %w", err)
-	}
-	return nil
-}
-
-// BlockIP implements Kernel.
-func (Netlink) BlockIP(ifindex int) error {
-	l, err := find(ifindex)
-	if err != nil || l.Type() != "veth" && l.Type() != "netkit" {
-		return err
-	}
-	if err := portguard.KeepWorkloads(); err != nil {
-		return err
-	}
-	if a := l.Attrs(); a.Group == portguard.WorkloadGroup && a.RawFlags&unix.IFF_NOARP != 0 {
-		return nil
-	}
-	if err := errors.Join(netlink.LinkSetGroup(l, portguard.WorkloadGroup), netlink.LinkSetARPOff(l)); err != nil {
-		return fmt.Errorf("set its device group and turn ARP off: %w", err)
 	}
 	return nil
 }
@@ -189,9 +139,8 @@ func (Netlink) RemovePin(pin xdp.Pin) error {
 }
 
 // GuardPort implements Kernel.
-func (Netlink) GuardPort(port uint16, mark uint32) error {
-	_, err := portguard.Keep(port, mark)
-	return err
+func (Netlink) GuardPort(port uint16, mark uint32) ([]string, error) {
+	return portguard.Keep(port, mark)
 }
 
 // UnguardPortsExcept implements Kernel.

@@ -8,6 +8,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"picot.dev/picot/agent/linkmon"
+	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/xsk/xdp"
 )
 
@@ -27,6 +29,11 @@ import (
 //     set the device group. The previous settings are saved in the run directory
 //     (agent/ports/originals.go).
 //   - A VLAN device is picot's if it has the name that [VLANName] gives its parent and its VLAN ID.
+//   - A veth is picot's if it has a name that the CNI plugin gives.
+
+// IsOwnVeth reports whether picot's CNI plugin has created a device. The node cannot have a use for such a device,
+// so picot undoes the changes of other programs instead of giving the device up.
+func IsOwnVeth(l linkmon.Link) bool { return l.Type == "veth" && cniapi.IsDeviceName(l.Name) }
 
 // errElsewhere reports that a pin's device is not in this network namespace.
 var errElsewhere = errors.New("the device is in another network namespace: run this there, or delete the device")

@@ -44,11 +44,16 @@ func KeepSockets(program Program, sockets map[int]int) (repaired []string, err e
 	return repaired, err
 }
 
-// LogRepairs logs the kernel objects that were restored on a device, and returns their number.
+// LogRepairs logs the kernel state that was restored, and returns the number of repairs. device is empty if the
+// state belongs to no device.
 func LogRepairs(log *slog.Logger, device string, what []string) uint64 {
-	if len(what) > 0 {
-		log.Warn("another process removed picot's state from the kernel: restored it", "device", device, "what", what)
+	if len(what) == 0 {
+		return 0
 	}
+	if device != "" {
+		log = log.With("device", device)
+	}
+	log.Warn("another process changed picot's state in the kernel: restored it", "what", what)
 	return uint64(len(what))
 }
 

@@ -44,7 +44,7 @@ func TestRestoreUndoesEveryChangeToAPort(t *testing.T) {
 			}
 			k, before := Netlink{}, describe()
 			saved, err := k.Settings(index)
-			testnet.Must(t, err, k.Silence(index), k.BlockIP(index), k.Down(index), k.Restore(index, saved))
+			testnet.Must(t, err, errorOf(k.Silence(index)), errorOf(k.BlockIP(index)), k.Down(index), k.Restore(index, saved))
 			if after := describe(); after != before {
 				t.Errorf("after ip %s: got %s, want %s", commands, after, before)
 			}
@@ -90,7 +90,7 @@ func TestDeviceThatTheNodeBeginsToUseKeepsItsAddressesAndStaysUp(t *testing.T) {
 			p, err := xdp.Attach(xdp.AttachOptions{IfIndex: index, Kind: xdp.Workload, Queues: 1, PinDir: dir, Name: "pod", Mode: xdp.TC})
 			testnet.Must(t, err)
 			if !strings.Contains(address, ":") { // Silence disables IPv6, which removes those addresses
-				testnet.Must(t, k.Silence(index))
+				testnet.Must(t, errorOf(k.Silence(index)))
 			}
 			pins, err := k.Pins(dir)
 			testnet.Must(t, err, p.Close(), k.RemovePin(pins[0]))
@@ -109,3 +109,5 @@ func TestOnlyTheExactNameMakesAVLANDevicePicots(t *testing.T) {
 		}
 	}
 }
+
+func errorOf(_ []string, err error) error { return err }

@@ -39,9 +39,9 @@ func (Netlink) Settings(ifindex int) (Settings, error) {
 	if err != nil {
 		return Settings{}, err
 	}
-	addrs, err := netlink.AddrList(l, netlink.FAMILY_ALL)
+	addrs, err := addresses(l)
 	if err != nil {
-		return Settings{}, fmt.Errorf("list its addresses: %w", err)
+		return Settings{}, err
 	}
 	a := l.Attrs()
 	s := Settings{Up: a.RawFlags&unix.IFF_UP != 0, Promiscuous: a.RawFlags&unix.IFF_PROMISC != 0}

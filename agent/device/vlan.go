@@ -25,7 +25,7 @@ func VLANName(parent, vlan int) string {
 func IsOwnVLAN(l linkmon.Link) bool { return l.VLAN != 0 && l.Name == VLANName(l.Parent, l.VLAN) }
 
 // AddVLAN implements Kernel.
-func (Netlink) AddVLAN(parent, vlan int) (int, error) {
+func (Netlink) AddVLAN(parent, vlan int) (int, []string, error) {
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name, attrs.ParentIndex = VLANName(parent, vlan), parent
 	l, err := netlink.LinkByName(attrs.Name)
@@ -36,26 +36,32 @@ func (Netlink) AddVLAN(parent, vlan int) (int, error) {
 	}
 	switch {
 	case errors.Is(err, unix.EOPNOTSUPP):
-		return 0, fmt.Errorf("create VLAN device %s: %w: load the kernel module 8021q", attrs.Name, err)
+		return 0, nil, fmt.Errorf("create VLAN device %s: %w: load the kernel module 8021q", attrs.Name, err)
 	case err != nil:
-		return 0, fmt.Errorf("create VLAN device %s: %w", attrs.Name, err)
+		return 0, nil, fmt.Errorf("create VLAN device %s: %w", attrs.Name, err)
 	case !IsOwnVLAN(linkmon.FromNetlink(l)):
-		return 0, fmt.Errorf("create VLAN device %s: another device has this name: rename that device", attrs.Name)
+		return 0, nil, fmt.Errorf("create VLAN device %s: another device has this name: rename that device", attrs.Name)
 	}
 	// A new device is down, and stays down unless it is closed to the node.
-	if err := errors.Join(setIPv6(attrs.Name, false), xdp.DropAll(l.Attrs().Index)); err != nil {
-		return 0, errors.Join(fmt.Errorf("close VLAN device %s to the node: %w", attrs.Name, err), netlink.LinkSetDown(l))
+	var c changes
+	c.disableIPv6(attrs.Name)
+	if !xdp.HasTC(l.Attrs().Index) {
+		c.record("attach the tc program", xdp.DropAll(l.Attrs().Index))
+	}
+	if err := c.err; err != nil {
+		return 0, nil, errors.Join(fmt.Errorf("close VLAN device %s to the node: %w", attrs.Name, err), netlink.LinkSetDown(l))
 	}
 	// The kernel lowers the MTU of a VLAN device with that of its parent, but does not raise it.
 	if below, err := find(parent); err == nil && below.Attrs().MTU > l.Attrs().MTU {
-		_ = netlink.LinkSetMTU(l, below.Attrs().MTU) // some parents need four bytes for the tag, and refuse this
-	}
-	if l.Attrs().RawFlags&unix.IFF_UP == 0 {
-		if err := netlink.LinkSetUp(l); err != nil {
-			return 0, fmt.Errorf("set VLAN device %s up: %w", attrs.Name, err)
+		// Some parents need four bytes for the tag, and refuse this.
+		if netlink.LinkSetMTU(l, below.Attrs().MTU) == nil {
+			c.record("raise the MTU", nil)
 		}
 	}
-	return l.Attrs().Index, nil
+	if l.Attrs().RawFlags&unix.IFF_UP == 0 {
+		c.record("set VLAN device "+attrs.Name+" up", netlink.LinkSetUp(l))
+	}
+	return l.Attrs().Index, c.done, c.err
 }
 
 // OwnVLANs returns the VLAN devices that picot has created in the calling thread's network namespace.

@@ -36,10 +36,10 @@ func TestVLANDeviceOnABondIsClosedToTheNode(t *testing.T) {
 	var port *xsk.PacketSocket
 	var in, out *net.UDPConn
 	node.Run(t, func() {
-		index, err := Netlink{}.AddVLAN(bond().Index, 100)
+		index, _, err := Netlink{}.AddVLAN(bond().Index, 100)
 		testnet.Must(t, err)
 		node.Down(t, VLANName(bond().Index, 100))
-		if again, err := (Netlink{}).AddVLAN(bond().Index, 100); again != index || err != nil {
+		if again, _, err := (Netlink{}).AddVLAN(bond().Index, 100); again != index || err != nil {
 			t.Fatalf("the second call returns device %d, %v, want %d", again, err, index)
 		}
 		testnet.Must(t, Netlink{}.RemoveVLANsExcept([]int{index}))

@@ -8,6 +8,7 @@ import (
 	"iter"
 	"net/netip"
 	"regexp"
+	"slices"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
@@ -40,8 +41,11 @@ func RefuseWorkload(format string, args ...any) error {
 
 // CheckStack returns an [ErrWorkload] if the device l is a member of a bridge or bond, or has members itself.
 // It also does so if another device, such as a VLAN device, is stacked on l. The iterator "all" must yield
-// every device of the network namespace.
+// every device of the network namespace. picot's own veth always passes.
 func CheckStack(l linkmon.Link, all iter.Seq[linkmon.Link]) error {
+	if IsOwnVeth(l) {
+		return nil
+	}
 	for o := range all {
 		switch {
 		case l.Master != 0 && o.Index == l.Master:
@@ -66,19 +70,19 @@ func (Netlink) CheckWorkload(ifindex int) error {
 	if err != nil {
 		return err
 	}
-	if err := checkKind(l); err != nil {
+	if err := checkKind(l); err != nil || IsOwnVeth(linkmon.FromNetlink(l)) {
 		return err
 	}
-	addrs, err := addressesOf(l)
+	addrs, err := addresses(l)
 	if err != nil {
-		return fmt.Errorf("list its addresses: %w", err)
+		return err
 	}
 	for _, a := range addrs {
 		if !isLinkLocal(a) {
 			return RefuseWorkload("the node uses its address %s", a.IPNet)
 		}
 	}
-	to, err := findRoute(ifindex, func(protocol uint8, dst netip.Addr) bool {
+	to, err := findRoute(ifindex, addrs, func(protocol uint8, dst netip.Addr) bool {
 		return protocol != unix.RTPROT_KERNEL || !dst.IsLinkLocalUnicast() && !dst.IsMulticast()
 	})
 	if to.IsValid() {
@@ -142,12 +146,25 @@ func physicalPort(ifindex int) (string, error) {
 // not mean that the node uses the device.
 func isLinkLocal(a netlink.Addr) bool {
 	ip, ok := netip.AddrFromSlice(a.IP)
-	return ok && ip.Unmap().IsLinkLocalUnicast() && a.Scope == unix.RT_SCOPE_LINK
+	return ok && ip.Unmap().IsLinkLocalUnicast() && a.Scope == unix.RT_SCOPE_LINK || isZeroconf(a)
+}
+
+// isZeroconf reports whether an address is one that dhcpcd, avahi-autoipd, networkd or NetworkManager gives to a
+// device on which no DHCP server answers (RFC 3927 section 2.1). dhcpcd gives it the global scope.
+func isZeroconf(a netlink.Addr) bool {
+	length, bits := a.Mask.Size()
+	return a.IP.IsLinkLocalUnicast() && length == 16 && bits == 32
+}
+
+// isZeroconfRoute reports whether a route is one that those programs add together with the address.
+func isZeroconfRoute(r *nl.RtMsg, dst netip.Prefix) bool {
+	return dst.Addr().Is4() && (dst.Addr().IsLinkLocalUnicast() || dst.Addr().IsMulticast() || dst.Bits() == 0 && r.Scope == unix.RT_SCOPE_LINK)
 }
 
 // findRoute returns the destination of the first route through a device, in any table, for which "counts"
-// returns true. It returns the zero Prefix if there is none.
-func findRoute(ifindex int, counts func(protocol uint8, dst netip.Addr) bool) (netip.Prefix, error) {
+// returns true. It returns the zero Prefix if there is none. It skips the routes that belong to a zeroconf
+// address among addrs, the device's addresses.
+func findRoute(ifindex int, addrs []netlink.Addr, counts func(protocol uint8, dst netip.Addr) bool) (netip.Prefix, error) {
 	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} {
 		routes, err := dumpRoutes(ifindex, family)
 		if err != nil {
@@ -158,6 +175,9 @@ func findRoute(ifindex int, counts func(protocol uint8, dst netip.Addr) bool) (n
 			dst, err := destination(r, m[unix.SizeofRtMsg:])
 			if err != nil {
 				return netip.Prefix{}, fmt.Errorf("read a route: %w", err)
+			}
+			if isZeroconfRoute(r, dst) && slices.ContainsFunc(addrs, isZeroconf) {
+				continue
 			}
 			if r.Flags&unix.RTM_F_CLONED == 0 && counts(r.Protocol, dst.Addr()) {
 				return dst, nil

@@ -4,7 +4,6 @@ package external
 
 import (
 	"errors"
-	"io"
 	"time"
 
 	"picot.dev/picot/agent/device"
@@ -55,7 +54,7 @@ func (m *Manager) check(x *port) error {
 // spareGuard is the tc program that closes the device of an untagged external port to the node. Every selected node
 // has it, because the active node puts the frames of workloads on the link that they all share.
 type spareGuard struct {
-	program io.Closer // nil if no program is attached
+	program device.SpareGuard // nil if no program is attached
 	ifindex int
 	// missing explains why the device has no program although it needs one. It is zero otherwise.
 	missing finding.Finding
@@ -77,7 +76,7 @@ func (m *Manager) maintainDevice(x *port) error {
 		return err
 	}
 	if x.spec.VLAN != 0 {
-		ifindex, err = m.config.Devices.AddVLAN(ifindex, int(x.spec.VLAN))
+		ifindex, err = m.repairVLAN(x, ifindex)
 	}
 	if err == nil && ifindex != m.ports.External(x.device).IfIndex { // the socket's device was deleted, and this is a new one
 		x.stale, m.dirty = true, true
@@ -85,10 +84,30 @@ func (m *Manager) maintainDevice(x *port) error {
 	return err
 }
 
+// repairVLAN restores picot's VLAN device of an open port, and returns its index.
+func (m *Manager) repairVLAN(x *port, parent int) (int, error) {
+	ifindex, changed, err := m.config.Devices.AddVLAN(parent, int(x.spec.VLAN))
+	device.LogRepairs(m.log, x.device, changed)
+	if err == nil && x.touched {
+		changed, err = m.config.Devices.Reclaim(ifindex, device.Own{})
+		device.LogRepairs(m.log, x.device, changed)
+		x.touched = err != nil
+	}
+	return ifindex, err
+}
+
+// onTouched makes the next check of a port's VLAN device include its addresses and its master.
+func (m *Manager) onTouched(ifindex int) {
+	for _, x := range m.all {
+		x.touched = x.touched || ifindex == device.AnyIndex || ifindex == m.ports.External(x.device).IfIndex
+	}
+}
+
 // guard attaches the guard to a spare device, or records why it cannot. The port works without the guard.
 func (m *Manager) guard(x *port, ifindex int) {
 	g := &x.guard
-	if g.program != nil && g.ifindex == ifindex {
+	attached := g.program != nil && g.ifindex == ifindex
+	if attached && !g.program.Lost() {
 		return
 	}
 	m.unguard(x)
@@ -102,6 +121,8 @@ func (m *Manager) guard(x *port, ifindex int) {
 	}
 	if g.ifindex = ifindex; err != nil {
 		g.missing = guardRefused(x.network, x.spec.Device, err)
+	} else if attached {
+		device.LogRepairs(m.log, x.spec.Device, []string{"attach the tc program"})
 	}
 }
 

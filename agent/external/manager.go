@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"time"
 
+	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/election"
 	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/agent/peers"
@@ -56,6 +57,7 @@ type port struct {
 	retry   openFailures
 	device  string // the device of the port's socket; empty while the port is closed
 	stale   bool   // true if the port was opened for another device, VLAN or network ID
+	touched bool   // true if another program may have changed the device of the socket since its last check
 
 	guard        spareGuard
 	announcement announcement
@@ -112,6 +114,11 @@ func New(c manager.Config, t *tables.Tables, links manager.Links, p *ports.Manag
 
 // OnUpdate implements [manager.Manager].
 func (m *Manager) OnUpdate(u *manager.Update) {
+	if u.Refresh {
+		m.onTouched(device.AnyIndex)
+	} else if u.Touched != 0 {
+		m.onTouched(u.Touched)
+	}
 	if u.DataPath != nil {
 		m.sender = u.DataPath.Sender
 	}

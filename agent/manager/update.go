@@ -32,6 +32,10 @@ type Update struct {
 	Links []linkmon.Event
 	// Routes is true if the kernel's routes, addresses or neighbours have changed.
 	Routes bool
+	// Touched is the index of a device whose settings or addresses may have changed, or device.AnyIndex.
+	Touched int
+	// NFTables is true if one of picot's nftables tables may have changed.
+	NFTables bool
 	// Unpinned names a device that has lost one of its BPF pins.
 	Unpinned string
 	// Refresh asks for a check of all state in the kernel, to find changes for which it sent no event.

@@ -61,6 +61,12 @@ func (n *Node) WatchRoutes(ctx context.Context, changed chan<- struct{}) error {
 // OnRoutes records that the kernel's routes, addresses or neighbours have changed.
 func (n *Node) OnRoutes() { n.update(manager.Update{Routes: true}) }
 
+// OnTouched records that a device's settings or addresses may have changed.
+func (n *Node) OnTouched(ifindex int) { n.update(manager.Update{Touched: ifindex}) }
+
+// OnNFTables records that one of picot's nftables tables may have changed.
+func (n *Node) OnNFTables() { n.update(manager.Update{NFTables: true}) }
+
 // OnPathMTU records a path MTU that a worker has reported.
 func (n *Node) OnPathMTU(m walk.PathMTU) { n.update(manager.Update{PathMTU: &m}) }
 

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/fastpath/udp"
+	"picot.dev/picot/internal/nft"
 )
 
 // The node's NAT must not divert picot's packets, neither on the sender nor on the receiver. A rule "notrack"
@@ -37,7 +38,7 @@ import (
 const zone = 0x7069
 
 // natChains returns the chains that keep destination NAT away from picot's packets.
-func natChains(table *nftables.Table, port uint16) []chain {
+func natChains(port uint16) []nft.Chain {
 	local := []expr.Any{
 		&expr.Fib{FlagDADDR: true, ResultADDRTYPE: true, Register: 1}, equals(binary.NativeEndian.AppendUint32(nil, unix.RTN_LOCAL)...),
 	}
@@ -51,7 +52,7 @@ func natChains(table *nftables.Table, port uint16) []chain {
 	}
 	keepDestination := []expr.Any{
 		&expr.Immediate{Register: 1, Data: binary.BigEndian.AppendUint16(nil, port)},
-		&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_INET, RegProtoMin: 1, Specified: true},
+		&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_INET, RegProtoMin: 1, RegProtoMax: 1, Specified: true},
 	}
 	// An ICMP error is "related" only in the zone of its connection. A router may quote no more than the UDP
 	// header (RFC 792), so the source port takes the place of the GRE header.
@@ -62,13 +63,13 @@ func natChains(table *nftables.Table, port uint16) []chain {
 	picots := match(unix.IPPROTO_UDP, 0, port)
 	const ownZone, notDiverted = "picot's packets belong to no other connection", "NAT must not divert picot's packets"
 	before, after := *nftables.ChainPriorityConntrack-1, *nftables.ChainPriorityConntrack+1
-	return []chain{
-		hook(table, "zone-in", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, before,
-			rule{ownZone, slices.Concat(picots, local, setZone)},
-			rule{"ICMP errors are related to picot's packets", slices.Concat(errorsAbout(unix.IPPROTO_ICMP, quotedUDP4), local, setZone)},
-			rule{"ICMPv6 errors are related to picot's packets", slices.Concat(errorsAbout(unix.IPPROTO_ICMPV6, quotedUDP6), local, setZone)}),
-		hook(table, "zone-out", nftables.ChainTypeFilter, nftables.ChainHookOutput, before, rule{ownZone, slices.Concat(picots, setZone)}),
-		hook(table, "nat-in", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, after, rule{notDiverted, slices.Concat(picots, local, keepDestination)}),
-		hook(table, "nat-out", nftables.ChainTypeNAT, nftables.ChainHookOutput, after, rule{notDiverted, slices.Concat(picots, keepDestination)}),
+	return []nft.Chain{
+		hook("zone-in", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, before,
+			rule(ownZone, slices.Concat(picots, local, setZone)),
+			rule("ICMP errors are related to picot's packets", slices.Concat(errorsAbout(unix.IPPROTO_ICMP, quotedUDP4), local, setZone)),
+			rule("ICMPv6 errors are related to picot's packets", slices.Concat(errorsAbout(unix.IPPROTO_ICMPV6, quotedUDP6), local, setZone))),
+		hook("zone-out", nftables.ChainTypeFilter, nftables.ChainHookOutput, before, rule(ownZone, slices.Concat(picots, setZone))),
+		hook("nat-in", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, after, rule(notDiverted, slices.Concat(picots, local, keepDestination))),
+		hook("nat-out", nftables.ChainTypeNAT, nftables.ChainHookOutput, after, rule(notDiverted, slices.Concat(picots, keepDestination))),
 	}
 }

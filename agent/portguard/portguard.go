@@ -31,22 +31,18 @@
 package portguard
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
-	"github.com/google/nftables/userdata"
-	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/fastpath/udp"
+	"picot.dev/picot/internal/nft"
 )
 
 const (
@@ -54,68 +50,35 @@ const (
 	Modules = "nf_tables nft_socket nft_fib_inet nft_ct nft_nat nft_chain_nat"
 
 	tablePrefix = "picot-udp-"
-	// timeout limits one exchange with the kernel. The library waits for one answer to each message of a
-	// transaction, but the kernel sends only one answer if it refuses the whole transaction.
-	timeout = 2 * time.Second
 )
 
 // TableName returns the name of the nftables table that guards a port.
 func TableName(port uint16) string { return tablePrefix + strconv.Itoa(int(port)) }
 
-func tableOf(port uint16) *nftables.Table {
-	return &nftables.Table{Family: nftables.TableFamilyINet, Name: TableName(port)}
-}
-
-func connect() *nftables.Conn {
-	// New fails only for a lasting connection. This one opens a socket for each exchange.
-	c, _ := nftables.New(nftables.WithSockOptions(func(c *netlink.Conn) error { return c.SetDeadline(time.Now().Add(timeout)) }))
-	return c
-}
-
 // Keep lets only sockets with the given mark receive picot's packets at a port. If the port's table is
-// missing or differs, Keep replaces it in one transaction and returns true.
-func Keep(port uint16, mark uint32) (written bool, err error) {
-	table := tableOf(port)
-	if written, err = keep(table, append(natChains(table, port), secretChain(table, port, mark))); err != nil {
-		return false, fmt.Errorf("%w: the kernel needs the modules %s", err, Modules)
+// missing or differs, Keep replaces it in one transaction and names it.
+func Keep(port uint16, mark uint32) (written []string, err error) {
+	chains := append(natChains(port), secretChain(port, mark))
+	if written, err = nft.Keep(nft.Table{Family: nftables.TableFamilyINet, Name: TableName(port), Chains: chains}); err != nil {
+		return nil, fmt.Errorf("%w: the kernel needs the modules %s", err, Modules)
 	}
 	return written, nil
 }
 
-func keep(table *nftables.Table, chains []chain) (written bool, err error) {
-	c := connect()
-	if !slices.ContainsFunc(chains, func(ch chain) bool { return !ch.installed(c) }) {
-		return false, nil
-	}
-	c.AddTable(table) // deleting a table that does not exist would fail the transaction
-	c.DelTable(table)
-	c.AddTable(table)
-	for _, ch := range chains {
-		c.AddChain(ch.Chain)
-		for _, r := range ch.rules {
-			c.AddRule(&nftables.Rule{Table: table, Chain: ch.Chain, Exprs: r.exprs, UserData: r.comment()})
-		}
-	}
-	if err := c.Flush(); err != nil {
-		return false, fmt.Errorf("write the nftables table %s: %w", table.Name, err)
-	}
-	return true, nil
-}
-
 // Ports returns the ports that have a guard. It returns none if the kernel has no nftables.
 func Ports() ([]uint16, error) {
-	tables, err := connect().ListTablesOfFamily(nftables.TableFamilyINet)
+	names, err := nft.Names()
 	// Without nfnetlink the socket cannot be opened. Without nf_tables the kernel answers EINVAL
 	// (nfnetlink_rcv_msg in net/netfilter/nfnetlink.c).
 	if errors.Is(err, unix.EPROTONOSUPPORT) || errors.Is(err, unix.EINVAL) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("list the nftables tables: %w", err)
+		return nil, err
 	}
 	var ports []uint16
-	for _, t := range tables {
-		if n, err := strconv.ParseUint(strings.TrimPrefix(t.Name, tablePrefix), 10, 16); err == nil && t.Name == TableName(uint16(n)) {
+	for _, name := range names {
+		if n, err := strconv.ParseUint(strings.TrimPrefix(name, tablePrefix), 10, 16); err == nil && name == TableName(uint16(n)) {
 			ports = append(ports, uint16(n))
 		}
 	}
@@ -123,58 +86,33 @@ func Ports() ([]uint16, error) {
 }
 
 // Remove deletes the guard of a port.
-func Remove(port uint16) error { return remove(tableOf(port)) }
-
-func remove(table *nftables.Table) error {
-	c := connect()
-	c.DelTable(table)
-	if err := c.Flush(); err != nil {
-		return fmt.Errorf("delete the nftables table %s: %w", table.Name, err)
-	}
-	return nil
-}
-
-type chain struct {
-	*nftables.Chain
-	rules []rule
-}
-
-type rule struct {
-	purpose string // "nft list ruleset" prints this text as the rule's comment
-	exprs   []expr.Any
-}
-
-func (r rule) comment() []byte { return userdata.AppendString(nil, userdata.TypeComment, r.purpose) }
-
-// installed reports whether the kernel has the chain with exactly its rules. It compares the rules' comments,
-// because the library cannot read all of their expressions back.
-func (ch chain) installed(c *nftables.Conn) bool {
-	found, err := c.GetRules(ch.Table, ch.Chain)
-	return err == nil && slices.EqualFunc(found, ch.rules, func(f *nftables.Rule, r rule) bool { return bytes.Equal(f.UserData, r.comment()) })
-}
+func Remove(port uint16) error { return nft.Remove(TableName(port)) }
 
 // An ICMP error has a header of 8 bytes, followed by the quoted IP header. These are the offsets of the quoted
 // UDP header.
 const quotedUDP4, quotedUDP6 = 8 + 20, 8 + 40
 
 // secretChain returns the chain that keeps picot's packets from the node's other sockets.
-func secretChain(table *nftables.Table, port uint16, mark uint32) chain {
+func secretChain(port uint16, mark uint32) nft.Chain {
 	// tooBig is the type and code of the error that reports a path MTU (RFC 1191 section 4, RFC 4443 section 3.2).
 	dropErrors := func(protocol byte, udpAt uint32, tooBig ...byte) []expr.Any {
 		return append(match(protocol, udpAt, port), load(0, 2), &expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: tooBig}, &expr.Verdict{Kind: expr.VerdictDrop})
 	}
-	return hook(table, "input", nftables.ChainTypeFilter, nftables.ChainHookInput, *nftables.ChainPriorityFilter,
-		rule{fmt.Sprintf("the agent's sockets have the mark %#x", mark), append(match(unix.IPPROTO_UDP, 0, port),
+	return hook("input", nftables.ChainTypeFilter, nftables.ChainHookInput, *nftables.ChainPriorityFilter,
+		rule(fmt.Sprintf("the agent's sockets have the mark %#x", mark), append(match(unix.IPPROTO_UDP, 0, port),
 			&expr.Socket{Key: expr.SocketKeyMark, Register: 1}, equals(binary.NativeEndian.AppendUint32(nil, mark)...),
-			&expr.Verdict{Kind: expr.VerdictAccept})},
-		rule{"no other socket may read picot's packets", append(match(unix.IPPROTO_UDP, 0, port), &expr.Counter{}, &expr.Verdict{Kind: expr.VerdictDrop})},
-		rule{"no socket may read picot's packets in ICMP errors", dropErrors(unix.IPPROTO_ICMP, quotedUDP4, 3, 4)},
-		rule{"no socket may read picot's packets in ICMPv6 errors", dropErrors(unix.IPPROTO_ICMPV6, quotedUDP6, 2, 0)})
+			&expr.Verdict{Kind: expr.VerdictAccept})),
+		rule("no other socket may read picot's packets", append(match(unix.IPPROTO_UDP, 0, port), &expr.Counter{}, &expr.Verdict{Kind: expr.VerdictDrop})),
+		rule("no socket may read picot's packets in ICMP errors", dropErrors(unix.IPPROTO_ICMP, quotedUDP4, 3, 4)),
+		rule("no socket may read picot's packets in ICMPv6 errors", dropErrors(unix.IPPROTO_ICMPV6, quotedUDP6, 2, 0)))
 }
 
-func hook(table *nftables.Table, name string, kind nftables.ChainType, at *nftables.ChainHook, priority nftables.ChainPriority, rules ...rule) chain {
-	return chain{&nftables.Chain{Table: table, Name: name, Type: kind, Hooknum: at, Priority: &priority}, rules}
+func hook(name string, kind nftables.ChainType, at *nftables.ChainHook, priority nftables.ChainPriority, rules ...nft.Rule) nft.Chain {
+	return nft.Chain{Name: name, Type: kind, Hook: at, Priority: priority, Rules: rules}
 }
+
+// rule returns a rule whose purpose "nft list ruleset" prints as its comment.
+func rule(purpose string, exprs []expr.Any) nft.Rule { return nft.Rule{Comment: purpose, Exprs: exprs} }
 
 func equals(value ...byte) expr.Any { return &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: value} }
 

@@ -91,9 +91,10 @@ func setMark(t *testing.T, c *net.UDPConn, mark int) *net.UDPConn {
 
 func keep(t *testing.T, ns *testnet.NS, port uint16, mark uint32) (written bool) {
 	var err error
-	ns.Run(t, func() { written, err = portguard.Keep(port, mark) })
+	var tables []string
+	ns.Run(t, func() { tables, err = portguard.Keep(port, mark) })
 	testnet.Must(t, err)
-	return written
+	return len(tables) > 0
 }
 
 // Each receiver gets picot's packet without the guard, which shows that its attack works. With the guard only
@@ -152,26 +153,35 @@ func TestOnlyTheAgentReadsPicotsPackets(t *testing.T) {
 }
 
 func TestGuardIsWrittenOnlyIfItDiffers(t *testing.T) {
+	testnet.RequireTool(t, "nft")
 	ns := testnet.New(t, "node")
-	nft, err := nftables.New(nftables.WithNetNSFd(ns.FD()))
-	testnet.Must(t, err)
-	table := &nftables.Table{Family: nftables.TableFamilyINet, Name: portguard.TableName(port)}
-	for _, step := range []struct {
-		name    string
-		damage  func()
-		mark    uint32
-		written bool
-	}{
-		{"first start", func() {}, mark, true},
-		{"nothing changed", func() {}, mark, false},
-		{"a firewall flushed the ruleset", nft.FlushRuleset, mark, true},
-		{"the table's rules were deleted", func() { nft.FlushTable(table) }, mark, true},
-		{"another mark", func() {}, 1, true},
+	keep(t, ns, port, mark)
+	const list = "nft -s list table $T | sort" // the order of the chains does not matter
+	sh := func(script string) string {
+		return ns.Exec(t, "sh", "-ec", `T="inet picot-udp-4754"
+			edit() { rules=$(nft list chain $T nat-out | sed "$1"); nft delete chain $T nat-out; echo "$rules" | nft -f -; }; `+script)
+	}
+	want := sh(list)
+	for damage, differs := range map[string]bool{
+		"nft add table inet other":                  false,
+		"edit ''":                                   false, // writes the same chain again
+		"nft flush ruleset":                         true,
+		"nft flush table $T":                        true,
+		"nft add table $T '{ flags dormant; }'":     true,
+		"nft add chain $T input '{ policy drop; }'": true,
+		"nft add chain $T more '{ type filter hook input priority 0; policy drop; }'": true,
+		"nft add set $T more '{ type mark; }'":                                        true,
+		"nft rename chain $T input other":                                             true,
+		"nft insert rule $T input accept":                                             true,
+		"edit 's/dnat to :4754/accept/'":                                              true,
+		"edit 's/dport 4754/dport 4755/'":                                             true,
+		"edit 's/to :4754/to :4754 random/'":                                          true,
+		"edit 's/hook output/hook prerouting/'":                                       true,
+		"edit 's/priority -199/priority 5/'":                                          true,
 	} {
-		step.damage()
-		testnet.Must(t, nft.Flush())
-		if written := keep(t, ns, port, step.mark); written != step.written {
-			t.Errorf("%s: written %v", step.name, written)
+		sh(damage)
+		if written := keep(t, ns, port, mark); written != differs || keep(t, ns, port, mark) || sh(list) != want {
+			t.Errorf("%s: written %t, and the table is:\n%s", damage, written, sh(list))
 		}
 	}
 }

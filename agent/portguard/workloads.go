@@ -5,9 +5,12 @@ package portguard
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
+
+	"picot.dev/picot/internal/nft"
 )
 
 // A second table closes a gap of the tc program that guards an af_packet port. The ifb driver marks a packet
@@ -25,34 +28,25 @@ const (
 	WorkloadGroup = 0x7069636f
 )
 
-func workloadChain() chain {
-	table := &nftables.Table{Family: nftables.TableFamilyINet, Name: WorkloadTable}
+// KeepWorkloads writes the table [WorkloadTable] if it is missing or differs, and then names it.
+func KeepWorkloads() (written []string, err error) {
 	// The chain runs before the kernel reassembles fragments or tracks connections.
-	priority := nftables.ChainPriorityRef(*nftables.ChainPriorityConntrackDefrag - 1)
-	return chain{
-		&nftables.Chain{Table: table, Name: "prerouting", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookPrerouting, Priority: priority},
-		[]rule{{"workloads must not reach the node", []expr.Any{
-			&expr.Meta{Key: expr.MetaKeyIIFGROUP, Register: 1},
-			&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: binary.NativeEndian.AppendUint32(nil, WorkloadGroup)},
+	chain := hook("prerouting", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, *nftables.ChainPriorityConntrackDefrag-1,
+		rule("workloads must not reach the node", []expr.Any{
+			&expr.Meta{Key: expr.MetaKeyIIFGROUP, Register: 1}, equals(binary.NativeEndian.AppendUint32(nil, WorkloadGroup)...),
 			&expr.Verdict{Kind: expr.VerdictDrop},
-		}}},
+		}))
+	if written, err = nft.Keep(nft.Table{Family: nftables.TableFamilyINet, Name: WorkloadTable, Chains: []nft.Chain{chain}}); err != nil {
+		return nil, fmt.Errorf("%w: the kernel needs the module nf_tables", err)
 	}
-}
-
-// KeepWorkloads writes the table [WorkloadTable] if it is missing or differs.
-func KeepWorkloads() error {
-	ch := workloadChain()
-	if _, err := keep(ch.Table, []chain{ch}); err != nil {
-		return fmt.Errorf("%w: the kernel needs the module nf_tables", err)
-	}
-	return nil
+	return written, nil
 }
 
 // HasWorkloads reports whether the table [WorkloadTable] exists.
 func HasWorkloads() bool {
-	_, err := connect().ListTableOfFamily(WorkloadTable, nftables.TableFamilyINet)
-	return err == nil
+	names, _ := nft.Names() // a kernel without nftables has no table
+	return slices.Contains(names, WorkloadTable)
 }
 
 // RemoveWorkloads deletes the table [WorkloadTable].
-func RemoveWorkloads() error { return remove(workloadChain().Table) }
+func RemoveWorkloads() error { return nft.Remove(WorkloadTable) }

@@ -86,14 +86,6 @@ func (m *Manager) program(l linkmon.Link, mode xdp.Mode, queues int) (device.Pro
 	})
 }
 
-// silence keeps the node's network stack from using a port's device, in addition to the port's program.
-func (m *Manager) silence(a *port, ifindex int) error {
-	if err := m.kernel.Silence(ifindex); err != nil || !a.usesPacket() {
-		return err
-	}
-	return m.kernel.BlockIP(ifindex)
-}
-
 func (m *Manager) openSockets(a *port, l linkmon.Link, queues int, at fastpath.Place) error {
 	if a.usesPacket() {
 		return m.sockets.OpenPacketPort(a.entry.ID.Index(), l.Index, at)

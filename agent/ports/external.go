@@ -51,7 +51,7 @@ func (m *Manager) OpenExternal(x External) error {
 	}
 	ifindex := m.links.Get(x.Link.Device).Index
 	if x.Link.VLAN != 0 {
-		if ifindex, err = m.kernel.AddVLAN(ifindex, x.Link.VLAN); err != nil {
+		if ifindex, _, err = m.kernel.AddVLAN(ifindex, x.Link.VLAN); err != nil {
 			return err
 		}
 	}

@@ -5,7 +5,7 @@
 // It promises that a workload never reaches the node's network stack: a port's device is down, or runs picot's
 // program. If it cannot close a port, it makes the agent exit. Its work has three steps in each pass:
 //
-//	Apply    detaches, attaches and repairs ports (sync.go, port.go, driver.go)
+//	Apply    detaches, attaches and repairs ports (sync.go, port.go, driver.go, repair.go)
 //	BringUp  sets new devices up, once the workers have tables with their ports
 //	Sweep    removes the pins and settings that no endpoint needs any more (sweep.go, originals.go)
 //
@@ -51,8 +51,8 @@ type Manager struct {
 	sweepAt  time.Time // the time of the next cleanup, or zero if nothing is left to remove
 	sweepErr error     // the error of the last cleanup
 	used     int       // the number of this node's endpoints whose device existed at the last call of sync
-	// repairs counts the pins, XDP programs and XSKMAP entries of ports that the agent restored after another
-	// process removed them.
+	// repairs counts the pins, XDP programs, XSKMAP entries and settings of ports that the agent restored after
+	// another process changed them.
 	repairs uint64
 	// noMemory is set from the refusal of a port until the memory limit leaves room for one.
 	noMemory error
@@ -95,6 +95,12 @@ func (m *Manager) OnUpdate(u *manager.Update) {
 	if a := m.attached[u.Unpinned]; a != nil {
 		a.needsCheck, m.dirty = true, true
 	}
+	if u.Touched != 0 {
+		m.onTouched(u.Now, u.Touched)
+	}
+	if u.NFTables {
+		m.onNFTables()
+	}
 	if u.Refresh {
 		m.refresh()
 	}
@@ -122,7 +128,8 @@ func (m *Manager) Apply(now time.Time) manager.Result {
 func (m *Manager) onLinks(events []linkmon.Event) {
 	for _, e := range events {
 		if a := m.attached[e.Link.Name]; a != nil {
-			a.needsCheck = a.needsCheck || e.Link.Master != a.link.Master
+			// onTouched limits how often picot takes its own veth out of a bridge.
+			a.needsCheck = a.needsCheck || e.Link.Master != a.link.Master && !device.IsOwnVeth(a.link)
 			a.peerKnown = false
 			a.awaitsUp = a.awaitsUp && !e.Link.Admin
 		}

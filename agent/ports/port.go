@@ -77,7 +77,7 @@ func (m *Manager) ensure(e model.Endpoint, l linkmon.Link) error {
 			return errors.Join(err, m.setDownUnattached(a, l))
 		}
 	} else if a.needsCheck {
-		if err := m.repairPort(a); err != nil {
+		if err := m.repairPort(a, e); err != nil {
 			return err
 		}
 	}
@@ -127,7 +127,7 @@ func (m *Manager) attach(a *port, e model.Endpoint, l linkmon.Link) error {
 			return err
 		}
 	}
-	if err := m.silence(a, l.Index); err != nil {
+	if _, err := m.configure(a, e, false); err != nil {
 		return err
 	}
 	// An earlier attempt to attach this device has failed, so check its XDP program and pins, and repair them
@@ -170,15 +170,18 @@ func (m *Manager) attach(a *port, e model.Endpoint, l linkmon.Link) error {
 	return nil
 }
 
-// repairPort restores the pins, the XDP program and the socket map entries of a port after another process
-// removed them. Even if the repair fails, the workload cannot reach the host as long as the program is
-// attached.
-func (m *Manager) repairPort(a *port) error {
+// repairPort restores the pins, the XDP program, the device's settings and the socket map entries of a port after
+// another process changed them. Even if the repair fails, the workload cannot reach the host as long as the
+// program is attached.
+func (m *Manager) repairPort(a *port, e model.Endpoint) error {
 	err := m.repairProgram(a)
 	if a.programLost {
 		return err
 	}
-	if err = errors.Join(err, m.silence(a, a.link.Index)); a.usesPacket() {
+	// Set the device up only if its program is known to be attached, and not before BringUp has done so.
+	changed, failed := m.configure(a, e, err == nil && !a.needsUp)
+	m.repairs += device.LogRepairs(m.log, a.link.Name, changed)
+	if err = errors.Join(err, failed); a.usesPacket() {
 		return err
 	}
 	repaired, failed := device.KeepSockets(a.program, m.sockets.PortSockets(a.entry.ID.Index()))

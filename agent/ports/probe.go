@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sync"
 
+	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/manager"
-	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/xsk/xdp"
 )
 
@@ -47,7 +47,7 @@ func (m *Manager) closeUnknown(programs map[int]uint32) {
 	for l := range m.links.All() {
 		name := l.Name
 		id, there := programs[l.Index]
-		if !there || id != 0 || !l.Admin || l.Type != "veth" || !cniapi.IsDeviceName(name) || m.attached[name] != nil || m.checkDevice(l) != nil {
+		if !there || id != 0 || !l.Admin || !device.IsOwnVeth(l) || m.attached[name] != nil || m.checkDevice(l) != nil {
 			continue
 		}
 		if slices.ContainsFunc(pins(), func(pin xdp.Pin) bool { return pin.TC && pin.IfIndex == l.Index }) {

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/linkmon"
 	"picot.dev/picot/agent/manager"
@@ -45,6 +47,9 @@ type port struct {
 	awaitsUp   bool      // true if the device is up, but its link event has not arrived yet
 	needsCheck bool      // true if the port's XDP program, pins and XSKMAP must be verified
 	closing    time.Time // when the agent began to detach the port; zero if the port is not being detached
+	// checkAt is the time of the check that an event of the device has caused, or zero. pace limits such checks.
+	checkAt time.Time
+	pace    *rate.Limiter
 }
 
 const (
@@ -73,6 +78,7 @@ func (m *Manager) sync(now time.Time) (next time.Time) {
 	m.dirty, m.unfinished = false, false
 	want := m.wanted()
 	m.closeUnwanted(now, want)
+	m.startChecks(now)
 	m.openWanted(now, want)
 	m.used = len(want) - len(m.missing)
 	for name := range m.unadopted {
@@ -88,13 +94,16 @@ func (m *Manager) sync(now time.Time) (next time.Time) {
 	return m.nextSync(now)
 }
 
-// nextSync returns the time of the next retry, or now if some ports were not processed yet.
+// nextSync returns the time of the next retry or check, or now if some ports were not processed yet.
 func (m *Manager) nextSync(now time.Time) (next time.Time) {
 	if m.dirty {
 		return now
 	}
 	for _, b := range m.retry {
 		next = manager.Earliest(next, b.Due())
+	}
+	for _, a := range m.attached {
+		next = manager.Earliest(next, a.checkAt)
 	}
 	return next
 }
@@ -113,7 +122,7 @@ func (m *Manager) closeUnwanted(now time.Time, want map[string]model.Endpoint) {
 			if b != nil && now.Before(b.Due()) {
 				continue
 			}
-		case m.stays(name, a, want):
+		case m.stays(name, a, want), ok && !same && m.renameBack(a):
 			continue
 		case time.Since(began) > AttachFor:
 			m.unfinished, m.dirty = true, true

@@ -55,6 +55,7 @@ type Driver struct {
 	foreign map[routeKey]uint8
 	stale   bool // true if Apply must read the kernel's routes and rules again before it writes any
 	contest contest
+	damaged []string   // describes the changes by other programs that the last Apply has found
 	guards  []routeKey // the desired "unreachable" routes, sorted; they keep the host and its pods from sending to locators
 }
 
@@ -204,6 +205,7 @@ func (d *Driver) guardRules() map[Rule]struct{} {
 // kernel's state, it writes nothing and returns an error. [Driver.Failures] returns the errors of single
 // writes.
 func (d *Driver) Apply(now time.Time) (Report, error) {
+	d.damaged = nil
 	d.contest.expire(now)
 	if d.stale && now.Before(d.contest.until) {
 		return Report{Waiting: 1}, nil
@@ -243,6 +245,7 @@ func (d *Driver) readBack(now time.Time) error {
 	if err != nil {
 		return err
 	}
+	first := d.foreign == nil
 	d.foreign = map[routeKey]uint8{}
 	ours := map[routeKey]target{}
 	for _, r := range routes {
@@ -262,9 +265,24 @@ func (d *Driver) readBack(now time.Time) error {
 	if what := d.missing(ours, ourRules); what != "" {
 		d.contest.recordLoss(now, what)
 	}
+	routesDue, rulesDue := len(d.routes.Pending()), len(d.rules.Pending())
 	d.routes.ReplaceActual(maps.All(ours))
 	d.rules.ReplaceActual(maps.All(ourRules))
+	if due := d.routes.Pending(); !first && len(due) > routesDue {
+		d.damaged = append(d.damaged, fmt.Sprintf("routes in table %d", due[0].table))
+	}
+	if !first && len(d.rules.Pending()) > rulesDue {
+		d.damaged = append(d.damaged, "routing rules")
+	}
 	return nil
+}
+
+// Repaired describes the routes and rules that another program had changed, and that the last Apply has restored.
+func (d *Driver) Repaired() []string {
+	if d.stale {
+		return nil // a write has failed, which Failures reports
+	}
+	return d.damaged
 }
 
 // The method "missing" returns the description of a rule or "unreachable" route of picot that was in the
@@ -278,8 +296,8 @@ func (d *Driver) missing(ours map[routeKey]target, ourRules map[Rule]struct{}) s
 		}
 	}
 	for _, k := range d.guards {
-		if _, was := d.routes.Actual(k); was {
-			if _, is := ours[k]; !is {
+		if was, _ := d.routes.Actual(k); was.unreachable {
+			if !ours[k].unreachable {
 				return fmt.Sprintf("route %s in table %d", k.prefix, k.table)
 			}
 		}

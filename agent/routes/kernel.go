@@ -119,11 +119,13 @@ type Rule struct {
 	Mark     uint32 // the fwmark that the rule matches; all 32 bits are compared
 	Not      bool   // if true, the rule matches the packets whose fwmark differs from Mark
 	Table    int
+	// Altered is true if the rule has further conditions, which picot never writes.
+	Altered bool
 }
 
 func (r Rule) compare(o Rule) int {
 	return cmp.Or(cmp.Compare(r.Priority, o.Priority), cmp.Compare(r.Table, o.Table),
-		cmp.Compare(r.Mark, o.Mark), cmp.Compare(r.Protocol, o.Protocol), compareBool(r.Not, o.Not))
+		cmp.Compare(r.Mark, o.Mark), cmp.Compare(r.Protocol, o.Protocol), compareBool(r.Not, o.Not), compareBool(r.Altered, o.Altered))
 }
 
 func compareBool(a, b bool) int {

@@ -117,7 +117,7 @@ func (k *Netlink) Routes(tables ...int) ([]Route, error) {
 }
 
 func routeFrom(r netlink.Route, p netip.Prefix) Route {
-	out := Route{Table: r.Table, Prefix: p, Metric: r.Priority, Protocol: uint8(r.Protocol), Unreachable: r.Type != unix.RTN_UNICAST}
+	out := Route{Table: r.Table, Prefix: p, Metric: r.Priority, Protocol: uint8(r.Protocol), Unreachable: r.Type == unix.RTN_UNREACHABLE}
 	// Leave the gateway and device of an unreachable route empty. The kernel reports the loopback device for
 	// such a route, although picot adds it without a device.
 	if !out.Unreachable {
@@ -173,16 +173,26 @@ func (k *Netlink) Rules() ([]Rule, error) {
 	}
 	out := make([]Rule, len(found))
 	for i, r := range found {
-		out[i] = Rule{Priority: r.Priority, Protocol: r.Protocol, Mark: r.Mark, Not: r.Invert, Table: r.Table}
+		out[i] = Rule{Priority: r.Priority, Protocol: r.Protocol, Mark: r.Mark, Not: r.Invert, Table: r.Table, Altered: hasConditions(r)}
 	}
 	return out, nil
+}
+
+// hasConditions reports whether a rule depends on anything but the whole fwmark.
+func hasConditions(r netlink.Rule) bool {
+	return r.Mask != nil && *r.Mask != ^uint32(0) || r.Src != nil || r.Dst != nil || r.IifName != "" || r.OifName != "" ||
+		r.Tos != 0 || r.IPProto != 0 || r.Sport != nil || r.Dport != nil || r.UIDRange != nil || r.SuppressPrefixlen >= 0
 }
 
 func ruleTo(r Rule) *netlink.Rule {
 	mask := ^uint32(0)
 	out := netlink.NewRule()
 	out.Family, out.Priority, out.Protocol = unix.AF_INET6, r.Priority, r.Protocol
-	out.Mark, out.Mask, out.Invert, out.Table = r.Mark, &mask, r.Not, r.Table
+	out.Invert, out.Table = r.Not, r.Table
+	// The kernel deletes the first rule that has all attributes of the request.
+	if r.Mark != 0 && !r.Altered {
+		out.Mark, out.Mask = r.Mark, &mask
+	}
 	return out
 }
 

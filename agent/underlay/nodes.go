@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/fastpath/srv6"
@@ -258,6 +259,7 @@ func (n *nodes) syncRoutes(now time.Time, names map[string]bool, self netip.Pref
 		n.refused = n.driver.Change(gone, wanted)
 	}
 	_, applied := n.driver.Apply(now)
+	n.repairs += device.LogRepairs(n.log, "", n.driver.Repaired())
 	n.failed, n.badHops = applied, map[netip.Prefix]error{}
 	for _, err := range n.driver.Failures() {
 		if bad := new(routes.NextHopError); errors.As(err, &bad) {

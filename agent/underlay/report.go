@@ -19,7 +19,7 @@ func (m *Manager) Report(s *status.Status) {
 	if self := m.tables.Self(); self != nil {
 		s.Locator = self.Locator.String()
 	}
-	s.Repairs += m.ups.repairs
+	s.Repairs += m.repairs
 	sockets, _ := m.engine.Sockets() // the status omits sockets that cannot be read
 	m.uplinkStatus(s, sockets)
 	s.UDP = m.udpStatus()

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"picot.dev/picot/agent/device"
 )
 
 // portGuards is the state of the nftables tables that keep other processes and pods from reading the secret
@@ -14,6 +16,7 @@ import (
 type portGuards struct {
 	ports   []uint16 // the ports that were guarded by the last check
 	checked bool     // false if the tables must be compared with the kernel again
+	written bool     // true once the tables were in the kernel, so that writing one again is a repair
 	// sweepAt is the time from which the guards of an earlier agent's ports are removed. Until then the other
 	// nodes may still send to those ports.
 	sweepAt time.Time
@@ -27,7 +30,7 @@ type portGuards struct {
 // A port is guarded even if it cannot be opened, because the process that has it must not read the secret. A
 // kernel that cannot guard a port does not stop the UDP transport.
 func (u *udpTransport) guard(now time.Time) (next time.Time) {
-	g, mark := &u.guards, u.config.Owner.Mark
+	g := &u.guards
 	var ports []uint16
 	if u.wanted() {
 		ports = append(ports, u.config.UDPPort)
@@ -41,22 +44,9 @@ func (u *udpTransport) guard(now time.Time) (next time.Time) {
 		g.sweepAt = now.Add(udpLinger)
 	}
 	if !slices.Equal(ports, g.ports) {
-		g.ports, g.checked, g.swept = ports, false, false
+		g.ports, g.checked, g.written, g.swept = ports, false, false, false
 	}
-	if !g.checked {
-		g.checked = true
-		var err error
-		for _, s := range u.sockets.UDPSockets() {
-			err = errors.Join(err, s.Mark(mark)) // an earlier agent may have opened the sockets with another --mark
-		}
-		for _, port := range ports {
-			err = errors.Join(err, u.config.Devices.GuardPort(port, mark))
-		}
-		if err != nil {
-			err = fmt.Errorf("other processes and pods of this node can read the secret of the UDP transport: %w", err)
-		}
-		g.err = err
-	}
+	u.checkGuards()
 	if now.Before(g.sweepAt) {
 		return g.sweepAt
 	}
@@ -69,4 +59,28 @@ func (u *udpTransport) guard(now time.Time) (next time.Time) {
 		g.swept = true
 	}
 	return time.Time{}
+}
+
+// checkGuards writes the tables that differ, if a check is due. It reports whether the findings may have changed.
+func (u *udpTransport) checkGuards() bool {
+	g, mark := &u.guards, u.config.Owner.Mark
+	if g.checked {
+		return false
+	}
+	var err error
+	for _, s := range u.sockets.UDPSockets() {
+		err = errors.Join(err, s.Mark(mark)) // an earlier agent may have opened the sockets with another --mark
+	}
+	for _, port := range g.ports {
+		changed, failed := u.config.Devices.GuardPort(port, mark)
+		if err = errors.Join(err, failed); g.written {
+			u.repairs += device.LogRepairs(u.log, "", changed)
+		}
+	}
+	if err != nil {
+		err = fmt.Errorf("other processes and pods of this node can read the secret of the UDP transport: %w", err)
+	}
+	before := g.err
+	g.checked, g.written, g.err = true, g.written || err == nil, err
+	return before != nil || err != nil
 }

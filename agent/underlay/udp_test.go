@@ -86,7 +86,8 @@ func TestOnlyUDPPortsInUseStayGuarded(t *testing.T) {
 			t.Errorf("%s: guarded ports %v, want %v", when, got, want)
 		}
 	}
-	testnet.Must(t, k.GuardPort(6000, 0)) // an earlier agent has left this guard
+	_, err := k.GuardPort(6000, 0) // an earlier agent has left this guard
+	testnet.Must(t, err)
 	r.udp.guard(now)
 	expect("at the start", 4754, 5000, 6000)
 	r.udp.guard(now.Add(udpLinger))

@@ -38,6 +38,8 @@ type inputs struct {
 	// override is the spec.transport that this node's SRv6Node last had. It stays while that object is missing,
 	// because the list of objects may be stale.
 	override model.Transport
+	// repairs counts the kernel objects that the agent restored after another process changed them.
+	repairs uint64
 }
 
 // setting returns the transport that the operator has chosen for this node.
@@ -96,7 +98,7 @@ func (m *Manager) OnUpdate(u *manager.Update) {
 	m.ups.onUpdate(u)
 	m.transport.onDesired(u.Desired)
 	m.nodes.onDesired(u.Desired)
-	if u.Refresh {
+	if u.Refresh || u.NFTables {
 		m.udp.guards.checked = false
 	}
 	if slices.ContainsFunc(u.Links, m.affectsPaths) || u.Routes || u.Refresh {
@@ -159,7 +161,8 @@ func (m *Manager) Apply(now time.Time) manager.Result {
 	stalls := m.stallsDue && m.ups.checkStalls(m.engine.Stalled)
 	m.stallsDue = false
 	if !m.ups.dirty && !m.nodes.due(now) && !manager.Reached(now, m.next) {
-		return manager.Result{Next: manager.Earliest(m.next, m.nodes.next), Changed: stalls}
+		guardsChanged := m.udp.checkGuards()
+		return manager.Result{Next: manager.Earliest(m.next, m.nodes.next), Changed: stalls || guardsChanged}
 	}
 	m.applied, m.next = true, time.Time{}
 	schedule := func(t time.Time) {

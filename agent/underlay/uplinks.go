@@ -66,9 +66,6 @@ type uplinks struct {
 	// leaveAt is the time at which a node that is set to udp detaches its uplinks, or zero.
 	leaveAt time.Time
 
-	// repairs counts the pins, XDP programs and XSKMAP entries of uplinks that the agent restored after
-	// another process removed them.
-	repairs uint64
 	refused bool // true if the node's own locator is refused
 	dirty   bool
 }

@@ -5,7 +5,6 @@ package e2e
 import (
 	"errors"
 	"strings"
-	"syscall"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -29,7 +28,6 @@ func TestSecretIsUnreadableWhileTheAgentIsDown(t *testing.T) {
 		return out
 	}
 	p.on(p.n2, "nft flush ruleset")
-	p.must(syscall.Kill(p.n2.PID(), syscall.SIGHUP))
 	testnet.Until(t, "the guard is restored", func() bool { return strings.Contains(rules(), "table inet picot-udp-4754") })
 
 	p.must(p.n2.Kill())

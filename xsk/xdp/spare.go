@@ -6,7 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
+	"slices"
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/asm"
@@ -15,13 +15,29 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// SpareGuard is the program that [GuardSpare] has attached.
+type SpareGuard struct {
+	link    link.Link
+	ifindex int
+	program ebpf.ProgramID
+}
+
+// Lost reports whether another process has detached or replaced the program, or has put one in front of it.
+func (g *SpareGuard) Lost() bool {
+	ids, err := TCPrograms(g.ifindex)
+	return err == nil && slices.Index(ids, uint32(g.program)) != 0
+}
+
+// Close detaches the program.
+func (g *SpareGuard) Close() error { return g.link.Close() }
+
 // GuardSpare closes a device that belongs to the node, but that the node does not use, to the node's network
 // stack. Packet sockets still get every frame. The node can begin to use the device, because frames with a
 // VLAN ID and the answers of DHCPv4 servers pass.
 //
 // The program has no pin, so it ends with Close or with the process, and cannot outlast an agent that would
 // notice such a use. That needs tcx (Linux 6.6).
-func GuardSpare(ifindex int) (io.Closer, error) {
+func GuardSpare(ifindex int) (*SpareGuard, error) {
 	const (
 		protocol, vlanTCI = 16, 24 // offsets in struct __sk_buff (linux/bpf.h)
 		ip, udp           = 14, 34 // offsets in the frame
@@ -60,5 +76,9 @@ func GuardSpare(ifindex int) (io.Closer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("attach a tc program to interface index %d: %w", ifindex, err)
 	}
-	return l, nil
+	info, err := l.Info()
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("read the tc link of interface index %d: %w", ifindex, err), l.Close())
+	}
+	return &SpareGuard{l, ifindex, info.Program}, nil
 }

@@ -3,7 +3,6 @@
 package devicetest
 
 import (
-	"io"
 	"net/netip"
 	"slices"
 
@@ -26,7 +25,7 @@ func (k *Kernel) NodeUse(ifindex int, _ []netip.Addr) (use device.Use, err error
 }
 
 // GuardSpare implements device.Kernel. The operations are named "guard DEV" and "unguard DEV".
-func (k *Kernel) GuardSpare(ifindex int) (io.Closer, error) {
+func (k *Kernel) GuardSpare(ifindex int) (device.SpareGuard, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	d, err := k.find(ifindex)
@@ -44,6 +43,8 @@ type spareGuard struct {
 	device string
 }
 
+func (spareGuard) Lost() bool { return false }
+
 func (g spareGuard) Close() error {
 	g.k.mu.Lock()
 	defer g.k.mu.Unlock()
@@ -52,14 +53,14 @@ func (g spareGuard) Close() error {
 
 // AddVLAN implements device.Kernel. The operation is named "add-vlan DEV", after the new device. No link event
 // reports that device.
-func (k *Kernel) AddVLAN(parent, vlan int) (int, error) {
+func (k *Kernel) AddVLAN(parent, vlan int) (int, []string, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	ifindex, name := parent<<12|vlan, device.VLANName(parent, vlan)
 	if _, err := k.find(parent); err != nil || k.devices[ifindex] != nil {
-		return ifindex, err
+		return ifindex, nil, err
 	}
-	return ifindex, k.mutate("add-vlan "+name, func() {
+	return ifindex, nil, k.mutate("add-vlan "+name, func() {
 		k.devices[ifindex] = &dev{name: name, queues: 1, up: true, silent: true, ownVLAN: true}
 	})
 }

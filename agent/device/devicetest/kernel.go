@@ -158,6 +158,14 @@ func (k *Kernel) mutate(op string, do func()) error {
 	return nil
 }
 
+// change is like mutate, but also names the operation if it succeeds.
+func (k *Kernel) change(op string, do func()) ([]string, error) {
+	if err := k.mutate(op, do); err != nil {
+		return nil, err
+	}
+	return []string{op}, nil
+}
+
 func (k *Kernel) find(ifindex int) (*dev, error) {
 	d := k.devices[ifindex]
 	if d == nil {
@@ -181,25 +189,36 @@ func (k *Kernel) Query(ifindex int) (device.Device, error) {
 }
 
 // Silence implements device.Kernel.
-func (k *Kernel) Silence(ifindex int) error {
+func (k *Kernel) Silence(ifindex int) ([]string, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	d, err := k.find(ifindex)
 	if err != nil || d.silent {
-		return err
+		return nil, err
 	}
-	return k.mutate("silence "+d.name, func() { d.silent = true })
+	return k.change("silence "+d.name, func() { d.silent = true })
 }
 
 // BlockIP implements device.Kernel.
-func (k *Kernel) BlockIP(ifindex int) error {
+func (k *Kernel) BlockIP(ifindex int) ([]string, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	d, err := k.find(ifindex)
 	if err != nil || d.blocked {
-		return err
+		return nil, err
 	}
-	return k.mutate("block "+d.name, func() { d.blocked = true })
+	return k.change("block "+d.name, func() { d.blocked = true })
+}
+
+// Reclaim implements device.Kernel. It only sets the device up.
+func (k *Kernel) Reclaim(ifindex int, want device.Own) ([]string, error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	d, err := k.find(ifindex)
+	if err != nil || d.up || !want.Up {
+		return nil, err
+	}
+	return k.change("up "+d.name, func() { d.up = true })
 }
 
 // Use sets whether the node itself uses a device, which makes CheckWorkload refuse it.

@@ -170,13 +170,13 @@ func (k *Kernel) isSocket(fd int) bool {
 }
 
 // GuardPort implements device.Kernel. The operation is named "guard PORT".
-func (k *Kernel) GuardPort(port uint16, _ uint32) error {
+func (k *Kernel) GuardPort(port uint16, _ uint32) ([]string, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if slices.Contains(k.guarded, port) {
-		return nil
+		return nil, nil
 	}
-	return k.mutate(fmt.Sprint("guard ", port), func() { k.guarded = append(k.guarded, port) })
+	return k.change(fmt.Sprint("guard ", port), func() { k.guarded = append(k.guarded, port) })
 }
 
 // UnguardPortsExcept implements device.Kernel.

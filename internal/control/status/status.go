@@ -24,8 +24,8 @@ type Status struct {
 	OutOfSync bool   `json:"outOfSync,omitempty"`
 	Snapshot  uint64 `json:"snapshot"`
 	Applies   uint64 `json:"applies"`
-	// Repairs counts how often the agent restored a pin, a socket map entry or an XDP program that another
-	// process had removed.
+	// Repairs counts how often the agent restored kernel state of a workload port or the underlay that another
+	// process had changed.
 	Repairs uint64   `json:"repairs"`
 	Ports   []Port   `json:"ports"`
 	Uplinks []Uplink `json:"uplinks"`

@@ -148,6 +148,14 @@ var deviceName = regexp.MustCompile(`^picot[0-9a-f]{10}$`)
 // IsDeviceName reports whether a name has the form that [DeviceName] returns.
 func IsDeviceName(name string) bool { return deviceName.MatchString(name) }
 
+// PortMTU returns the MTU for the node's end of an attachment's veth pair. A veth silently drops a frame that
+// exceeds the MTU of the receiving end (veth_forward_skb in drivers/net/veth.c). So the node's end also accepts the
+// packets of a guest that ignores the network's MTU, and picot answers them with an ICMP error.
+func PortMTU(podMTU int) int {
+	const jumbo = 9216 // the largest MTU that is common on Ethernet
+	return max(podMTU, jumbo)
+}
+
 // short returns a hash of its arguments as 24 hexadecimal digits.
 func short(texts ...string) string {
 	sum := sha256.Sum256([]byte(strings.Join(texts, "\x00")))

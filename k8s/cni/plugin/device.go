@@ -26,14 +26,6 @@ import (
 // alias returns the interface alias that marks a device as created for an attachment.
 func alias(id string) string { return cniapi.Label + "=" + id }
 
-// portMTU returns the MTU for the node's end of an attachment's veth pair. A veth silently drops a frame that
-// exceeds the MTU of the receiving end (veth_forward_skb in drivers/net/veth.c). So the node's end also accepts the
-// packets of a guest that ignores the network's MTU, and picot answers them with an ICMP error.
-func portMTU(a *cniapi.Attachment) int {
-	const jumbo = 9216 // the largest MTU that is common on Ethernet
-	return max(a.MTU, jumbo)
-}
-
 // makeVeth creates a veth pair between the node and the pod. It fails if either name is taken, so it never
 // uses an existing device. The node's end stays down until the agent has attached its program.
 func makeVeth(a *cniapi.Attachment, id string, netns ns.NetNS) error {
@@ -43,7 +35,7 @@ func makeVeth(a *cniapi.Attachment, id string, netns ns.NetNS) error {
 		return err
 	}
 	attrs := netlink.NewLinkAttrs()
-	attrs.Name, attrs.MTU = a.Device, portMTU(a)
+	attrs.Name, attrs.MTU = a.Device, cniapi.PortMTU(a.MTU)
 	attrs.NumTxQueues, attrs.NumRxQueues = 1, 1
 	veth := &netlink.Veth{
 		LinkAttrs: attrs, PeerName: a.Interface, PeerNamespace: netlink.NsFd(netns.Fd()), PeerHardwareAddr: mac,

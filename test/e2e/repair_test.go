@@ -1,0 +1,113 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
+)
+
+// ownVeth is a name that the CNI plugin could give to a device.
+const ownVeth = "picot0123456789"
+
+// newRepairPair starts a pair whose first agent never refreshes, so that only the kernel's events cause repairs.
+// That node has a second pod, behind ownVeth.
+func newRepairPair(t *testing.T, o lab.Options) (*pair, *lab.Pod) {
+	p := newPair(t, o, lab.NodeOptions{Args: []string{"--refresh", "1h"}})
+	options := podOptions(p.n1, 3)
+	options.Interface, options.MTU, options.Spec = ownVeth, anyTransportMTU, fmt.Sprint("mtu: ", anyTransportMTU)
+	pod, err := p.AddPod(options)
+	p.must(err)
+	p.addPod()
+	p.on(p.n1, "ip link set "+ownVeth+" mtu 9216", "ip link add br0 type bridge")
+	p.start(2)
+	p.must(lab.Upload(pod, p.b, p.b.IP4(), 1000))
+	return p, pod
+}
+
+func repairsLogged(n *lab.Node) int { return strings.Count(n.Log(), "restored it") }
+
+func TestChangesByOtherProgramsAreRepairedAndLogged(t *testing.T) {
+	t.Parallel()
+	const variables = "OWN=" + ownVeth + " GIVEN=v-pod1; "
+	const show = `for table in $(nft list tables | cut -d' ' -f3 | sort); do nft -s list table inet $table; done
+		ip -6 rule; ip -6 route show table all proto 112; ip route
+		for d in $OWN $GIVEN; do ip address show $d; cat /proc/sys/net/ipv6/conf/$d/disable_ipv6; done`
+	// dhcpcd and avahi-autoipd add an address and a default route when no DHCP server answers. The second command
+	// fails if the agent is faster.
+	const zeroconf = "ip address add 169.254.7.7/16 dev $D; ip route add default dev $D src 169.254.7.7 metric 1001 || true"
+	ofDevices := []string{
+		"D=$OWN; " + zeroconf,
+		"D=$GIVEN; " + zeroconf,
+		"ip address add 10.0.0.99/24 dev $OWN",
+		"sysctl -w net.ipv6.conf.$GIVEN.disable_ipv6=0",
+		"ip link set $GIVEN promisc off",
+		"ip link set $OWN master br0",
+		"ip link set $OWN mtu 1200",
+		"ip link set $OWN down",
+		"ip link set $OWN name other",
+	}
+	for name, c := range map[string]struct {
+		options lab.Options
+		changes []string
+	}{
+		"udp and offloads": {lab.Options{Transport: model.UDP, Offloads: true}, []string{
+			"nft flush ruleset",
+			`nft 'flush table inet picot-ports; add rule inet picot-ports prerouting accept comment "workloads must not reach the node"'`,
+			"nft add table inet picot-ports '{ flags dormant; }'",
+			"nft insert rule inet picot-udp-4754 input drop",
+			// The notifications of this transaction overflow the agent's socket before the last one.
+			`(echo add table ip proxy; seq -f 'add chain ip proxy c%g' 10000; echo flush table inet picot-udp-4754) | nft -f -; nft delete table ip proxy`,
+			"ip link set $OWN arp on group 0",
+		}},
+		"native": {lab.Options{Transport: model.Native}, []string{
+			"ip -6 rule delete priority 70",
+			"ip -6 rule add priority 70 not fwmark 0x7069636f iif lo table 28778 protocol 112",
+			"ip -6 route replace throw 2001:db8:0:2::/64 table 28778 proto 112 metric 112",
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p, pod := newRepairPair(t, c.options)
+			state := func() []string {
+				out, _ := p.n1.Run(p.ctx, "sh", "-c", variables+show) // a missing object shows in the output
+				return strings.Split(out, "\n")
+			}
+			testnet.Until(t, "both ports have a carrier", func() bool { return strings.Count(fmt.Sprint(state()), "state UP") == 2 })
+			before := state()
+			if repairsLogged(p.n1) != 0 {
+				t.Fatalf("the agent logs a repair without a change:\n%s", p.n1.Log())
+			}
+			for _, change := range append(c.changes, ofDevices...) {
+				logged := repairsLogged(p.n1)
+				p.on(p.n1, variables+change)
+				testnet.Until(t, "a log line after: "+change, func() bool { return repairsLogged(p.n1) > logged })
+				testnet.Eventually(t, patience, "the repair after: "+change, func() error { return testnet.Changed(before, state()) })
+				p.must(lab.Upload(pod, p.b, p.b.IP4(), 1000))
+				p.must(lab.Upload(p.a, p.b, p.b.IP4(), 1000))
+			}
+			if attached := strings.Count(p.n1.Log(), "port attached"); attached != 2 {
+				t.Errorf("the two ports were attached %d times:\n%s", attached, p.n1.Log())
+			}
+		})
+	}
+}
+
+// The agent repairs each object 20 times at once, and then twice a second.
+func TestProgramThatUndoesEachRepairSlowsTheRepairsDown(t *testing.T) {
+	t.Parallel()
+	p, _ := newRepairPair(t, lab.Options{Transport: model.UDP})
+	for _, change := range []string{"nft delete table inet picot-udp-4754", "ip address add 169.254.7.7/16 dev " + ownVeth} {
+		began := time.Now()
+		// The change fails until the agent has undone the previous one.
+		p.on(p.n1, "for i in $(seq 30); do until "+change+"; do sleep 0.02; done; done")
+		if took := time.Since(began); took < 3*time.Second {
+			t.Errorf("%s: 29 repairs took only %v", change, took)
+		}
+	}
+}
