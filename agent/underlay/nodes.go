@@ -51,7 +51,7 @@ type nodes struct {
 	guardUntil time.Time
 	// mainTable holds the prefixes that the main routing table had when it was last read, without the default
 	// routes. It is nil before the first read.
-	mainTable prefixSet
+	mainTable routes.PrefixSet
 	// noSourceSince is the time since which the kernel has had no source address for some node, or zero.
 	noSourceSince time.Time
 

@@ -74,22 +74,22 @@ type nativePlanner struct {
 	paths    map[netip.AddrPort]routes.Path // the result of askKernel
 	suitable map[int]bool                   // whether each device could be an uplink
 	// mainRoutes returns the result of readMainTable.
-	mainRoutes func() prefixSet
+	mainRoutes func() routes.PrefixSet
 }
 
 func (n *nodes) newNativePlanner(now time.Time, paths map[netip.AddrPort]routes.Path) nativePlanner {
-	return nativePlanner{nodes: n, paths: paths, suitable: map[int]bool{}, mainRoutes: sync.OnceValue(func() prefixSet { return n.readMainTable(now) })}
+	return nativePlanner{nodes: n, paths: paths, suitable: map[int]bool{}, mainRoutes: sync.OnceValue(func() routes.PrefixSet { return n.readMainTable(now) })}
 }
 
 // readMainTable updates and returns n.mainTable. After an error it keeps the previous result.
-func (n *nodes) readMainTable(now time.Time) prefixSet {
+func (n *nodes) readMainTable(now time.Time) routes.PrefixSet {
 	list, err := n.config.Routes.Routes(unix.RT_TABLE_MAIN)
 	n.logChange("main table", err)
 	if err != nil {
 		n.retryIfTransient(now, err)
 		return n.mainTable
 	}
-	n.mainTable = prefixSet{}
+	n.mainTable = routes.PrefixSet{}
 	for _, r := range list {
 		if !r.Unreachable && !routes.IsDefault(r.Prefix) {
 			n.mainTable[r.Prefix] = true
@@ -175,7 +175,7 @@ func (n nativePlanner) planDirect(node *model.Node, p *plan) {
 	} else {
 		return
 	}
-	if routed := n.mainRoutes(); routed != nil && !routed.covers(node.Locator.Addr()) {
+	if routed := n.mainRoutes(); routed != nil && !routed.Covers(node.Locator.Addr()) {
 		p.route.NextHop, p.route.Uplink = hop, link
 	}
 }

@@ -91,22 +91,9 @@ func (n *nodes) awaitSource(now time.Time, paths map[netip.AddrPort]routes.Path)
 	}
 }
 
-// prefixSet is a set of prefixes that have no host bits.
-type prefixSet map[netip.Prefix]bool
-
-// covers reports whether a prefix of the set contains the address a.
-func (s prefixSet) covers(a netip.Addr) bool {
-	for bits := range a.BitLen() + 1 {
-		if s[netip.PrefixFrom(a, bits).Masked()] {
-			return true
-		}
-	}
-	return false
-}
-
 // locatorSet returns the locators of all nodes, including this one.
-func (n *nodes) locatorSet() prefixSet {
-	set := make(prefixSet, len(n.tables.State().Nodes))
+func (n *nodes) locatorSet() routes.PrefixSet {
+	set := make(routes.PrefixSet, len(n.tables.State().Nodes))
 	for _, node := range n.tables.State().Nodes {
 		set[node.Locator] = true
 	}
@@ -117,14 +104,14 @@ var errInLocator = errors.New("lies in a locator")
 
 // reachableAddresses returns the addresses of a node to which the kernel can send, in the node's order of
 // preference. If it can send to none of them, why has the reason for the first address.
-func (n *nodes) reachableAddresses(node *model.Node, paths map[netip.AddrPort]routes.Path, locators prefixSet) (list []address, why error) {
+func (n *nodes) reachableAddresses(node *model.Node, paths map[netip.AddrPort]routes.Path, locators routes.PrefixSet) (list []address, why error) {
 	self := n.tables.State().Nodes[n.config.NodeName]
 	own := self.UDPAddresses(0)
 	for _, to := range node.UDPAddresses(n.config.UDPPort) {
 		switch a, p := to.Addr(), paths[to]; {
 		case slices.ContainsFunc(own, func(x netip.AddrPort) bool { return x.Addr() == a }):
 			why = cmp.Or(why, fmt.Errorf("its address %s: %w", a, routes.ErrOwnAddress))
-		case a.Is6() && locators.covers(a):
+		case a.Is6() && locators.Covers(a):
 			why = cmp.Or(why, fmt.Errorf("its address %s %w", a, errInLocator))
 		case p.Err != nil:
 			why = cmp.Or(why, p.Err)

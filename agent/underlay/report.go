@@ -62,7 +62,7 @@ func (m *Manager) udpStatus() *status.Uplink {
 		return nil
 	}
 	st := &status.Uplink{Device: UDPUplinkName, Up: u.ipv4, Traffic: manager.Traffic(m.engine.UplinkCounters(m.engine.UDPUplink()))}
-	if err := cmp.Or(u.backoff.Err(), u.guards.err); err != nil {
+	if err := cmp.Or(u.backoff.Err(), u.guards.Err()); err != nil {
 		st.Error = err.Error()
 	}
 	for _, s := range open {

@@ -127,7 +127,7 @@ func (u *udpTransport) findings(closed finding.Severity) (list finding.List) {
 		f.Severity = closed
 		list = append(list, f)
 	}
-	if err := u.guards.err; err != nil {
+	if err := u.guards.Err(); err != nil {
 		list = append(list, finding.Finding{
 			Code: finding.UDPPortUnguarded, Object: self, Severity: finding.Problem,
 			Cause: err.Error(), Remedy: "modprobe -a " + portguard.Modules,

@@ -99,7 +99,7 @@ func (m *Manager) OnUpdate(u *manager.Update) {
 	m.transport.onDesired(u.Desired)
 	m.nodes.onDesired(u.Desired)
 	if u.Refresh || u.NFTables {
-		m.udp.guards.checked = false
+		m.udp.guards.Resync()
 	}
 	if slices.ContainsFunc(u.Links, m.affectsPaths) || u.Routes || u.Refresh {
 		m.nodes.dirty, m.locators.stale, m.ups.survey.stale = true, true, true
