@@ -28,7 +28,8 @@ const (
 	APIUnreachable Code = "APIUnreachable"
 	// APIForbidden means that the API server does not allow the agent to list or watch a kind of object.
 	APIForbidden Code = "APIForbidden"
-	// CRDMissing means that the API server does not know one of picot's kinds.
+	// CRDMissing means that one of picot's CRDs is missing or is being deleted. The agent forwards with the last known
+	// state, is unready, and attaches no pod.
 	CRDMissing Code = "CRDMissing"
 	// SecretUnusable means that the Secret of the UDP transport is missing or invalid, or that the agent may not
 	// read it. Its last valid value stays in effect.

@@ -19,6 +19,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/serializer"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/watch"
+	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 
@@ -34,6 +35,7 @@ type Client struct {
 	core         Core
 	coordination rest.Interface
 	networking   rest.Interface
+	metadata     metadata.Interface
 }
 
 // Config reads a kubeconfig file. With an empty path it returns the configuration for the service account of
@@ -82,6 +84,9 @@ func New(config *rest.Config) (*Client, error) {
 		core:         Core{group("/api", corev1.SchemeGroupVersion), runtime.NewParameterCodec(scheme)},
 		coordination: group("/apis", coordinationv1.SchemeGroupVersion),
 		networking:   group("/apis", networkingv1.SchemeGroupVersion),
+	}
+	if err == nil {
+		api.metadata, err = metadata.NewForConfigAndClient(c, connection)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("API client: %w", err)

@@ -10,6 +10,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/rest"
 
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -44,6 +46,16 @@ func (c *Client) Neighbors() Typed[v1alpha1.Neighbor, v1alpha1.NeighborList] {
 // Leases returns the typed client for the Leases of a namespace.
 func (c *Client) Leases(namespace string) Typed[coordinationv1.Lease, coordinationv1.LeaseList] {
 	return typed[coordinationv1.Lease, coordinationv1.LeaseList](c.coordination, "leases", namespace)
+}
+
+// Metadata returns a client that reads only the metadata of any kind of object. Its requests have no timeout.
+func (c *Client) Metadata(resource schema.GroupVersionResource, namespace string) metadata.ResourceInterface {
+	return c.metadata.Resource(resource).Namespace(namespace)
+}
+
+// CRDs returns the client for the metadata of CustomResourceDefinitions.
+func (c *Client) CRDs() metadata.ResourceInterface {
+	return c.Metadata(schema.GroupVersionResource{Group: "apiextensions.k8s.io", Version: "v1", Resource: "customresourcedefinitions"}, "")
 }
 
 // ServiceCIDRs returns the typed client for ServiceCIDRs.

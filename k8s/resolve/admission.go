@@ -98,16 +98,22 @@ func (r *Resolver) admit(e *endpointRow) {
 		return
 	}
 	selected, _ := r.selects(n, e.Namespace)
+	selected = selected && !n.closedTo(&e.Endpoint)
 	// An endpoint that has joined a Network stays admitted, unless that Network was deleted and recreated
 	// since.
 	sameNetwork := e.admittedBy == "" || e.admittedBy == n.age.UID
 	e.Admitted, e.admittedBy = selected || e.Admitted && sameNetwork, n.age.UID
 }
 
-// admissionProblems returns a problem if the endpoint's network does not select the endpoint's namespace.
+// admissionProblems returns a problem if the endpoint's network does not admit the endpoint.
 // Call it only if the Resolver has that network.
 func (r *Resolver) admissionProblems(e *Endpoint) []model.Problem {
 	n := r.networks[e.Network]
+	if !e.Admitted && n.closedTo(e) {
+		p := beingDeleted(e.Network)
+		p.Object, p.Field = endpointRef(e.EndpointKey), "spec.network"
+		return []model.Problem{p}
+	}
 	if selected, known := r.selects(n, e.Namespace); selected || !known || e.Admitted && n.selector == nil {
 		return nil // a missing namespaceSelector is reported for the Network, not for each of its endpoints
 	}
@@ -141,6 +147,23 @@ func (r *Resolver) CheckNamespace(network, namespace string, with map[string]str
 	}
 	p.Field = ""
 	return &p
+}
+
+// closedTo reports whether the network admits no new endpoint like e, because it is being deleted. A workload with a
+// reservation is a member already, and may still restart or migrate.
+func (n *networkRow) closedTo(e *Endpoint) bool { return n.deleting && e.Reservation == "" }
+
+// CheckNotDeleted returns an error if a Network is being deleted.
+func (r *Resolver) CheckNotDeleted(network string) error {
+	if n := r.networks[network]; n != nil && n.deleting {
+		return new(beingDeleted(network))
+	}
+	return nil
+}
+
+func beingDeleted(network string) model.Problem {
+	return model.Problem{Is: model.ErrUnknown, Reason: fmt.Sprintf("Network %s is being deleted", network),
+		Remedy: "create it again when its last member is gone"}
 }
 
 // KindNamespace is the API kind of a Namespace.

@@ -19,6 +19,7 @@ import (
 type networkRow struct {
 	model.Network
 	age        Age
+	deleting   bool // true if the Network was deleted, and waits for its members
 	statusID   uint32
 	statusLink link            // the link that status.external names
 	valid      bool            // true if model.Network is usable, because it holds the current spec or the last valid one
@@ -43,6 +44,7 @@ func (r *Resolver) SetNetwork(name string, o *v1alpha1.Network) {
 	}
 	v, list := ParseNetwork(o)
 	n := &networkRow{Network: v, age: AgeOf(&o.ObjectMeta), statusID: uint32(o.Status.ID), valid: len(list) == 0}
+	n.deleting = o.DeletionTimestamp != nil
 	if e := o.Status.External; e != nil {
 		n.statusLink = link{e.Device, uint16(e.VLAN)}
 	}

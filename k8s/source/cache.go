@@ -163,6 +163,13 @@ func (s *Source) CheckNamespace(network, namespace string, labels map[string]str
 	return s.p.CheckNamespace(network, namespace, labels)
 }
 
+// CheckNotDeleted returns an error if a Network is being deleted.
+func (s *Source) CheckNotDeleted(network string) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.p.CheckNotDeleted(network)
+}
+
 // Keep makes an endpoint of this node outlive its API object: the port and the bindings stay when
 // the object is deleted, until Release is called. [resolve.Resolver.Keep] has the details.
 func (s *Source) Keep(o *v1alpha1.NetworkEndpoint, networkUID string) {

@@ -29,7 +29,7 @@ func (s *Source) ownSelector() selector {
 }
 
 // sink is the store into which a client-go reflector writes. It applies each event to the Source's cache, and
-// keeps no objects itself.
+// keeps only recently deleted objects itself (see crds.go).
 type sink[T runtime.Object] struct {
 	set func(p *projection, o T, gone bool) []Object
 	// replace applies a complete list of objects to the cache. It applies nothing and returns false if the
@@ -41,6 +41,9 @@ type sink[T runtime.Object] struct {
 
 	*connection
 	first bool // true until the reflector's first list of objects has been applied to the cache
+
+	deleted    []deletion[T] // the objects that were deleted within undoTime, the oldest first
+	crdDeleted bool          // true if the CRD of the objects is being deleted
 }
 
 func (s *sink[T]) of(obj any) (o T, err error) {
@@ -61,10 +64,20 @@ func (s *sink[T]) Resync() error        { return nil }
 
 func (s *sink[T]) one(obj any, gone bool) error {
 	o, err := s.of(obj)
-	if err == nil {
-		s.source.update(s.e, func(p *projection) []Object { return s.set(p, o, gone) })
+	if err != nil {
+		return err
 	}
-	return err
+	survivors := s.survivors(o, gone)
+	s.source.update(s.e, func(p *projection) (keys []Object) {
+		if len(survivors) == 0 {
+			return s.set(p, o, gone)
+		}
+		for _, survivor := range survivors {
+			keys = append(keys, s.set(p, survivor, false)...)
+		}
+		return keys
+	})
+	return nil
 }
 
 // Replace updates the Source's cache with a complete list of objects from the reflector. It returns
@@ -81,6 +94,7 @@ func (s *sink[T]) Replace(list []any, resourceVersion string) error {
 	if err := s.listed(resourceVersion); err != nil {
 		return err
 	}
+	s.deleted, s.crdDeleted = nil, s.crdDeleted && s.source.checkCRD(s.resource)
 	taken := false
 	s.source.update(s.e, func(p *projection) (keys []Object) {
 		if keys, taken = s.replace(p, out, resourceVersion); !taken {
@@ -108,19 +122,23 @@ func (s *sink[T]) Transformer() cache.TransformFunc {
 	return func(obj any) (any, error) {
 		if o, ok := obj.(metav1.Object); ok {
 			o.SetManagedFields(nil)
-			o.SetAnnotations(nil)
+			o.SetAnnotations(only(o.GetAnnotations(), v1alpha1.AllowDisruptionAnnotation))
 			o.SetOwnerReferences(nil)
 			if _, ok := obj.(*corev1.Namespace); ok {
 				return obj, nil
 			}
-			attachment := o.GetLabels()[cniapi.Label]
-			o.SetLabels(nil)
-			if attachment != "" {
-				o.SetLabels(map[string]string{cniapi.Label: attachment})
-			}
+			o.SetLabels(only(o.GetLabels(), cniapi.Label))
 		}
 		return obj, nil
 	}
+}
+
+// only returns a map with one key of m, or nil if m has no value for that key.
+func only(m map[string]string, key string) map[string]string {
+	if m[key] == "" {
+		return nil
+	}
+	return map[string]string{key: m[key]}
 }
 
 // follow lists and watches one resource until ctx ends. After each restore of etcd it starts again with a new

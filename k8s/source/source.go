@@ -90,6 +90,8 @@ type Source struct {
 	held        map[string]bool     // the networks whose external port this node holds
 	relists     uint64              // how often a watch had to start again by listing all its objects
 	watchErrors map[request]failing // the list and watch requests whose last attempt failed
+	// deletedCRDs is true for a resource from the deletion of its CRD until its requests fail or the CRD returns.
+	deletedCRDs map[string]bool
 	secret      secret
 }
 
@@ -107,6 +109,7 @@ func New(o Options) *Source {
 		synced:      map[string]bool{},
 		gates:       Gates{Hosted: map[string]bool{}},
 		held:        map[string]bool{},
+		deletedCRDs: map[string]bool{},
 		watchErrors: map[request]failing{},
 	}
 	s.p.feedback = o.Feedback

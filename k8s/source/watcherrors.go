@@ -5,6 +5,7 @@ package source
 import (
 	"context"
 	"errors"
+	"maps"
 	"net/url"
 	"slices"
 	"strings"
@@ -42,12 +43,19 @@ type failing struct {
 
 // WatchFindings returns one finding for each kind of failure of the lists and watches. The cached objects stay
 // in effect meanwhile. If the caller has all objects that it needs, it sets listed, and a failure then has the
-// severity Unready only after WatchFailureTimeout. [Source.Changes] is signalled whenever the result changes.
+// severity Unready only after WatchFailureTimeout. A missing CRD does not return by itself, so it has that severity
+// at once. [Source.Changes] is signalled whenever the result changes.
 func (s *Source) WatchFindings(listed bool) (all finding.List) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	oldest, resources := map[finding.Code]failing{}, map[finding.Code][]string{}
-	for r, f := range s.watchErrors {
+	failures := maps.Clone(s.watchErrors)
+	for resource, deleted := range s.deletedCRDs {
+		if deleted {
+			failures[request{view: view{resource: resource}}] = failing{err: errCRDDeleted}
+		}
+	}
+	for r, f := range failures {
 		code, name := watchFinding(f.err).Code, r.resource
 		if name != client.ResourceNamespaces {
 			name += "." + v1alpha1.Group
@@ -61,7 +69,7 @@ func (s *Source) WatchFindings(listed bool) (all finding.List) {
 		slices.Sort(names)
 		f := ReadFailed(s.opts.Client, oldest[code].err)
 		f.Cause = strings.Join(slices.Compact(names), ", ") + ": " + f.Cause
-		if !listed || time.Since(oldest[code].since) >= WatchFailureTimeout {
+		if !listed || code == finding.CRDMissing || time.Since(oldest[code].since) >= WatchFailureTimeout {
 			f.Severity = finding.Unready
 		}
 		all = append(all, f)
@@ -79,6 +87,8 @@ func ReadFailed(api *client.Client, err error) finding.Finding {
 // watchFinding returns the code, cause and remedy for the error of a list or watch request.
 func watchFinding(err error) finding.Finding {
 	switch {
+	case errors.Is(err, errCRDDeleted):
+		return finding.Finding{Code: finding.CRDMissing, Cause: err.Error(), Remedy: "remove the finalizers of its last objects, and install picot's CRDs again"}
 	case apierrors.IsNotFound(err):
 		return finding.Finding{Code: finding.CRDMissing, Cause: "the API server does not know this kind", Remedy: "install picot's CRDs with its chart or with data.yaml"}
 	case apierrors.IsForbidden(err):
@@ -107,6 +117,9 @@ func (s *Source) recordResult(ctx context.Context, r request, err error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if apierrors.IsNotFound(err) {
+		delete(s.deletedCRDs, r.resource)
+	}
 	old, failed := s.watchErrors[r]
 	switch {
 	case err != nil:

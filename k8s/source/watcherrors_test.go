@@ -23,7 +23,6 @@ import (
 // for WatchFailureTimeout, and until it succeeds.
 func TestFailingWatchIsReportedAfterTheTimeout(t *testing.T) {
 	forbidden := apierrors.NewForbidden(schema.GroupResource{Group: "picot.dev", Resource: "networks"}, "", errors.New("no role"))
-	missing := apierrors.NewNotFound(schema.GroupResource{Group: "picot.dev", Resource: "networks"}, "")
 	networks := view{resource: "networks"}
 	for _, c := range []struct {
 		name          string
@@ -35,7 +34,6 @@ func TestFailingWatchIsReportedAfterTheTimeout(t *testing.T) {
 		{"a list is forbidden", []error{forbidden}, "chart or manifests", request{networks, false}, nil, &request{networks, false}},
 		{"a list is forbidden, then a streamed one succeeds", []error{forbidden}, "chart or manifests", request{networks, false}, nil, &request{networks, true}},
 		{"a watch is forbidden while lists succeed", []error{forbidden}, "chart or manifests", request{networks, true}, &request{networks, false}, &request{networks, true}},
-		{"the CRD is missing", []error{missing}, "install picot's CRDs with its chart or with data.yaml", request{networks, false}, nil, &request{networks, false}},
 		{"an error that changes", []error{errors.New("port 1"), errors.New("port 2")}, "check that the API server runs", request{networks, false}, nil, &request{networks, false}},
 		{"the view is not followed any more", []error{forbidden}, "chart or manifests", request{networks, true}, nil, nil},
 	} {
@@ -87,6 +85,18 @@ func TestFailingWatchIsReportedAfterTheTimeout(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestMissingCRDIsUnreadyAtOnce(t *testing.T) {
+	s, list := New(Options{Client: &client.Client{}, Node: "node1"}), request{view{resource: "networks"}, false}
+	s.recordResult(t.Context(), list, apierrors.NewNotFound(schema.GroupResource{Group: "picot.dev", Resource: "networks"}, ""))
+	if got := s.WatchFindings(true); len(got) != 1 || got.Ready() || !strings.Contains(got[0].Remedy, "install picot's CRDs") {
+		t.Errorf("ready %t: %q", got.Ready(), got)
+	}
+	s.recordResult(t.Context(), list, nil)
+	if got := s.WatchFindings(true); len(got) != 0 {
+		t.Errorf("after the CRD has returned: %q", got)
 	}
 }
 

@@ -314,7 +314,7 @@ const (
 	// ConditionPoolFull is true on a Network that has no free address of a family.
 	ConditionPoolFull = "PoolFull"
 	// ConditionInUse is true while an endpoint has joined the Network. The admission
-	// policy picot-in-use then refuses to delete it.
+	// policy picot-in-use then refuses changes that would disconnect the endpoint.
 	ConditionInUse = "InUse"
 	// ConditionOverlap is true if a prefix overlaps the addresses of the cluster's nodes, pods or services. A
 	// Network without an overlap does not have this condition.
@@ -324,8 +324,8 @@ const (
 	ConditionMTUTooLarge = "MTUTooLarge"
 )
 
-// AllowDisruptionAnnotation with the value "true" lets an administrator delete a Network that
-// is in use, or remove a prefix or a gateway address from it.
+// AllowDisruptionAnnotation with the value "true" lets an administrator delete a Network without
+// waiting for its members, or remove a prefix or a gateway address from it.
 const AllowDisruptionAnnotation = Group + "/allow-disruption"
 
 // NetworkStatus is the state of a Network. The controller writes it.
@@ -362,8 +362,8 @@ type NetworkStatus struct {
 	External *ExternalStatus `json:"external,omitempty"`
 
 	// conditions describe the network's state. Ready is true if the spec is valid and the
-	// network has an ID of its own. InUse is true while it has endpoints or reservations, and
-	// protects it from deletion. PoolFull is true if an address family has no free address.
+	// network has an ID of its own. InUse is true while it has endpoints or reservations, which
+	// delay its deletion. PoolFull is true if an address family has no free address.
 	// ExternalPort is true while a node holds the external port. Two warnings exist only while
 	// they are true: Overlap, if a prefix overlaps the addresses of nodes, pods or Services,
 	// and MTUTooLarge, if a node cannot carry the MTU.

@@ -37,6 +37,12 @@ type NetworkEndpoint struct {
 	Status NetworkEndpointStatus `json:"status,omitempty"`
 }
 
+// IsHint reports whether e is a reservation without an owner, such as one that a backup has restored. Its workload
+// gets the stored MAC and addresses if it could also ask for them, and others if not.
+func (e *NetworkEndpoint) IsHint() bool {
+	return e.Spec.ReservedFor != "" && len(e.OwnerReferences) == 0
+}
+
 // NetworkEndpointSpec describes the workload and its device.
 //
 // +kubebuilder:validation:XValidation:rule="has(self.mac) == has(oldSelf.mac) && (!has(self.mac) || self.mac == oldSelf.mac || has(self.reservedFor))",message="mac is immutable: make a new endpoint"

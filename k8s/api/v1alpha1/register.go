@@ -84,6 +84,9 @@ const ReservedLabel = Group + "/reserved"
 // removed the endpoint's bindings.
 const EndpointFinalizer = Group + "/bindings"
 
+// NetworkFinalizer delays the deletion of a Network until its last member is gone.
+const NetworkFinalizer = Group + "/in-use"
+
 // SchemeGroupVersion returns the group and version of this package's kinds.
 func SchemeGroupVersion() schema.GroupVersion {
 	return schema.GroupVersion{Group: Group, Version: Version}
