@@ -13,6 +13,7 @@
 //	the MAC or address is free             create the binding in one write
 //	it is learned, on any node             claim it: make it static and manage it on this node
 //	k8s/ipam reserved it for the endpoint  claim it
+//	a backup restored it without a status  claim it
 //	a deleted local endpoint holds it      claim it, because no other node will remove it
 //	another endpoint holds it              set the condition Conflict and record an Event;
 //	                                       try again when the holder is deleted

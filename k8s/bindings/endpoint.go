@@ -120,7 +120,7 @@ func (p *Static) settled(e *resolve.Endpoint) bool {
 	}
 	k := model.MACKey(e.Network, e.MAC)
 	f, _, ok := p.o.Source.Stored(k)
-	if !ok || !f.Static || e.HasReservation(k, &f) {
+	if !ok || !f.Static || f.Node == "" || e.HasReservation(k, &f) {
 		return false
 	}
 	if f.Endpoint.UID != e.UID {
@@ -134,7 +134,7 @@ func (p *Static) settled(e *resolve.Endpoint) bool {
 		}
 		k := model.AddrKey(e.Network, a)
 		nb, _, ok := p.o.Source.Stored(k)
-		if !ok || !nb.Static || e.HasReservation(k, &nb) || nb.Endpoint.UID != e.UID && p.abandoned(&nb, p.o.Source.Claimants(k)) {
+		if !ok || !nb.Static || nb.Node == "" || e.HasReservation(k, &nb) || nb.Endpoint.UID != e.UID && p.abandoned(&nb, p.o.Source.Claimants(k)) {
 			return false
 		}
 	}

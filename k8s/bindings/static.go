@@ -161,7 +161,7 @@ func (p *Static) binding(k model.Key) writer.Op {
 	switch {
 	case !stored:
 		return create(k, p.wanted(k, e), p.o.Source.NetworkUID(k.Network))
-	case !r.Static, e.HasReservation(k, &r), e.Owns(&r) && p.differs(k, &r, e):
+	case !r.Static, r.Node == "", e.HasReservation(k, &r), e.Owns(&r) && p.differs(k, &r, e):
 		return p.claim(k, e, &r)
 	case r.Endpoint.UID != e.UID && (p.abandoned(&r, claimants) || p.takesOver(k, &r, e)):
 		return p.claim(k, e, &r)

@@ -92,6 +92,9 @@ func (r *request) readPool(ctx context.Context, network string) error {
 // first.
 func (r *request) reserveAll(ctx context.Context, wanted []netip.Addr) (list []netip.Addr, err error) {
 	has, err := r.current(ctx)
+	if err == nil && r.hint {
+		has, err = r.reserveHinted(ctx, has)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -122,6 +125,22 @@ func (r *request) reserveAll(ctx context.Context, wanted []netip.Addr) (list []n
 			return nil, err
 		}
 		list = append(list, ip)
+	}
+	return list, nil
+}
+
+// reserveHinted reserves and returns those addresses of a reservation without an owner that its workload could also
+// ask for. The reservation may come from another cluster or namespace, so it gives no right to any address.
+func (r *request) reserveHinted(ctx context.Context, hinted []netip.Addr) (list []netip.Addr, err error) {
+	for _, ip := range hinted {
+		if !r.pool.Grants(ip, r.endpoint.Namespace) {
+			continue
+		}
+		if err := r.reserve(ctx, ip, true); err == nil {
+			list = append(list, ip)
+		} else if !errors.Is(err, ErrTaken) {
+			return nil, err
+		}
 	}
 	return list, nil
 }
@@ -213,7 +232,7 @@ func (r *request) inUse(ctx context.Context, f *family) (*used, error) {
 	learned := map[v1alpha1.EndpointReference][]netip.Addr{}
 	err := eachNeighbor(ctx, r.api, v1alpha1.NetworkLabel+"="+r.pool.network, func(n *v1alpha1.Neighbor) error {
 		ip, err := netip.ParseAddr(string(n.Spec.IP))
-		if err != nil || r.pool.family(ip) != f || !r.pool.Allocates(ip) {
+		if err != nil || r.pool.family(ip) != f || !r.pool.Allocates(ip) || isBlank(n) {
 			return nil
 		}
 		if u.taken[ip] = true; r.owns(n) {

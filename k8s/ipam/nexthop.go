@@ -81,7 +81,7 @@ func (r *request) reserveNextHop(ctx context.Context, route model.NetworkRoute) 
 				return ip, err
 			}
 			err := r.reserve(ctx, ip, claimLearned)
-			var taken *takenError
+			var taken *TakenError
 			if !errors.As(err, &taken) {
 				return ip, err
 			}

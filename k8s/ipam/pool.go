@@ -195,3 +195,8 @@ func (f *family) candidate(name string, n uint64) netip.Addr {
 	sum := sha256.Sum256(binary.BigEndian.AppendUint64([]byte(name), n))
 	return f.at(binary.BigEndian.Uint64(sum[:8]) % f.size)
 }
+
+// Grants reports whether the workloads of a namespace may ask for an address.
+func (p *Pool) Grants(a netip.Addr, namespace string) bool {
+	return p.Usable(a) == nil && p.grants(a, namespace) == nil
+}

@@ -29,7 +29,9 @@ type request struct {
 	onlyWanted bool
 	// uid is the UID of the requesting endpoint. It is empty if that endpoint does not exist or is being
 	// deleted.
-	uid     types.UID
+	uid types.UID
+	// hint is true if the requesting endpoint is a reservation without an owner.
+	hint    bool
 	created []*v1alpha1.Neighbor
 	// virtual is true if the request is for virtual addresses, which the endpoints of a namespace share.
 	virtual bool
@@ -37,17 +39,28 @@ type request struct {
 	routes []model.NetworkRoute
 }
 
-// takenError reports who has a requested address. It wraps ErrTaken.
-type takenError struct {
-	ip             netip.Addr
+// TakenError reports who has a requested address. It wraps ErrTaken.
+type TakenError struct {
+	IP netip.Addr
+	// Endpoint has the address. It is zero if the Neighbor names no endpoint.
+	Endpoint model.EndpointKey
+
 	holder, advice string
 }
 
-func (e *takenError) Error() string {
-	return fmt.Sprintf("%v: %s belongs to %s%s", ErrTaken, e.ip, e.holder, e.advice)
+func takenBy(ip netip.Addr, n *v1alpha1.Neighbor, advice string) error {
+	err := &TakenError{IP: ip, holder: holder(n), advice: advice}
+	if n.Status != nil && n.Status.Endpoint != nil {
+		err.Endpoint = model.EndpointKey{Namespace: n.Status.Endpoint.Namespace, Name: n.Status.Endpoint.Name}
+	}
+	return err
 }
 
-func (*takenError) Unwrap() error { return ErrTaken }
+func (e *TakenError) Error() string {
+	return fmt.Sprintf("%v: %s belongs to %s%s", ErrTaken, e.IP, e.holder, e.advice)
+}
+
+func (*TakenError) Unwrap() error { return ErrTaken }
 
 // current reads the endpoint and returns the usable addresses that it already has. It returns none if the
 // endpoint does not exist or is being deleted.
@@ -60,7 +73,7 @@ func (r *request) current(ctx context.Context) (list []netip.Addr, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the endpoint: %w", err)
 	}
-	r.uid = e.UID
+	r.uid, r.hint = e.UID, e.IsHint()
 	if string(e.Spec.Network) != r.pool.network {
 		return nil, fmt.Errorf("the endpoint is in network %s: give each attachment an endpoint of its own", e.Spec.Network)
 	}
@@ -98,7 +111,7 @@ func (r *request) reserve(ctx context.Context, ip netip.Addr, claimLearned bool)
 			continue
 		case err != nil:
 			return fmt.Errorf("read who has %s: %w", ip, err)
-		case claimLearned && claimable(has):
+		case claimLearned && claimable(has), isBlank(has):
 			if err := r.claim(ctx, has); !apierrors.IsConflict(err) && !apierrors.IsNotFound(err) {
 				return err
 			}
@@ -112,7 +125,7 @@ func (r *request) reserve(ctx context.Context, ip netip.Addr, claimLearned bool)
 		case r.uid != "" && has.Status != nil && has.Status.Endpoint != nil && has.Status.Endpoint.UID == string(r.uid):
 			return nil
 		case has.Spec.Source == v1alpha1.SourceLearned || !sameName(has.Status, r.endpoint):
-			return &takenError{ip, holder(has), ": ask for another one, or for none"}
+			return takenBy(ip, has, ": ask for another one, or for none")
 		case time.Now().After(deadline):
 			return fmt.Errorf("%w: %s is bound on node %s to the deleted endpoint of this name: retry", ErrReleasing, ip, has.Status.ManagingNode)
 		}
@@ -145,12 +158,15 @@ func claimable(n *v1alpha1.Neighbor) bool {
 	return n.Spec.Source == v1alpha1.SourceLearned && (n.Status == nil || !IsOutside(n.Status.Endpoint))
 }
 
+// isBlank reports whether a Neighbor names no node, as after a restore without the status. Its address is free.
+func isBlank(n *v1alpha1.Neighbor) bool { return n.Status == nil || n.Status.ManagingNode == "" }
+
 // IsOutside reports whether a binding with this endpoint, which may be nil, was learned at an external port.
 func IsOutside(e *v1alpha1.EndpointReference) bool {
 	return e != nil && model.EndpointKey{Namespace: e.Namespace, Name: e.Name}.IsExternal()
 }
 
-// claim turns a learned Neighbor into a reservation for the endpoint. It patches the Neighbor instead of
+// claim turns a learned or blank Neighbor into a reservation for the endpoint. It patches the Neighbor instead of
 // deleting and recreating it, because the address could be learned again between those two steps.
 func (r *request) claim(ctx context.Context, learned *v1alpha1.Neighbor) error {
 	patch := client.MergePatch(client.VersionOf(learned), map[string]any{

@@ -113,7 +113,7 @@ func (s *Server) attach(ctx context.Context, r *cniapi.Request) (_ []cniapi.Atta
 		}
 	}
 	for i, e := range made {
-		if r.Attachments[i].Standby, err = s.waitReady(ctx, keyOf(e), string(e.UID), releaseSlot); err != nil {
+		if r.Attachments[i].Standby, err = s.waitReady(ctx, pod, keyOf(e), string(e.UID), releaseSlot); err != nil {
 			return nil, err
 		}
 	}
@@ -217,12 +217,12 @@ func (s *Server) allocate(ctx context.Context, r *cniapi.Request, o *podObjects,
 		res.inheritSettings(&e.Spec)
 	case !a.Assigned:
 		if a.Addresses, err = s.o.Allocator.Allocate(ctx, a.Network, types.NamespacedName(keyOf(e)), e.Name, addrs(a.Addresses), routes...); err != nil {
-			return retryLater("%v", err)
+			return s.allocationFailed(ctx, o.pod, err)
 		}
 	case network.External.Enabled() && len(network.Prefixes) > 0, slices.ContainsFunc(addrs(a.Addresses), network.IsNextHop):
 		// A tenant can configure the IPAM plugin, so its choice must pass the allocator's rules too.
 		if _, err := s.o.Allocator.Reserve(ctx, a.Network, types.NamespacedName(keyOf(e)), addrs(a.Addresses)); err != nil {
-			return retryLater("%v", err)
+			return s.allocationFailed(ctx, o.pod, err)
 		}
 	}
 	e.Spec.Addresses = specAddresses(a.Addresses)
@@ -282,6 +282,8 @@ func (s *Server) deleteOlder(ctx context.Context, key types.NamespacedName, rele
 		return "", refuse("NetworkEndpoint %s exists, and the CNI plugin did not create it: delete it", key)
 	case old.DeletionTimestamp != nil:
 		return "node " + old.Spec.NodeName + " has not removed its bindings yet", nil
+	case old.Spec.NodeName != s.o.Node && len(old.OwnerReferences) == 0:
+		return "it has no owner, and picot's controller has not deleted it yet", nil
 	case old.Spec.NodeName != s.o.Node:
 		return "it is on node " + old.Spec.NodeName + ", and Kubernetes has not collected it yet", nil
 	}
@@ -290,8 +292,8 @@ func (s *Server) deleteOlder(ctx context.Context, key types.NamespacedName, rele
 
 // waitReady waits until the endpoint with the given UID is ready and has no address conflict. The result
 // standby is true if the endpoint is the target of a live migration that has not finished yet.
-func (s *Server) waitReady(ctx context.Context, key model.EndpointKey, uid string, releaseSlot func()) (standby bool, err error) {
-	seen := false
+func (s *Server) waitReady(ctx context.Context, pod *metav1.ObjectMeta, key model.EndpointKey, uid string, releaseSlot func()) (standby bool, err error) {
+	seen, explained := false, false
 	for {
 		reason := "its status is not written yet"
 		changed := *s.endpointChange.Load()
@@ -308,12 +310,18 @@ func (s *Server) waitReady(ctx context.Context, key model.EndpointKey, uid strin
 			case conflict != nil && conflict.Status == metav1.ConditionTrue:
 				reason = conflict.Message
 				releaseSlot()
+				if !explained {
+					explained, err = true, s.siblingConflict(ctx, pod, key)
+				}
 			case ready != nil && ready.Status == metav1.ConditionTrue:
 				return ready.Reason == v1alpha1.ReasonStandby || ready.Reason == v1alpha1.ReasonMigrated, nil
 			case ready != nil:
 				reason = ready.Message
 				releaseSlot()
 			}
+		}
+		if err != nil {
+			return false, err
 		}
 		select {
 		case <-ctx.Done():

@@ -83,7 +83,7 @@ func TestTenantCannotHoldATurn(t *testing.T) {
 			e := endpointOf(r, &cniapi.Attachment{Endpoint: "pod.net1", Network: "red"}, object(nil, nil), "node", 0)
 			s.o.Source.Keep(e, "")
 			time.AfterFunc(time.Second, func() { s.o.Source.Release(keyOf(e)) })
-			_, _ = s.waitReady(ctx, keyOf(e), "", releaseSlot)
+			_, _ = s.waitReady(ctx, object(nil, nil), keyOf(e), "", releaseSlot)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -3,6 +3,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -45,15 +46,25 @@ func (s *Server) refuseOutsideMAC(ctx context.Context, a *cniapi.Attachment) err
 
 // checkMAC returns an error if another workload has an attachment's MAC. The reservation then keeps its
 // former MAC.
-func (s *Server) checkMAC(ctx context.Context, res *reservation, a *cniapi.Attachment) error {
+func (s *Server) checkMAC(ctx context.Context, res *reservation, pod *metav1.ObjectMeta, a *cniapi.Attachment) error {
+	holder, err := s.holderOfMAC(ctx, res, a)
+	if holder == nil {
+		return err
+	}
+	advice := cmp.Or(s.siblingAdvice(ctx, pod, *holder), "ask for another one")
+	return retryLater("MAC %s in Network %s belongs to NetworkEndpoint %s: %s", a.MAC, a.Network, holder, advice)
+}
+
+// holderOfMAC returns the endpoint of another workload that has an attachment's MAC, or nil if there is none.
+func (s *Server) holderOfMAC(ctx context.Context, res *reservation, a *cniapi.Attachment) (*model.EndpointKey, error) {
 	f, err := s.readFDBEntry(ctx, a)
 	switch {
 	case f == nil:
-		return err
+		return nil, err
 	case f.Spec.Source != v1alpha1.SourceStatic || f.Status == nil || f.Status.Endpoint == nil:
-		return nil
+		return nil, nil
 	case f.Status.Endpoint.Namespace == res.key.Namespace && f.Status.Reservation == res.key.Name:
-		return nil
+		return nil, nil
 	}
-	return retryLater("MAC %s in Network %s belongs to NetworkEndpoint %s/%s: ask for another one", a.MAC, a.Network, f.Status.Endpoint.Namespace, f.Status.Endpoint.Name)
+	return &model.EndpointKey{Namespace: f.Status.Endpoint.Namespace, Name: f.Status.Endpoint.Name}, nil
 }

@@ -90,7 +90,15 @@ func (s *Server) plan(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachme
 		return nil, err
 	}
 	for i, w := range wants {
-		if err := s.planMAC(ctx, r, objects, &all[i], w.MAC); err != nil {
+		res, err := s.readReservation(ctx, r, objects, &all[i])
+		if err != nil {
+			return nil, err
+		}
+		// A workload with a reservation is a member already, and may still restart or migrate.
+		if err := s.o.Source.CheckNotDeleted(w.Network); err != nil && (res == nil || res.stored == nil) {
+			return nil, retryLater("%v", err)
+		}
+		if err := s.planMAC(ctx, res, &all[i], w.MAC); err != nil {
 			return nil, err
 		}
 	}

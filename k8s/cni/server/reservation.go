@@ -141,7 +141,8 @@ func (s *Server) readReservation(ctx context.Context, r *cniapi.Request, o *podO
 	if err != nil {
 		return nil, fmt.Errorf("list the NetworkEndpoints that use the reservation %s: %w", res.key, err)
 	}
-	res.user = currentUser(users.Items)
+	// An endpoint that a backup has restored has no owner, and no pod uses it.
+	res.user = currentUser(slices.DeleteFunc(users.Items, func(e v1alpha1.NetworkEndpoint) bool { return len(e.OwnerReferences) == 0 }))
 	return res, nil
 }
 
@@ -173,15 +174,20 @@ func (res *reservation) inheritSettings(target *v1alpha1.NetworkEndpointSpec) {
 
 // planMAC gives an attachment the MAC of its reservation, unless it has no reservation or the pod asked for
 // a MAC. It writes nothing.
-func (s *Server) planMAC(ctx context.Context, r *cniapi.Request, o *podObjects, a *cniapi.Attachment, asked string) error {
-	res, err := s.readReservation(ctx, r, o, a)
+func (s *Server) planMAC(ctx context.Context, res *reservation, a *cniapi.Attachment, asked string) error {
 	if res == nil || asked != "" {
-		return err
+		return nil
 	}
-	a.MAC = macOf(a.Network, res.key.Namespace, res.seed).String()
 	if e := cmp.Or(res.user, res.stored); e != nil {
 		a.MAC = string(e.Spec.MAC)
+		if !e.IsHint() {
+			return nil
+		}
+		if holder, err := s.holderOfMAC(ctx, res, a); holder == nil {
+			return err
+		}
 	}
+	a.MAC = macOf(a.Network, res.key.Namespace, res.seed).String()
 	return nil
 }
 
@@ -190,8 +196,8 @@ func (s *Server) planMAC(ctx context.Context, r *cniapi.Request, o *podObjects, 
 func (s *Server) reserve(ctx context.Context, res *reservation, pod *metav1.ObjectMeta, a *cniapi.Attachment) (err error) {
 	if res.user != nil {
 		err = s.shareAddresses(res.user, a)
-	} else if err = s.checkMAC(ctx, res, a); err == nil {
-		err = s.reserveAddresses(ctx, res, a)
+	} else if err = s.checkMAC(ctx, res, pod, a); err == nil {
+		err = s.reserveAddresses(ctx, res, pod, a)
 	}
 	if err == nil {
 		err = s.store(ctx, res, a)
@@ -233,7 +239,7 @@ func (s *Server) shareAddresses(e *v1alpha1.NetworkEndpoint, a *cniapi.Attachmen
 // reserveAddresses sets the addresses of an attachment whose reservation no other pod uses. The addresses of
 // an IPAMClaim never change. Otherwise the allocator keeps the stored ones, unless the pod asks for others or
 // their prefix was removed from the network.
-func (s *Server) reserveAddresses(ctx context.Context, res *reservation, a *cniapi.Attachment) (err error) {
+func (s *Server) reserveAddresses(ctx context.Context, res *reservation, pod *metav1.ObjectMeta, a *cniapi.Attachment) (err error) {
 	wanted := addrs(a.Addresses)
 	switch {
 	case res.claim != nil && len(res.claim.Status.IPs) > maxClaimed:
@@ -258,7 +264,7 @@ func (s *Server) reserveAddresses(ctx context.Context, res *reservation, a *cnia
 	case errors.Is(err, ipam.ErrTaken) && len(wanted) == 0:
 		return retryLater("%v; the address was stored, so delete NetworkEndpoint %s to get another", err, res.key)
 	case err != nil:
-		return retryLater("%v", err)
+		return s.allocationFailed(ctx, pod, err)
 	}
 	return nil
 }

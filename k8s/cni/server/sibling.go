@@ -1,0 +1,87 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/ipam"
+)
+
+// A pod template with a fixed MAC or address works only while one pod runs at a time. If two pods of one workload
+// collide, another address does not help. This file names the setting of the workload that does.
+
+// allocationFailed returns the CNI error for a failed allocation of a pod's addresses.
+func (s *Server) allocationFailed(ctx context.Context, pod *metav1.ObjectMeta, err error) error {
+	if taken, ok := errors.AsType[*ipam.TakenError](err); ok {
+		if advice := s.siblingAdvice(ctx, pod, taken.Endpoint); advice != "" {
+			return retryLater("%s belongs to endpoint %s: %s", taken.IP, taken.Endpoint, advice)
+		}
+	}
+	return retryLater("%v", err)
+}
+
+// siblingConflict returns an error if another pod of the same workload has the MAC or an address of an endpoint.
+func (s *Server) siblingConflict(ctx context.Context, pod *metav1.ObjectMeta, key model.EndpointKey) error {
+	for _, p := range s.o.Source.EndpointProblems(key) {
+		if advice := s.siblingAdvice(ctx, pod, model.EndpointKey{Namespace: p.Holder.Namespace, Name: p.Holder.Name}); advice != "" {
+			return retryLater("%s: %s", p.Reason, advice)
+		}
+	}
+	return nil
+}
+
+// siblingAdvice returns the remedy for a pod whose MAC or address belongs to the endpoint "holder". It returns ""
+// unless that is the endpoint of another pod of the same workload.
+func (s *Server) siblingAdvice(ctx context.Context, pod *metav1.ObjectMeta, holder model.EndpointKey) string {
+	dot := strings.LastIndexByte(holder.Name, '.')
+	if dot < 0 || holder.Namespace != pod.Namespace || metav1.GetControllerOf(pod) == nil {
+		return ""
+	}
+	other, err := s.o.Client.Core().Pods(pod.Namespace).Get(ctx, holder.Name[:dot], metav1.GetOptions{})
+	if err != nil || other.UID == pod.UID {
+		return ""
+	}
+	return adviceFor(pod, other, s.o.Node)
+}
+
+// adviceFor returns the remedy for a pod on the given node that needs the MAC or address of another pod. It returns
+// "" if the two belong to different workloads.
+func adviceFor(pod *metav1.ObjectMeta, other *corev1.Pod, node string) string {
+	ours, theirs := metav1.GetControllerOf(pod), metav1.GetControllerOf(other)
+	if theirs == nil || ours.Kind != theirs.Kind || workloadName(ours) != workloadName(theirs) {
+		return ""
+	}
+	const orNone = ", or ask for no fixed address"
+	switch {
+	case other.DeletionTimestamp != nil || ended(other):
+		return "that pod is ending, and this one starts afterwards"
+	case ours.Kind == "ReplicaSet" && ours.Name != theirs.Name:
+		return "a rolling update keeps the old pod until the new one runs: give Deployment " + workloadName(ours) + " the strategy Recreate"
+	case ours.Kind == "ReplicaSet", ours.Kind == "StatefulSet":
+		return "all replicas ask for the same address: set replicas to 1" + orNone
+	case ours.Kind == "DaemonSet" && other.Spec.NodeName == node:
+		return "a rolling update keeps the old pod until the new one runs: give DaemonSet " + ours.Name + " maxSurge 0 and maxUnavailable 1"
+	case ours.Kind == "DaemonSet":
+		return "the pods of DaemonSet " + ours.Name + " ask for the same address on all nodes: select one node" + orNone
+	case ours.Kind == "Job" && ours.Name != theirs.Name:
+		return "this pod starts when Job " + theirs.Name + " has ended: in a CronJob, set concurrencyPolicy to Forbid"
+	case ours.Kind == "Job":
+		return "all pods of Job " + ours.Name + " ask for the same address: set parallelism to 1" + orNone
+	}
+	return ""
+}
+
+// workloadName returns the name of a pod's controller, without the suffix that a Deployment or a CronJob appends.
+func workloadName(owner *metav1.OwnerReference) string {
+	if i := strings.LastIndexByte(owner.Name, '-'); i > 0 && (owner.Kind == "ReplicaSet" || owner.Kind == "Job") {
+		return owner.Name[:i]
+	}
+	return owner.Name
+}
