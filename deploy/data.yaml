@@ -78,8 +78,8 @@ spec:
         description: |-
           FDBEntry binds a MAC in a network to the node and endpoint that own it. Its name
           is <network>.<mac>, with dashes for the colons of the MAC, and its label
-          picot.dev/network equals spec.network. An entry without a status has no effect
-          yet. picot creates and deletes FDBEntries itself.
+          picot.dev/network equals spec.network. An entry without a status has no effect,
+          and is deleted. picot creates and deletes FDBEntries itself.
         properties:
           apiVersion:
             description: |-
@@ -1849,8 +1849,8 @@ spec:
               conditions:
                 description: |-
                   conditions describe the network's state. Ready is true if the spec is valid and the
-                  network has an ID of its own. InUse is true while it has endpoints or reservations, and
-                  protects it from deletion. PoolFull is true if an address family has no free address.
+                  network has an ID of its own. InUse is true while it has endpoints or reservations, which
+                  delay its deletion. PoolFull is true if an address family has no free address.
                   ExternalPort is true while a node holds the external port. Two warnings exist only while
                   they are true: Overlap, if a prefix overlaps the addresses of nodes, pods or Services,
                   and MTUTooLarge, if a node cannot carry the MTU.
@@ -2425,13 +2425,13 @@ spec:
     - apiGroups: [apiextensions.k8s.io]
       apiVersions: ["*"]
       resources: [customresourcedefinitions]
-      resourceNames: [networkendpoints.picot.dev]
+      resourceNames: [networkendpoints.picot.dev, networks.picot.dev]
       operations: [DELETE]
   validations:
   - expression: "false"
     message: >-
       to finish uninstalling picot, run "kubectl apply -f uninstall.yaml" unless you already have (docs/install.md).
-      Until then the nodes keep picot's files, and NetworkEndpoints cannot be deleted
+      Until then the nodes keep picot's files, and NetworkEndpoints and their Networks cannot be deleted
 ---
 # Source: picot/templates/rbac/policy.yaml
 apiVersion: admissionregistration.k8s.io/v1

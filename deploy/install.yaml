@@ -62,6 +62,11 @@ rules:
 - apiGroups: [""]
   resources: [events]
   verbs: [create, patch]
+# When an object in use is deleted, the agent checks whether it only went with its CRD.
+- apiGroups: [apiextensions.k8s.io]
+  resources: [customresourcedefinitions]
+  resourceNames: [networks.picot.dev, networkendpoints.picot.dev, fdbentries.picot.dev, neighbors.picot.dev, srv6nodes.picot.dev]
+  verbs: [get]
 ---
 # Source: picot/templates/rbac/cni.yaml
 # What an agent may do besides for the CNI plugin: make and delete the
@@ -104,7 +109,7 @@ metadata:
 rules:
 - apiGroups: [picot.dev]
   resources: [networks]
-  verbs: [list, watch]
+  verbs: [list, watch, patch]
 - apiGroups: [picot.dev]
   resources: [networks/status, srv6nodes/status]
   verbs: [patch]
@@ -113,10 +118,10 @@ rules:
   verbs: [list, watch, create, patch, delete]
 - apiGroups: [picot.dev]
   resources: [fdbentries]
-  verbs: [list, create, patch, delete]
+  verbs: [list, watch, create, patch, delete]
 - apiGroups: [picot.dev]
   resources: [networkendpoints]
-  verbs: [get, list, watch, patch]
+  verbs: [get, list, watch, patch, delete]
 - apiGroups: [""]
   resources: [nodes]
   verbs: [list, watch]
@@ -139,6 +144,16 @@ rules:
   resources: [leases]
   resourceNames: [picot-reclaimer]
   verbs: [get, update]
+# These kinds own reservations. The controller reads their metadata when a backup has dropped that reference.
+- apiGroups: [apps]
+  resources: [statefulsets]
+  verbs: [get]
+- apiGroups: [kubevirt.io]
+  resources: [virtualmachines, virtualmachineinstances]
+  verbs: [get]
+- apiGroups: [k8s.cni.cncf.io]
+  resources: [ipamclaims]
+  verbs: [get]
 ---
 # Source: picot/templates/rbac/policy.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -763,11 +778,11 @@ spec:
     resourceRules:
     - apiGroups: [picot.dev]
       apiVersions: ["*"]
-      resources: [fdbentries, neighbors, networkendpoints]
+      resources: [fdbentries, neighbors, networks]
       operations: [CREATE, UPDATE]
     - apiGroups: [picot.dev]
       apiVersions: ["*"]
-      resources: [srv6nodes, srv6nodes/status]
+      resources: [networkendpoints, srv6nodes, srv6nodes/status]
       operations: [CREATE, UPDATE, DELETE]
   matchConditions:
   - name: controller
@@ -778,12 +793,26 @@ spec:
       object.?status.?reservation.hasValue() && !object.status.?endpoint.?uid.hasValue()
     message: the controller writes a binding only to reserve it
   - expression: >-
-      request.resource.resource != 'networkendpoints' || object.spec == oldObject.spec &&
+      request.resource.resource != 'networks' || object.metadata.generation == oldObject.metadata.generation &&
       object.metadata.?labels == oldObject.metadata.?labels &&
       object.metadata.?annotations == oldObject.metadata.?annotations &&
       object.metadata.?ownerReferences == oldObject.metadata.?ownerReferences &&
+      object.metadata.?finalizers.orValue([]).filter(f, f != 'picot.dev/in-use') ==
+      oldObject.metadata.?finalizers.orValue([]).filter(f, f != 'picot.dev/in-use')
+    message: the controller writes only the status and the finalizer picot.dev/in-use of a Network
+  - expression: >-
+      request.resource.resource != 'networkendpoints' || request.operation == 'DELETE' || object.spec == oldObject.spec &&
+      object.metadata.?labels == oldObject.metadata.?labels &&
+      object.metadata.?annotations == oldObject.metadata.?annotations &&
+      (object.metadata.?ownerReferences == oldObject.metadata.?ownerReferences ||
+      has(object.spec.reservedFor) && !has(oldObject.metadata.ownerReferences)) &&
       object.metadata.?finalizers.orValue([]) == oldObject.metadata.?finalizers.orValue([]).filter(f, f != 'picot.dev/bindings')
-    message: the controller only removes the finalizer picot.dev/bindings of an endpoint
+    message: the controller only removes the finalizer picot.dev/bindings of an endpoint, and sets the missing owner of a reservation
+  - expression: >-
+      request.resource.resource != 'networkendpoints' || request.operation != 'DELETE' ||
+      oldObject.metadata.?labels[?'picot.dev/attachment'].hasValue() && (!has(oldObject.metadata.ownerReferences) ||
+      !oldObject.?status.?conditions.orValue([]).exists(c, c.type == 'Ready' && c.status == 'True'))
+    message: the controller deletes only a pod's endpoint that has no owner or is not ready
   - expression: >-
       request.resource.resource != 'srv6nodes' || request.?subResource.orValue('') == 'status' ||
       (object == null || object.metadata.?labels[?'app.kubernetes.io/managed-by'].orValue('') == 'picot') &&
@@ -1001,8 +1030,8 @@ spec:
 ---
 # Source: picot/templates/rbac/policy.yaml
 # picot-in-use refuses changes of a Network that would cut off its endpoints. It reads the
-# status that the controller writes. Unlike a finalizer it leaves no half-deleted Network,
-# and it cannot block an uninstall: deleting the CRD deletes its objects without admission.
+# status that the controller writes. It refuses no deletion, because tools delete objects in any
+# order: the finalizer picot.dev/in-use keeps a deleted Network until its last member is gone.
 # Any change may repair a Network that the agents reject.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -1015,16 +1044,16 @@ spec:
     - apiGroups: [picot.dev]
       apiVersions: ["*"]
       resources: [networks]
-      operations: [UPDATE, DELETE]
+      operations: [UPDATE]
   matchConditions:
   - name: in-use
     expression: oldObject.?status.?conditions.orValue([]).exists(c, c.type == 'InUse' && c.status == 'True')
   - name: protected
     expression: >-
-      (request.operation == 'DELETE' ? oldObject : object).metadata.?annotations[?'picot.dev/allow-disruption'].orValue('') != 'true'
+      object.metadata.?annotations[?'picot.dev/allow-disruption'].orValue('') != 'true'
   - name: no-repair
     expression: >-
-      request.operation == 'DELETE' || !oldObject.status.conditions.exists(c, c.type == 'Ready' && c.reason == 'Invalid')
+      !oldObject.status.conditions.exists(c, c.type == 'Ready' && c.reason == 'Invalid')
   variables:
   - name: advice
     expression: >-
@@ -1032,16 +1061,14 @@ spec:
       '. Delete their workloads first, or annotate the Network with picot.dev/allow-disruption=true'
   - name: lostPrefixes
     expression: >-
-      request.operation == 'DELETE' ? [] : oldObject.status.?prefixesInUse.orValue([]).filter(p,
+      oldObject.status.?prefixesInUse.orValue([]).filter(p,
       object.spec.?prefixes != oldObject.spec.?prefixes &&
       !object.spec.?prefixes.orValue([]).exists(q, isCIDR(q) && cidr(q).containsCIDR(string(p))))
   - name: lostGateways
     expression: >-
-      request.operation == 'DELETE' ? [] : oldObject.spec.?gateway.?addresses.orValue([]).filter(a,
+      oldObject.spec.?gateway.?addresses.orValue([]).filter(a,
       !(a in object.spec.?gateway.?addresses.orValue([])))
   validations:
-  - expression: request.operation != 'DELETE'
-    messageExpression: "'the Network is in use: ' + variables.advice"
   - expression: variables.lostPrefixes.size() == 0
     messageExpression: "'prefix ' + variables.lostPrefixes[0] + ' is in use: ' + variables.advice"
   - expression: variables.lostGateways.size() == 0

@@ -9,13 +9,16 @@ const (
 	NoController Code = "NoController"
 	// ControllerWithoutLease means that a replica of the controller cannot read or write its Lease.
 	ControllerWithoutLease Code = "ControllerWithoutLease"
-	// ControllerWatchFailed means that the controller cannot list or watch a kind of object.
+	// ControllerWatchFailed means that the controller cannot list or watch a kind of object. It is unready if
+	// the CRD is missing.
 	ControllerWatchFailed Code = "ControllerWatchFailed"
 	// ControllerRestartNeeded means that the controller's settings in the configuration file have changed since
 	// it started.
 	ControllerRestartNeeded Code = "ControllerRestartNeeded"
 	// NoLocator means that the controller has no locator for a Node, which therefore gets no SRv6Node.
 	NoLocator Code = "NoLocator"
+	// NetworkTerminating means that a deleted Network waits for its last member. It accepts no new workloads.
+	NetworkTerminating Code = "NetworkTerminating"
 	// PoolFull means that a Network has no free address of one family, so that its new pods do not start.
 	PoolFull Code = "PoolFull"
 	// NoExternalHolder means that no running node holds the external port of a Network, or is selected to hold it.

@@ -8,10 +8,12 @@ import (
 
 	"golang.org/x/time/rate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/ipam"
 )
 
 // listedBinding has the fields of an FDBEntry or a Neighbor that cleanup needs.
@@ -59,27 +61,55 @@ func deleteOutsideHosts(ctx context.Context, c *client.Client, network string) e
 // eachBinding lists the FDBEntries or Neighbors that match the list options o, and calls f for each one that
 // has a status.
 func eachBinding(ctx context.Context, c *client.Client, resource string, o metav1.ListOptions, f func(listedBinding) error) error {
-	visit := func(m *metav1.ObjectMeta, source v1alpha1.Source, e *v1alpha1.EndpointReference, b listedBinding) error {
-		b.name, b.uid, b.version, b.static = m.Name, string(m.UID), m.ResourceVersion, source == v1alpha1.SourceStatic
-		if e != nil {
-			b.endpoint = *e
-		}
-		return f(b)
-	}
 	if resource == v1alpha1.ResourceFDBEntries {
 		return client.Each(ctx, c.FDBEntries(), o, func(x *v1alpha1.FDBEntry) error {
 			if x.Status == nil {
 				return nil
 			}
-			return visit(&x.ObjectMeta, x.Spec.Source, x.Status.Endpoint,
-				listedBinding{node: x.Status.ManagingNode, network: x.Spec.Network, mac: x.Spec.MAC, reservation: x.Status.Reservation})
+			return f(summarizeBinding(x))
 		})
 	}
 	return client.Each(ctx, c.Neighbors(), o, func(x *v1alpha1.Neighbor) error {
 		if x.Status == nil {
 			return nil
 		}
-		return visit(&x.ObjectMeta, x.Spec.Source, x.Status.Endpoint,
-			listedBinding{node: x.Status.ManagingNode, network: x.Spec.Network, mac: x.Status.MAC, ip: x.Spec.IP, reservation: x.Status.Reservation})
+		return f(summarizeBinding(x))
 	})
+}
+
+// summarizeBinding converts an FDBEntry or a Neighbor.
+func summarizeBinding(o client.Object) listedBinding {
+	b := listedBinding{name: o.GetName(), uid: string(o.GetUID()), version: o.GetResourceVersion()}
+	var endpoint *v1alpha1.EndpointReference
+	switch x := o.(type) {
+	case *v1alpha1.FDBEntry:
+		b.network, b.mac, b.static = x.Spec.Network, x.Spec.MAC, x.Spec.Source == v1alpha1.SourceStatic
+		if s := x.Status; s != nil {
+			b.node, b.reservation, endpoint = s.ManagingNode, s.Reservation, s.Endpoint
+		}
+	case *v1alpha1.Neighbor:
+		b.network, b.ip, b.static = x.Spec.Network, x.Spec.IP, x.Spec.Source == v1alpha1.SourceStatic
+		if s := x.Status; s != nil {
+			b.node, b.reservation, b.mac, endpoint = s.ManagingNode, s.Reservation, s.MAC, s.Endpoint
+		}
+	}
+	if endpoint != nil {
+		b.endpoint = *endpoint
+	}
+	return b
+}
+
+// freeBinding deletes a binding, unless the binding has changed. A binding that belongs to a
+// reservation is returned to that instead.
+func freeBinding(ctx context.Context, c *client.Client, resource string, b *listedBinding) (err error) {
+	if b.reservation == "" {
+		return c.Delete(ctx, client.Resource{Name: resource}, b.name, b.uid, b.version)
+	}
+	patch := client.MergePatch(model.Version{ResourceVersion: b.version}, ipam.ReservePatch(b.reservation))
+	if resource == v1alpha1.ResourceFDBEntries {
+		_, err = c.FDBEntries().Patch(ctx, b.name, types.MergePatchType, patch, metav1.PatchOptions{})
+	} else {
+		_, err = c.Neighbors().Patch(ctx, b.name, types.MergePatchType, patch, metav1.PatchOptions{})
+	}
+	return err
 }

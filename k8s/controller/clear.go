@@ -11,19 +11,15 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
-	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
-	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/retry"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
-	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/controller/reclaim"
-	"picot.dev/picot/k8s/ipam"
 )
 
 // clearRate is the maximum number of deletions per second when cleaning up after dead nodes.
@@ -159,8 +155,12 @@ func (c *cleaner) clear(ctx context.Context, v reclaim.Verdict) (deleted int, er
 // may still use the endpoint's addresses although its agent is down.
 func (c *cleaner) usedByPod(ctx context.Context, e *v1alpha1.NetworkEndpoint) (bool, error) {
 	i := slices.IndexFunc(e.OwnerReferences, func(o metav1.OwnerReference) bool { return o.Kind == "Pod" })
-	if i < 0 || e.Labels[cniapi.Label] == "" {
+	if !isOfPod(e) {
 		return false, nil
+	}
+	if i < 0 {
+		node, err := nodeOfPod(ctx, c.client, e.Namespace, e.Name)
+		return node == e.Spec.NodeName, err
 	}
 	owner := e.OwnerReferences[i]
 	pod, err := c.client.Core().Pods(e.Namespace).Get(ctx, owner.Name, metav1.GetOptions{})
@@ -170,7 +170,7 @@ func (c *cleaner) usedByPod(ctx context.Context, e *v1alpha1.NetworkEndpoint) (b
 	if err != nil {
 		return false, fmt.Errorf("read Pod %s/%s: %w", e.Namespace, owner.Name, err)
 	}
-	return pod.UID == owner.UID && pod.Status.Phase != corev1.PodSucceeded && pod.Status.Phase != corev1.PodFailed, nil
+	return pod.UID == owner.UID && !hasTerminated(pod), nil
 }
 
 // deleteSRv6Node deletes the node's SRv6Node if the controller created it.
@@ -201,7 +201,7 @@ func (c *cleaner) bindings(ctx context.Context, v reclaim.Verdict, resource stri
 		if err := c.waitForBudget(ctx, v); err != nil {
 			return err
 		}
-		err := c.free(ctx, resource, &b)
+		err := freeBinding(ctx, c.client, resource, &b)
 		if err == nil {
 			deleted++
 		} else if client.IgnoreOutdated(err) != nil {
@@ -210,21 +210,6 @@ func (c *cleaner) bindings(ctx context.Context, v reclaim.Verdict, resource stri
 		return nil
 	})
 	return deleted, err
-}
-
-// free deletes a binding of a dead node, unless the binding has changed. A binding that belongs to a
-// reservation is returned to that instead.
-func (c *cleaner) free(ctx context.Context, resource string, b *listedBinding) (err error) {
-	if b.reservation == "" {
-		return c.client.Delete(ctx, client.Resource{Name: resource}, b.name, b.uid, b.version)
-	}
-	patch := client.MergePatch(model.Version{ResourceVersion: b.version}, ipam.ReservePatch(b.reservation))
-	if resource == v1alpha1.ResourceFDBEntries {
-		_, err = c.client.FDBEntries().Patch(ctx, b.name, types.MergePatchType, patch, metav1.PatchOptions{})
-	} else {
-		_, err = c.client.Neighbors().Patch(ctx, b.name, types.MergePatchType, patch, metav1.PatchOptions{})
-	}
-	return err
 }
 
 // waitForBudget waits until the rate limit allows one more deletion of a dead node's object. It returns

@@ -16,11 +16,14 @@
 // After a node has died, it deletes the node's learned bindings, and the static bindings and finalizers of
 // its deleted endpoints. It deletes the Lease once the node is gone and has no endpoints left. Package
 // reclaim decides when. Every deletion has a precondition, so an object that changed in the meantime
-// survives. Bindings that an operator wrote are never deleted, and those of a VM stay reserved.
+// survives. Bindings that an operator wrote are kept, and those of a VM stay reserved.
 //
 // It also deletes the addresses that k8s/ipam reserved for an endpoint that was not created within
 // [ipam.Unclaimed], and the reserved bindings of a VM whose reservation is deleted. It recreates the
 // missing bindings of a stopped VM.
+//
+// It keeps a deleted Network until its last member is gone (deletion.go). After a restore from a backup it deletes
+// the endpoints and bindings that belong to no pod (orphans.go), and gives reservations their owners back (adopt.go).
 //
 // It fills the Secret of the UDP transport while that is empty, and rotates the secret on request.
 //

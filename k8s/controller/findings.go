@@ -43,8 +43,15 @@ func (r *Replica) termFindings() finding.List {
 // watchFindings returns one finding if any watch fails, because such failures usually have the same cause.
 func (t *term) watchFindings(namespace string) finding.List {
 	f := finding.Finding{Code: finding.ControllerWatchFailed, Object: active.Deployment(namespace), Severity: finding.Problem}
-	err := cmp.Or(t.nodes.watchError(), t.networks.users.endpoints.Err(), t.networks.pools.watchError(), t.secret.cache.Err())
-	switch networks := t.networks.view.WatchFindings(); {
+	err := cmp.Or(t.nodes.watchError(), t.networks.users.endpoints.Err(), t.secret.cache.Err())
+	for _, w := range t.orphans.bindings {
+		err = cmp.Or(err, w.watchError())
+	}
+	networks := t.networks.view.WatchFindings()
+	if apierrors.IsNotFound(err) || len(networks) > 0 && networks[0].Code == finding.CRDMissing {
+		f.Severity = finding.Unready
+	}
+	switch {
 	case err != nil:
 		f.Cause, f.Remedy = fmt.Sprintf("a watch fails: %v", err), requestRemedy(err)
 	case len(networks) > 0:

@@ -38,10 +38,13 @@ func (n *nodes) setLease(o *coordinationv1.Lease, gone bool) {
 	}
 }
 
-// mayForward reports whether a node may still be forwarding. A node without an SRv6Node does not count as
-// forwarding, because other nodes cannot send to it. Hold n.mu.
+// mayForward reports whether a node may still be forwarding. A node without an SRv6Node, or whose only
+// locator was refused, does not count as forwarding, because other nodes cannot send to it. Hold n.mu.
 func (n *nodes) mayForward(name string) bool {
 	x, exists := n.stored[name]
+	if x.refused && !x.accepted.IsValid() {
+		return false
+	}
 	return exists && (!n.down[name] || !x.parsed.Dead)
 }
 
@@ -50,4 +53,11 @@ func (n *nodes) isDown(name string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.down[name] && !n.mayForward(name)
+}
+
+// lacksAgent reports whether a node has no Lease. It returns false while the cache of Leases is incomplete.
+func (n *nodes) lacksAgent(name string) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.watching[nodeLeases] && n.lease[name] == ""
 }

@@ -21,7 +21,7 @@ import (
 	"picot.dev/picot/k8s/writer"
 )
 
-// networks computes the status of Networks. It is a writer.Decider.
+// networks computes the status and the finalizer of Networks. It is a writer.Decider.
 type networks struct {
 	view     *source.Networks
 	users    *users
@@ -51,6 +51,10 @@ func (n *networks) Decide(name string) writer.Op {
 		meta.SetStatusCondition(&next.Conditions, c)
 	}
 	ready := validity(x.Problems)
+	terminating := n.terminating(name)
+	if len(terminating) > 0 && ready.Status == metav1.ConditionTrue {
+		ready.Status, ready.Reason, ready.Message = metav1.ConditionFalse, "Terminating", terminating[0].Text()
+	}
 	set(ready)
 	// Do not write a duplicate ID to a Network's status. An ID in the status takes precedence, so the write
 	// could take the ID away from a valid Network. The resolver finds duplicates only among valid Networks,
@@ -80,9 +84,9 @@ func (n *networks) Decide(name string) writer.Op {
 	setOrRemove(tooLarge, sizes.known)
 	n.pools.setStatus(name, &x, next)
 	portFindings := n.external.setStatus(name, &x, next, set)
-	n.found.Store(name, slices.Concat(findingsOf(x.Problems), mtuFindings, portFindings))
+	n.found.Store(name, slices.Concat(findingsOf(x.Problems), mtuFindings, portFindings, terminating))
 	if equality.Semantic.DeepEqual(next, &x.Status) {
-		return writer.Op{}
+		return n.protect(name)
 	}
 	patch := client.MergePatch(x.Version, map[string]any{"status": map[string]any{
 		"id": client.OrNull(next.ID), "mtu": client.OrNull(next.MTU), "defaultMTU": client.OrNull(next.DefaultMTU),
@@ -157,5 +161,5 @@ func (n *networks) idOf(x *source.NetworkObject) int32 {
 // Shows implements writer.Decider.
 func (n *networks) Shows(name string, r writer.Result) bool {
 	x, ok := n.view.Get(name)
-	return !ok || x.Version.UID != r.UID || source.NotOlder(x.Version.ResourceVersion, r.ResourceVersion)
+	return !ok || x.Version.UID != r.UID || !r.Gone && source.NotOlder(x.Version.ResourceVersion, r.ResourceVersion)
 }

@@ -4,25 +4,18 @@ package controller
 
 import (
 	"context"
-	"encoding/json"
-	"log/slog"
 	"maps"
 	"net/netip"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/watch"
-	"k8s.io/client-go/tools/cache"
 
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/retry"
 	"picot.dev/picot/k8s/api/v1alpha1"
-	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/ipam"
 	"picot.dev/picot/k8s/source"
 )
@@ -42,7 +35,6 @@ const (
 // pools counts the allocated addresses of each network, and decides when a count is written to its status.
 type pools struct {
 	network func(name string) *v1alpha1.Network // returns a cached Network, or nil
-	failure atomic.Pointer[error]               // the result of the latest request to watch the Neighbors
 
 	mu sync.Mutex
 	// The map static holds, for each network, the addresses of its static Neighbors. It is nil until the
@@ -83,71 +75,24 @@ func (p *pools) changed(names []string) {
 	}
 }
 
-// followNeighbors watches all Neighbors until ctx ends. It uses no informer, because an informer
-// would keep every Neighbor of the cluster in memory.
-func (p *pools) followNeighbors(ctx context.Context, api *client.Client, log *slog.Logger) {
-	client.Reflect(ctx, log, v1alpha1.ResourceNeighbors, &cache.ListWatch{
-		ListWithContextFunc: func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
-			return api.Neighbors().List(ctx, o)
-		},
-		WatchFuncWithContext: func(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
-			w, err := api.Stream(ctx, client.Resource{Name: v1alpha1.ResourceNeighbors}, o, decodeNeighborSpec)
-			p.failure.Store(&err)
-			return w, err
-		},
-	}, &v1alpha1.Neighbor{}, neighborStore{p})
+// update records a change of one Neighbor.
+func (p *pools) update(n *v1alpha1.Neighbor, gone bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.setNeighbor(n, gone)
 }
 
-func (p *pools) watchError() error {
-	if err := p.failure.Load(); err != nil {
-		return *err
-	}
-	return nil
-}
-
-// decodeNeighborSpec decodes only a Neighbor's spec, and the metadata that client-go's reflector needs. That
-// saves memory, because the first list has every Neighbor of the cluster.
-func decodeNeighborSpec(_ watch.EventType, object []byte) (runtime.Object, error) {
-	var o struct {
-		Metadata struct {
-			Name, ResourceVersion string
-			// The annotations are decoded for client-go's reflector. The API server uses an annotation to
-			// signal that a watch has sent all existing objects.
-			Annotations map[string]string
-		}
-		Spec v1alpha1.NeighborSpec
-	}
-	err := json.Unmarshal(object, &o)
-	m := &o.Metadata
-	return &v1alpha1.Neighbor{ObjectMeta: metav1.ObjectMeta{Name: m.Name, ResourceVersion: m.ResourceVersion, Annotations: m.Annotations}, Spec: o.Spec}, err
-}
-
-// neighborStore is a cache.ReflectorStore that keeps only the addresses of static Neighbors, in pools.static.
-type neighborStore struct{ *pools }
-
-func (s neighborStore) Add(o any) error    { return s.set(o, false) }
-func (s neighborStore) Update(o any) error { return s.set(o, false) }
-func (s neighborStore) Delete(o any) error { return s.set(o, true) }
-func (s neighborStore) Resync() error      { return nil }
-
-func (s neighborStore) set(o any, gone bool) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.setNeighbor(o.(*v1alpha1.Neighbor), gone)
-	return nil
-}
-
-func (s neighborStore) Replace(list []any, _ string) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.static = map[string]map[netip.Addr]bool{}
-	for name := range s.latest {
-		s.dirty[name] = true
+// replace records a complete list of Neighbors.
+func (p *pools) replace(list []any) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.static = map[string]map[netip.Addr]bool{}
+	for name := range p.latest {
+		p.dirty[name] = true
 	}
 	for _, o := range list {
-		s.setNeighbor(o.(*v1alpha1.Neighbor), false)
+		p.setNeighbor(o.(*v1alpha1.Neighbor), false)
 	}
-	return nil
 }
 
 func (p *pools) setNeighbor(n *v1alpha1.Neighbor, gone bool) {

@@ -61,7 +61,7 @@ func TestEachFaultIsOneFindingUntilItIsFixed(t *testing.T) {
 			server.Put(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1", Annotations: map[string]string{v1alpha1.LocatorAnnotation: locator}},
 				Spec: corev1.NodeSpec{PodCIDRs: podCIDRs}})
 		}
-		taken := &v1alpha1.Neighbor{ObjectMeta: metav1.ObjectMeta{Name: "red.10.0.0.5"},
+		taken := &v1alpha1.Neighbor{ObjectMeta: metav1.ObjectMeta{Name: "red.10.0.0.5"}, Status: &v1alpha1.NeighborStatus{ManagingNode: "n1"},
 			Spec: v1alpha1.NeighborSpec{Network: "red", IP: "10.0.0.5", Source: v1alpha1.SourceStatic}}
 		after := func(change func()) finding.List {
 			change()

@@ -4,6 +4,7 @@ package controller
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
@@ -18,6 +19,7 @@ import (
 	"picot.dev/picot/internal/retry"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/ipam"
 	"picot.dev/picot/k8s/source"
 )
 
@@ -59,10 +61,20 @@ func (r *reservations) run(ctx context.Context) {
 	}
 }
 
+// noteNetworks asks for a check if one of the named Networks is new, because its reservations may have come first.
+func (r *reservations) noteNetworks(names []string) {
+	for _, name := range names {
+		if n := r.networks.Object(name); n != nil && n.Status.ID == 0 {
+			r.users.signal()
+		}
+	}
+}
+
 // The method check deletes the reserved bindings that no NetworkEndpoint asks for. A newly allocated address
 // is kept until this replica has seen it for r.after, because its endpoint may be about to be created.
 func (r *reservations) check(ctx context.Context) error {
 	seen, listed := map[string]time.Time{}, map[string]bool{}
+	held := map[string]int{}
 	for _, resource := range []string{v1alpha1.ResourceNeighbors, v1alpha1.ResourceFDBEntries} {
 		err := eachBinding(ctx, r.client, resource, metav1.ListOptions{LabelSelector: v1alpha1.ReservedLabel}, func(b listedBinding) error {
 			since, known := r.seen[b.uid]
@@ -70,6 +82,7 @@ func (r *reservations) check(ctx context.Context) error {
 				since = time.Now()
 			}
 			seen[b.uid], listed[b.name] = since, true
+			held[b.endpoint.Namespace+"/"+b.reservation]++
 			if !b.unowned() || b.endpoint.Name == "" || b.reservation == "" && (b.mac != "" || time.Since(since) < r.after) {
 				return nil
 			}
@@ -80,7 +93,7 @@ func (r *reservations) check(ctx context.Context) error {
 		}
 	}
 	r.seen = seen
-	return r.restore(ctx, listed)
+	return errors.Join(r.restore(ctx, listed), r.adoptAll(ctx, held))
 }
 
 // restore creates the missing bindings of the reservations that no endpoint uses. The argument "listed" holds
@@ -102,7 +115,7 @@ func (r *reservations) restore(ctx context.Context, listed map[string]bool) erro
 			continue
 		}
 		for _, b := range reservedBindings(e, &network, r.node) {
-			if listed[b.GetName()] {
+			if listed[b.GetName()] || e.IsHint() && !r.mayAskFor(b, e.Namespace) {
 				continue
 			}
 			resource := client.Resource{Name: v1alpha1.ResourceNeighbors}
@@ -111,12 +124,28 @@ func (r *reservations) restore(ctx context.Context, listed map[string]bool) erro
 			}
 			if err := r.client.Create(ctx, resource, b); err == nil {
 				r.log.Info("recreated a reserved binding", "binding", b.GetName(), "endpoint", e.Namespace+"/"+e.Name)
+				r.users.signal() // the reservation may be complete now, and can then get its owner
 			} else if !apierrors.IsAlreadyExists(err) {
 				return fmt.Errorf("recreate the reserved binding %s: %w", b.GetName(), err)
 			}
 		}
 	}
 	return nil
+}
+
+// mayAskFor reports whether the workloads of a namespace may ask for the MAC or address of a binding.
+func (r *reservations) mayAskFor(b client.Object, namespace string) bool {
+	neighbor, ok := b.(*v1alpha1.Neighbor)
+	if !ok {
+		return true
+	}
+	network := r.networks.Object(string(neighbor.Spec.Network))
+	if network == nil {
+		return false
+	}
+	pool, err := ipam.PoolOf(network)
+	ip, _ := netip.ParseAddr(string(neighbor.Spec.IP)) // reservedBindings has checked it
+	return err == nil && pool.Grants(ip, namespace)
 }
 
 // release deletes a reserved binding, unless the NetworkEndpoint that it names exists and has the MAC or

@@ -8,6 +8,9 @@ import (
 	"net/netip"
 	"sync"
 
+	"golang.org/x/time/rate"
+
+	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/external"
 	"picot.dev/picot/k8s/source"
@@ -23,6 +26,7 @@ type term struct {
 	writer       *writer.Writer[string] // the only writer of the status of Networks
 	nodes        *nodes
 	reservations *reservations
+	orphans      *orphans
 	secret       *secretKeeper
 	stranded     *stranded
 }
@@ -39,6 +43,7 @@ func newTerm(o Options, api *client.Client, secret *secretCache) (*term, error) 
 
 	n.view = source.NewNetworks(source.NetworksOptions{Client: api, Log: o.Log, Changed: func(names []string) {
 		n.pools.changed(names)
+		t.reservations.noteNetworks(names)
 		t.enqueue(names)
 	}})
 	n.pools = newPools(n.view.Object)
@@ -49,6 +54,10 @@ func newTerm(o Options, api *client.Client, secret *secretCache) (*term, error) 
 	nodes.ranges, nodes.mtus = n.ranges, n.mtus
 
 	t.reservations = &reservations{client: api, users: n.users, networks: n.view, node: o.Node, after: o.Reservation, log: o.Log}
+	t.orphans = &orphans{
+		client: api, users: n.users, lacksAgent: nodes.lacksAgent, grace: o.Stale, limit: rate.NewLimiter(clearRate, clearRate), log: o.Log,
+		bindings: []*bindingWatch{{resource: v1alpha1.ResourceFDBEntries}, {resource: v1alpha1.ResourceNeighbors, pools: n.pools}},
+	}
 	t.secret = &secretKeeper{cache: secret, behind: nodes.behind, client: api, log: o.Log}
 	return t, nil
 }
@@ -71,7 +80,10 @@ func (t *term) run(ctx context.Context) {
 	group.Go(func() { n.view.Run(ctx) })
 	group.Go(func() { n.users.endpoints.Run(ctx) })
 	group.Go(func() { n.ranges.followServices(ctx, t.client, t.log) })
-	group.Go(func() { n.pools.followNeighbors(ctx, t.client, t.log) })
+	for _, w := range t.orphans.bindings {
+		group.Go(func() { w.run(ctx, t.client, t.log) })
+	}
+	group.Go(func() { t.orphans.run(ctx) })
 	group.Go(func() { n.pools.run(ctx, t.enqueue) })
 	group.Go(func() { n.external.leases.Run(ctx) })
 	group.Go(func() { n.external.run(ctx, t.enqueue) })

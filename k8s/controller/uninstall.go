@@ -55,6 +55,7 @@ func Uninstall(ctx context.Context, config *rest.Config, namespace string, dryRu
 		{v1alpha1.ResourceFDBEntries, "FDBEntries", u.bindings},
 		{v1alpha1.ResourceNeighbors, "Neighbors", u.bindings},
 		{v1alpha1.ResourceNetworkEndpoints, "finalizers of NetworkEndpoints", u.finalizers},
+		{v1alpha1.ResourceNetworks, "finalizers of Networks", u.networkFinalizers},
 		{"leases", "Leases in the namespace " + namespace, u.deleteLeases},
 	} {
 		n, err := step.do(ctx, step.resource)
@@ -64,7 +65,7 @@ func Uninstall(ctx context.Context, config *rest.Config, namespace string, dryRu
 		if err != nil {
 			return err
 		}
-		if dryRun && step.what != "finalizers of NetworkEndpoints" {
+		if dryRun && !strings.HasPrefix(step.what, "finalizers") {
 			gone[step.resource] = n
 		}
 	}
@@ -187,6 +188,21 @@ func (u *uninstall) finalizers(ctx context.Context, _ string) (n int, err error)
 			}
 			return u.remove(&n, "the finalizer of NetworkEndpoint "+e.Namespace+"/"+e.Name, func() error {
 				return removeFinalizer(ctx, u.client, e)
+			})
+		})
+	})
+	return n, err
+}
+
+// networkFinalizers removes picot's finalizer from every Network. The controller adds it again after a new installation.
+func (u *uninstall) networkFinalizers(ctx context.Context, resource string) (n int, err error) {
+	err = listAll(func() error {
+		return client.Each(ctx, u.client.Networks(), metav1.ListOptions{}, func(o *v1alpha1.Network) error {
+			if !slices.Contains(o.Finalizers, v1alpha1.NetworkFinalizer) {
+				return nil
+			}
+			return u.remove(&n, "the finalizer of Network "+o.Name, func() error {
+				return u.client.Patch(ctx, client.Resource{Name: resource}, o.Name, "", finalizersPatch(o, withoutNetworkFinalizer(o)), &v1alpha1.Network{})
 			})
 		})
 	})

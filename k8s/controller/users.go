@@ -18,14 +18,16 @@ import (
 	"picot.dev/picot/k8s/resolve"
 )
 
-// users tracks the endpoints that have joined each network, because a network that is in use cannot be
-// deleted. Rejected endpoints do not count, so a tenant cannot block the deletion of a network that it may
+// users tracks the endpoints that have joined each network, because a deleted network waits for
+// them. Rejected endpoints do not count, so a tenant cannot block the deletion of a network that it may
 // not use. Reservations count, and only agents and administrators may create them.
 type users struct {
 	endpoints *client.Informer[*v1alpha1.NetworkEndpoint] // all NetworkEndpoints of the cluster, indexed by network
 	// recheck signals that reserved bindings may be missing or left over. They can be missing when the
 	// endpoints have just been listed, for example after picot was installed again.
 	recheck chan struct{}
+	// suspects are the endpoints that may be orphans.
+	suspects suspects[*v1alpha1.NetworkEndpoint]
 }
 
 // newUsers returns a tracker of the endpoints in each network. It takes two callbacks, which must not block:
@@ -37,8 +39,11 @@ func newUsers(c *client.Client, log *slog.Logger, changed func(network string), 
 	u.endpoints = client.NewInformer(c.Endpoints(""), client.InformerOptions[*v1alpha1.NetworkEndpoint]{
 		Trim: trimEndpoint, Index: network, Synced: func() { listed(); u.signal() }, Log: log,
 		Changed: func(e *v1alpha1.NetworkEndpoint, deleted bool) {
+			u.suspects.set(e.Namespace+"/"+e.Name, e, !deleted && mayBeOrphan(e))
 			if changed(network(e)); deleted {
 				u.noteDeleted(e)
+			} else if e.IsHint() {
+				u.signal()
 			}
 		},
 	})
@@ -46,10 +51,10 @@ func newUsers(c *client.Client, log *slog.Logger, changed func(network string), 
 }
 
 // noteDeleted signals u.recheck if the last object that kept a workload's MAC and addresses was deleted: its
-// reservation, or an endpoint that still used the deleted reservation.
+// reservation, or an endpoint that still used a deleted or restored reservation.
 func (u *users) noteDeleted(e *v1alpha1.NetworkEndpoint) {
-	_, reserved := u.endpoints.Get(e.Namespace + "/" + e.Spec.Reservation)
-	if e.Spec.ReservedFor != "" || e.Spec.Reservation != "" && !reserved {
+	reservation, reserved := u.endpoints.Get(e.Namespace + "/" + e.Spec.Reservation)
+	if e.Spec.ReservedFor != "" || e.Spec.Reservation != "" && (!reserved || reservation.IsHint()) {
 		u.signal()
 	}
 }
@@ -62,17 +67,31 @@ func (u *users) signal() {
 }
 
 // trimEndpoint returns a copy of an endpoint with only its network, addresses, reservation and Ready
-// condition. That condition shows whether the endpoint has joined the network. A reservation also keeps its MAC.
+// condition. That condition shows whether the endpoint has joined the network. A reservation also keeps its MAC and
+// its owner, and an endpoint that may be an orphan keeps its node and most metadata.
 func trimEndpoint(e *v1alpha1.NetworkEndpoint) *v1alpha1.NetworkEndpoint {
 	out := &v1alpha1.NetworkEndpoint{Spec: v1alpha1.NetworkEndpointSpec{
 		Network: e.Spec.Network, Addresses: slices.Concat(e.Spec.Addresses, e.Spec.VirtualAddresses), Reservation: e.Spec.Reservation}}
 	if e.Spec.ReservedFor != "" {
 		out.Spec.ReservedFor, out.Spec.MAC = e.Spec.ReservedFor, e.Spec.MAC
+		out.OwnerReferences = e.OwnerReferences
+	}
+	if mayBeOrphan(e) {
+		out.Labels, out.OwnerReferences, out.Spec.NodeName = e.Labels, e.OwnerReferences, e.Spec.NodeName
+		out.Finalizers, out.DeletionTimestamp = e.Finalizers, e.DeletionTimestamp
 	}
 	if c := meta.FindStatusCondition(e.Status.Conditions, v1alpha1.ConditionReady); c != nil {
 		out.Status.Conditions = []metav1.Condition{{Type: c.Type, Status: c.Status, Reason: c.Reason}}
 	}
 	return out
+}
+
+// hasMembers reports whether a network has an endpoint that has joined, or a reservation with an owner. Kubernetes
+// never deletes a reservation without an owner, so a deleted Network does not wait for one.
+func (u *users) hasMembers(network string) bool {
+	return slices.ContainsFunc(u.endpoints.ByIndex(network), func(e *v1alpha1.NetworkEndpoint) bool {
+		return resolve.Joined(e) || e.Spec.ReservedFor != "" && !e.IsHint()
+	})
 }
 
 // namespacesShown is the maximum number of namespaces in the message of the InUse condition.

@@ -28,7 +28,11 @@ const victim = `
 ---
 apiVersion: picot.dev/v1alpha1
 kind: NetworkEndpoint
-metadata: {name: pod, labels: {picot.dev/attachment: x}, finalizers: [picot.dev/bindings]}
+metadata:
+  name: pod
+  labels: {picot.dev/attachment: x}
+  finalizers: [picot.dev/bindings]
+  ownerReferences: [{apiVersion: v1, kind: Pod, name: pod, uid: p}]
 spec: {network: red, nodeName: node-b, mac: "02:00:00:00:00:01", addresses: [10.0.0.1]}
 ---
 apiVersion: picot.dev/v1alpha1
@@ -156,12 +160,18 @@ func TestControllerWritesOnlyItsOwnFields(t *testing.T) {
 	t.Parallel()
 	s := server(t)
 	s.Apply(t, victim)
+	s.Patch(t, podEndpoint+"/status", `{"status":{"conditions":[{"type":"Ready","status":"True","reason":"R","message":"","lastTransitionTime":"2026-01-01T00:00:00Z"}]}}`)
+	s.Apply(t, "{apiVersion: picot.dev/v1alpha1, kind: NetworkEndpoint, metadata: {name: pod-by-hand}, spec: {network: red, nodeName: node-b}}")
 	token := s.TokenConfig(t, controller.Name, "")
 	for _, a := range []attack{
 		{"PATCH", picotAPI + "networks/red", `{"spec":{"mtu":1400}}`},
 		{"PATCH", picotAPI + "neighbors/red.10.0.0.1", `{"status":{"mac":"02:00:00:00:00:02"}}`},
 		{"PATCH", podEndpoint, `{"metadata":{"finalizers":null,` + missingOwner + `}}`},
 		{"DELETE", podEndpoint, ""},
+		{"DELETE", podEndpoint + "-by-hand", ""},
+		{"PATCH", podEndpoint + "-by-hand", `{"metadata":{` + missingOwner + `}}`},
+		{"PATCH", picotAPI + "networks/red", `{"metadata":{` + missingOwner + `}}`},
+		{"PATCH", picotAPI + "networks/red", `{"metadata":{"finalizers":["example.com/x"]}}`},
 		{"PUT", nodeLeases + "/node-b", "{}"},
 		{"GET", "/api/v1/namespaces/picot-system/secrets", ""},
 	} {

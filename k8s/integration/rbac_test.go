@@ -103,7 +103,8 @@ func rarelyUsed(program string) []string {
 	list := map[string][]string{
 		"agent": {
 			"get fdbentries", "get neighbors",
-			"watch leases", "watch nodes", // for external ports
+			"get customresourcedefinitions", // when an object in use is deleted
+			"watch leases", "watch nodes",   // for external ports
 			"patch srv6nodes/status", "watch secrets", // for the underlay, which this test lacks
 			"get networkendpoints", // for the CNI plugin
 		},
@@ -112,6 +113,7 @@ func rarelyUsed(program string) []string {
 			"get pods",                                        // for a pod on a dead node
 			"list pods", "get network-attachment-definitions", // for a node without picot
 			"create events", "patch events", // for findings
+			"delete networkendpoints", "get statefulsets", "get ipamclaims", "get virtualmachines", "get virtualmachineinstances", // after a restore
 		},
 	}[program]
 	for _, r := range []string{"networks", "srv6nodes", "networkendpoints", "fdbentries", "neighbors", "nodes", "leases", "namespaces", "secrets"} {

@@ -33,7 +33,9 @@ func TestUninstall(t *testing.T) {
 	t.Parallel()
 	s := server(t)
 	c := s.Client(t)
-	testnet.Must(t, create(c, network("red", 5, "10.0.0.0/24")))
+	red, blue := network("red", 5, "10.0.0.0/24"), network("blue", 6)
+	red.Finalizers, blue.Finalizers = []string{v1alpha1.NetworkFinalizer}, []string{v1alpha1.NetworkFinalizer}
+	testnet.Must(t, create(c, red), create(c, blue), c.Delete(ctx(), resource(blue), blue.Name, "", ""))
 	deleted, kept := endpoint("deleted", "red", "node-a", "02:00:00:00:00:01"), endpoint("kept", "red", "node-a", "02:00:00:00:00:02")
 	deleted.Finalizers, kept.Finalizers = []string{v1alpha1.EndpointFinalizer}, []string{"x.dev/y", v1alpha1.EndpointFinalizer}
 	testnet.Must(t, create(c, deleted))
@@ -74,8 +76,8 @@ func TestUninstall(t *testing.T) {
 	}
 	s.Delete(t, systemLeases+"/"+active.LeaseName)
 
-	all := []string{"1 FDBEntries", "2 finalizers of NetworkEndpoints", "1 Leases in the namespace picot-nodes"}
-	check("dry run", true, all, []string{"1 Networks", "2 NetworkEndpoints", "1 FDBEntries that no agent made"})
+	all := []string{"1 FDBEntries", "2 finalizers of NetworkEndpoints", "2 finalizers of Networks", "1 Leases in the namespace picot-nodes"}
+	check("dry run", true, all, []string{"2 Networks", "2 NetworkEndpoints", "1 FDBEntries that no agent made"})
 	left := []string{"1 Networks", "1 NetworkEndpoints", "1 FDBEntries that no agent made"}
 	check("first run", false, all, left)
 	check("second run", false, nil, left)

@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
@@ -61,14 +61,12 @@ func TestInvalidEditsEndNoTraffic(t *testing.T) {
 	c.wantNetworkCondition("red", "Ready=True Valid")
 }
 
-// The API server refuses changes that would cut running pods off, and no others. Nothing of that
-// blocks an uninstall without agents.
+// The API server refuses changes that would cut running pods off, and no others.
 func TestNetworkInUseIsProtected(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	pods := c.fourReadyPods()
 	c.wantNetworkCondition("red", "InUse=True HasEndpoints")
-	wantError(t, "delete", c.deleteNetwork("red"), "the Network is in use: NetworkEndpoints of namespace default")
 	for _, x := range []struct{ spec, refusal string }{
 		{`"prefixes": ["10.0.0.0/24"]`, "prefix fd00:10::/64 is in use"},
 		{`"prefixes": ["10.0.0.0/29", "fd00:10::/64"]`, "prefix 10.0.0.0/24 is in use"},
@@ -93,23 +91,21 @@ func TestNetworkInUseIsProtected(t *testing.T) {
 	c.wantEndpointCondition("squatter", "Ready=False NamespaceNotSelected")
 	c.wantNetworkCondition("closed", "InUse=False NoEndpoints")
 	testnet.Must(t, c.deleteNetwork("closed"))
+	c.wantNetworkGone("closed")
 	// A network is free once its last endpoint is gone.
 	c.server.Apply(t, fmt.Sprintf(networkObject, "blue", "namespaceSelector: {}")+
 		"---\napiVersion: picot.dev/v1alpha1\nkind: NetworkEndpoint\nmetadata: {name: last}\nspec: {network: blue, nodeName: node1, interface: none}\n")
 	c.wantNetworkCondition("blue", "InUse=True HasEndpoints")
-	c.server.Delete(t, "/apis/picot.dev/v1alpha1/namespaces/default/networkendpoints/last")
-	c.eventually(0, "blue to be deleted", func() error { return c.deleteNetwork("blue") })
+	c.wantProtected("blue")
+	testnet.Must(t, c.deleteNetwork("blue"))
+	c.server.Delete(t, endpointsPath+"last")
+	c.wantNetworkGone("blue")
 
-	for _, n := range c.Nodes() {
-		testnet.Must(t, n.Kill())
-	}
-	c.server.Delete(t, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/networks.picot.dev")
-	c.eventually(0, "the Network to go with its CRD", func() error {
-		if err := c.api.Get(t.Context(), client.Resource{Name: v1alpha1.ResourceNetworks}, "red", &v1alpha1.Network{}); !apierrors.IsNotFound(err) {
-			return fmt.Errorf("get: %v", err)
-		}
-		return nil
-	})
+	// The annotation ends the wait for the members.
+	testnet.Must(t, c.deleteNetwork("red"))
+	c.wantControllerFindings(finding.NetworkTerminating)
+	c.server.Patch(t, redPath, allowDisruption)
+	c.wantNetworkGone("red")
 }
 
 // A prefix that overlaps addresses of the cluster is reported, whichever came first, until it is changed.

@@ -98,9 +98,9 @@ func (c *cluster) clear(pods []*lab.Pod) {
 		c.wantGone(p.Name)
 	}
 	for _, m := range []string{"network-red", "node-node1", "node-node2", "node-node3"} {
-		// The Network counts as in use until the controller has seen its last endpoint go.
-		c.eventually(20*time.Second, m+" to be deleted", func() error { return c.RemoveManifest(m) })
+		testnet.Must(c.t, c.RemoveManifest(m))
 	}
+	c.wantNetworkGone("red")
 	testnet.Must(c.t, c.uproot(remoteMAC, remoteIPs...))
 	for _, n := range []*lab.Node{c.n1, c.n2} {
 		c.eventually(20*time.Second, n.Name+" to have no table", func() error {

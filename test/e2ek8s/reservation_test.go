@@ -95,10 +95,14 @@ func (c *cluster) wantReserved(reservation string, id identity) (uids []string) 
 		}
 		_, fdb, neighbors := c.lists()
 		for _, f := range fdb {
-			add(&f.ObjectMeta, string(f.Spec.MAC), f.Status.Reservation, f.Status.Endpoint)
+			if f.Status != nil {
+				add(&f.ObjectMeta, string(f.Spec.MAC), f.Status.Reservation, f.Status.Endpoint)
+			}
 		}
 		for _, n := range neighbors {
-			add(&n.ObjectMeta, string(n.Spec.IP), n.Status.Reservation, n.Status.Endpoint)
+			if n.Status != nil {
+				add(&n.ObjectMeta, string(n.Spec.IP), n.Status.Reservation, n.Status.Endpoint)
+			}
 		}
 		uids = slices.Sorted(maps.Values(got))
 		want := slices.DeleteFunc(slices.Compact([]string{id.mac, id.v4, id.v6}), func(s string) bool { return s == "" })

@@ -19,13 +19,13 @@ spec:
     - apiGroups: [apiextensions.k8s.io]
       apiVersions: ["*"]
       resources: [customresourcedefinitions]
-      resourceNames: [networkendpoints.picot.dev]
+      resourceNames: [networkendpoints.picot.dev, networks.picot.dev]
       operations: [DELETE]
   validations:
   - expression: "false"
     message: >-
       to finish uninstalling picot, run "kubectl apply -f uninstall.yaml" unless you already have (docs/install.md).
-      Until then the nodes keep picot's files, and NetworkEndpoints cannot be deleted
+      Until then the nodes keep picot's files, and NetworkEndpoints and their Networks cannot be deleted
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

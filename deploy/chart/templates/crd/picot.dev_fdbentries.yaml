@@ -47,8 +47,8 @@ spec:
         description: |-
           FDBEntry binds a MAC in a network to the node and endpoint that own it. Its name
           is <network>.<mac>, with dashes for the colons of the MAC, and its label
-          picot.dev/network equals spec.network. An entry without a status has no effect
-          yet. picot creates and deletes FDBEntries itself.
+          picot.dev/network equals spec.network. An entry without a status has no effect,
+          and is deleted. picot creates and deletes FDBEntries itself.
         properties:
           apiVersion:
             description: |-

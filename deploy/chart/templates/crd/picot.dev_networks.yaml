@@ -765,8 +765,8 @@ spec:
               conditions:
                 description: |-
                   conditions describe the network's state. Ready is true if the spec is valid and the
-                  network has an ID of its own. InUse is true while it has endpoints or reservations, and
-                  protects it from deletion. PoolFull is true if an address family has no free address.
+                  network has an ID of its own. InUse is true while it has endpoints or reservations, which
+                  delay its deletion. PoolFull is true if an address family has no free address.
                   ExternalPort is true while a node holds the external port. Two warnings exist only while
                   they are true: Overlap, if a prefix overlaps the addresses of nodes, pods or Services,
                   and MTUTooLarge, if a node cannot carry the MTU.

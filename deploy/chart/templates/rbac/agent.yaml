@@ -32,6 +32,11 @@ rules:
 - apiGroups: [""]
   resources: [events]
   verbs: [create, patch]
+# When an object in use is deleted, the agent checks whether it only went with its CRD.
+- apiGroups: [apiextensions.k8s.io]
+  resources: [customresourcedefinitions]
+  resourceNames: [networks.picot.dev, networkendpoints.picot.dev, fdbentries.picot.dev, neighbors.picot.dev, srv6nodes.picot.dev]
+  verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role

@@ -16,7 +16,7 @@ metadata:
 rules:
 - apiGroups: [picot.dev]
   resources: [networks]
-  verbs: [list, watch]
+  verbs: [list, watch, patch]
 - apiGroups: [picot.dev]
   resources: [networks/status, srv6nodes/status]
   verbs: [patch]
@@ -25,10 +25,10 @@ rules:
   verbs: [list, watch, create, patch, delete]
 - apiGroups: [picot.dev]
   resources: [fdbentries]
-  verbs: [list, create, patch, delete]
+  verbs: [list, watch, create, patch, delete]
 - apiGroups: [picot.dev]
   resources: [networkendpoints]
-  verbs: [get, list, watch, patch]
+  verbs: [get, list, watch, patch, delete]
 - apiGroups: [""]
   resources: [nodes]
   verbs: [list, watch]
@@ -51,6 +51,16 @@ rules:
   resources: [leases]
   resourceNames: [picot-reclaimer]
   verbs: [get, update]
+# These kinds own reservations. The controller reads their metadata when a backup has dropped that reference.
+- apiGroups: [apps]
+  resources: [statefulsets]
+  verbs: [get]
+- apiGroups: [kubevirt.io]
+  resources: [virtualmachines, virtualmachineinstances]
+  verbs: [get]
+- apiGroups: [k8s.cni.cncf.io]
+  resources: [ipamclaims]
+  verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -151,11 +161,11 @@ spec:
     resourceRules:
     - apiGroups: [picot.dev]
       apiVersions: ["*"]
-      resources: [fdbentries, neighbors, networkendpoints]
+      resources: [fdbentries, neighbors, networks]
       operations: [CREATE, UPDATE]
     - apiGroups: [picot.dev]
       apiVersions: ["*"]
-      resources: [srv6nodes, srv6nodes/status]
+      resources: [networkendpoints, srv6nodes, srv6nodes/status]
       operations: [CREATE, UPDATE, DELETE]
   matchConditions:
   - name: controller
@@ -166,12 +176,26 @@ spec:
       object.?status.?reservation.hasValue() && !object.status.?endpoint.?uid.hasValue()
     message: the controller writes a binding only to reserve it
   - expression: >-
-      request.resource.resource != 'networkendpoints' || object.spec == oldObject.spec &&
+      request.resource.resource != 'networks' || object.metadata.generation == oldObject.metadata.generation &&
       object.metadata.?labels == oldObject.metadata.?labels &&
       object.metadata.?annotations == oldObject.metadata.?annotations &&
       object.metadata.?ownerReferences == oldObject.metadata.?ownerReferences &&
+      object.metadata.?finalizers.orValue([]).filter(f, f != 'picot.dev/in-use') ==
+      oldObject.metadata.?finalizers.orValue([]).filter(f, f != 'picot.dev/in-use')
+    message: the controller writes only the status and the finalizer picot.dev/in-use of a Network
+  - expression: >-
+      request.resource.resource != 'networkendpoints' || request.operation == 'DELETE' || object.spec == oldObject.spec &&
+      object.metadata.?labels == oldObject.metadata.?labels &&
+      object.metadata.?annotations == oldObject.metadata.?annotations &&
+      (object.metadata.?ownerReferences == oldObject.metadata.?ownerReferences ||
+      has(object.spec.reservedFor) && !has(oldObject.metadata.ownerReferences)) &&
       object.metadata.?finalizers.orValue([]) == oldObject.metadata.?finalizers.orValue([]).filter(f, f != 'picot.dev/bindings')
-    message: the controller only removes the finalizer picot.dev/bindings of an endpoint
+    message: the controller only removes the finalizer picot.dev/bindings of an endpoint, and sets the missing owner of a reservation
+  - expression: >-
+      request.resource.resource != 'networkendpoints' || request.operation != 'DELETE' ||
+      oldObject.metadata.?labels[?'picot.dev/attachment'].hasValue() && (!has(oldObject.metadata.ownerReferences) ||
+      !oldObject.?status.?conditions.orValue([]).exists(c, c.type == 'Ready' && c.status == 'True'))
+    message: the controller deletes only a pod's endpoint that has no owner or is not ready
   - expression: >-
       request.resource.resource != 'srv6nodes' || request.?subResource.orValue('') == 'status' ||
       (object == null || object.metadata.?labels[?'app.kubernetes.io/managed-by'].orValue('') == 'picot') &&

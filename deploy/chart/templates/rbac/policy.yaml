@@ -231,8 +231,8 @@ spec:
   validationActions: [Deny]
 ---
 # picot-in-use refuses changes of a Network that would cut off its endpoints. It reads the
-# status that the controller writes. Unlike a finalizer it leaves no half-deleted Network,
-# and it cannot block an uninstall: deleting the CRD deletes its objects without admission.
+# status that the controller writes. It refuses no deletion, because tools delete objects in any
+# order: the finalizer picot.dev/in-use keeps a deleted Network until its last member is gone.
 # Any change may repair a Network that the agents reject.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -245,16 +245,16 @@ spec:
     - apiGroups: [picot.dev]
       apiVersions: ["*"]
       resources: [networks]
-      operations: [UPDATE, DELETE]
+      operations: [UPDATE]
   matchConditions:
   - name: in-use
     expression: oldObject.?status.?conditions.orValue([]).exists(c, c.type == 'InUse' && c.status == 'True')
   - name: protected
     expression: >-
-      (request.operation == 'DELETE' ? oldObject : object).metadata.?annotations[?'picot.dev/allow-disruption'].orValue('') != 'true'
+      object.metadata.?annotations[?'picot.dev/allow-disruption'].orValue('') != 'true'
   - name: no-repair
     expression: >-
-      request.operation == 'DELETE' || !oldObject.status.conditions.exists(c, c.type == 'Ready' && c.reason == 'Invalid')
+      !oldObject.status.conditions.exists(c, c.type == 'Ready' && c.reason == 'Invalid')
   variables:
   - name: advice
     expression: >-
@@ -262,16 +262,14 @@ spec:
       '. Delete their workloads first, or annotate the Network with picot.dev/allow-disruption=true'
   - name: lostPrefixes
     expression: >-
-      request.operation == 'DELETE' ? [] : oldObject.status.?prefixesInUse.orValue([]).filter(p,
+      oldObject.status.?prefixesInUse.orValue([]).filter(p,
       object.spec.?prefixes != oldObject.spec.?prefixes &&
       !object.spec.?prefixes.orValue([]).exists(q, isCIDR(q) && cidr(q).containsCIDR(string(p))))
   - name: lostGateways
     expression: >-
-      request.operation == 'DELETE' ? [] : oldObject.spec.?gateway.?addresses.orValue([]).filter(a,
+      oldObject.spec.?gateway.?addresses.orValue([]).filter(a,
       !(a in object.spec.?gateway.?addresses.orValue([])))
   validations:
-  - expression: request.operation != 'DELETE'
-    messageExpression: "'the Network is in use: ' + variables.advice"
   - expression: variables.lostPrefixes.size() == 0
     messageExpression: "'prefix ' + variables.lostPrefixes[0] + ' is in use: ' + variables.advice"
   - expression: variables.lostGateways.size() == 0

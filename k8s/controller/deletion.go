@@ -1,0 +1,63 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package controller
+
+import (
+	"fmt"
+	"slices"
+
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/writer"
+)
+
+// This file keeps a deleted Network until its last member is gone. Only a Network with members has the finalizer,
+// so an unused one can be deleted while no controller runs.
+
+// protect returns the write that adds or removes the finalizer of a Network, if one is needed.
+func (n *networks) protect(name string) writer.Op {
+	o := n.view.Object(name)
+	if o == nil || !n.users.endpoints.HasSynced() {
+		return writer.Op{}
+	}
+	finalizers := withoutNetworkFinalizer(o)
+	switch has, needs := len(finalizers) < len(o.Finalizers), n.isHeld(o); {
+	case has == needs:
+		return writer.Op{}
+	case needs && o.DeletionTimestamp != nil: // the API server accepts no new finalizer on a deleted object
+		return writer.Op{}
+	case needs:
+		finalizers = append(finalizers, v1alpha1.NetworkFinalizer)
+	}
+	return writer.Op{
+		Verb: writer.Patch, Resource: client.Resource{Name: v1alpha1.ResourceNetworks}, Name: name, Object: &v1alpha1.Network{},
+		Patch: finalizersPatch(o, finalizers), Last: o.DeletionTimestamp != nil && len(finalizers) == 0,
+	}
+}
+
+// isHeld reports whether the deletion of a Network must wait for its members.
+func (n *networks) isHeld(o *v1alpha1.Network) bool {
+	return o.Annotations[v1alpha1.AllowDisruptionAnnotation] != "true" && n.users.hasMembers(o.Name)
+}
+
+// terminating returns a finding if the Network was deleted and waits for its members.
+func (n *networks) terminating(name string) finding.List {
+	if o := n.view.Object(name); o == nil || o.DeletionTimestamp == nil || !n.isHeld(o) {
+		return nil
+	}
+	return finding.List{{
+		Code: finding.NetworkTerminating, Object: networkRef(name), Severity: finding.Problem,
+		Cause: "it was deleted: it accepts no new workloads and disappears with its last member, even if it is applied again",
+		Remedy: fmt.Sprintf("delete the workloads of its members (kubectl get nep -A --field-selector spec.network=%s), "+
+			"or annotate it with %s=true to remove it now", name, v1alpha1.AllowDisruptionAnnotation),
+	}}
+}
+
+func withoutNetworkFinalizer(o *v1alpha1.Network) []string {
+	return slices.DeleteFunc(slices.Clone(o.Finalizers), func(s string) bool { return s == v1alpha1.NetworkFinalizer })
+}
+
+func finalizersPatch(o *v1alpha1.Network, finalizers []string) []byte {
+	return client.MergePatch(client.VersionOf(o), map[string]any{"metadata": map[string]any{"finalizers": finalizers}})
+}
