@@ -33,6 +33,9 @@ func TestRightsOfTheAgent(t *testing.T) {
 		"networkendpoints create delete get list patch setidentity setinterface watch", "networkendpoints/status patch",
 		"networks get list watch", "srv6nodes list watch", "srv6nodes/status patch",
 	}
+	for _, name := range []string{"fdbentries", "neighbors", "networkendpoints", "networks", "srv6nodes"} {
+		everywhere = append(everywhere, "customresourcedefinitions.apiextensions.k8s.io "+min(name, "get")+" "+max(name, "get"))
+	}
 	for namespace, more := range map[string][]string{
 		"kube-system":  nil,
 		"picot-system": {"leases create get list update watch", "secrets list picot-udp watch"},

@@ -99,7 +99,7 @@ func (c *cluster) makeMistakes(t *testing.T) {
 
 	refused(`kubectl patch network east --type=merge -p '{"spec":{"gateway":{"addresses":["10.9.9.1"],"mac":"02:00:00:00:09:01"}}}'`, "prefix")
 	c.run(t, "kubectl wait --for=condition=InUse network/east --timeout=3m")
-	refused("kubectl delete network east", "in use")
+	refused(`kubectl patch network east --type=merge -p '{"spec":{"prefixes":null,"gateway":null}}'`, "in use")
 	c.run(t, `kubectl apply -f - <<<'{"apiVersion": "picot.dev/v1alpha1", "kind": "Network", "metadata": {"name": "hosts"},
 			"spec": {"namespaceSelector": {}, "prefixes": ["172.30.0.0/24"]}}'
 		kubectl wait --for=condition=Overlap network/hosts --timeout=3m

@@ -55,6 +55,7 @@ func TestLifeOfEndpoints(t *testing.T) {
 			return nil
 		})
 	}
+	testnet.Until(t, "one write of the Network's finalizer", func() bool { return countWrites(c.writes(), "red")["patch networks"] == 1 })
 	c.reaches(pods[0], pods[2])
 	for _, a := range b.Addresses {
 		if out, err := pods[0].Run(testnet.Within(t, 10*time.Second), "ping", "-c", "1", "-W", "1", a.String()); err == nil {

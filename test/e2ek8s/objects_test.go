@@ -279,7 +279,7 @@ func countWrites(all []write, object string) map[string]int {
 }
 
 // wantWrites compares counted writes. Conflicts change nothing and are not
-// compared, nor is what the controller reports about networks and nodes.
+// compared, nor are the controller's writes of Networks and SRv6Nodes, which come at any time.
 func wantWrites(t *testing.T, what string, got, want map[string]int) {
 	t.Helper()
 	maps.DeleteFunc(got, func(k string, n int) bool {
@@ -287,7 +287,7 @@ func wantWrites(t *testing.T, what string, got, want map[string]int) {
 		if conflict {
 			t.Logf("%s: %d of %s", what, n, k)
 		}
-		return conflict || strings.HasSuffix(k, "networks/status") || strings.HasSuffix(k, "srv6nodes/status")
+		return conflict || k == "patch networks" || strings.HasSuffix(k, "networks/status") || strings.HasSuffix(k, "srv6nodes/status")
 	})
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("writes of %s: %v, want %v", what, got, want)

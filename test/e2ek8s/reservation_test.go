@@ -241,12 +241,8 @@ func TestReservationFollowsChangesOfVMAndNetwork(t *testing.T) {
 	}
 	c.stopPod(renumbered)
 
-	c.eventually(30*time.Second, "blue to be in use", func() error {
-		if code, text := c.request(c.server.Config(), http.MethodDelete, strings.Replace(redPath, "red", "blue", 1)+"?dryRun=All", ""); !strings.Contains(text, "in use") {
-			return fmt.Errorf("%d %s", code, text)
-		}
-		return nil
-	})
+	c.wantNetworkCondition("blue", "InUse=True HasEndpoints")
+	c.wantProtected("blue")
 
 	t.Log("the controller releases former addresses, and recreates deleted bindings")
 	testnet.Must(t, c.uproot(now.mac, now.v4, now.v6))
