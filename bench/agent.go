@@ -27,6 +27,8 @@ func benchAgent(ctx context.Context, s *session) (err error) {
 	if err := sleep(ctx, 4*s.Duration); err != nil {
 		return err
 	}
+	// The agent works once a second and sleeps in between, so the median of shorter spans would be 0.
+	span := max(4*s.Duration, 2*time.Second)
 	var cores []float64
 	for range 5 {
 		before, err := cpuOf(a.PID())
@@ -34,7 +36,7 @@ func benchAgent(ctx context.Context, s *session) (err error) {
 			return err
 		}
 		start := time.Now()
-		if err := sleep(ctx, 4*s.Duration); err != nil {
+		if err := sleep(ctx, span); err != nil {
 			return err
 		}
 		after, err := cpuOf(a.PID())
@@ -44,7 +46,7 @@ func benchAgent(ctx context.Context, s *session) (err error) {
 		cores = append(cores, 100*(after-before).Seconds()/time.Since(start).Seconds())
 	}
 	r := single("agent", name, "% of a core", spreadOf(cores), atMost(1))
-	r.Note = fmt.Sprintf("CPU time of all its threads in 5 spans of %s", 4*s.Duration)
+	r.Note = fmt.Sprintf("CPU time of all its threads in 5 spans of %s", span)
 	s.add(r)
 	return nil
 }
