@@ -32,7 +32,7 @@ func (i *installer) repairBinary() error {
 		return nil // checkBinary reports it
 	}
 	c := &i.copied
-	if now, err := os.Stat(i.plugin()); err == nil && c.file != nil && now.Size() == c.file.Size() && now.Mode() == c.file.Mode() {
+	if now, err := os.Stat(i.plugin()); err == nil && c.file != nil && unchanged(c.file, now) {
 		return nil
 	}
 	if c.err != nil && time.Since(c.failedAt) < copyPause {
@@ -45,6 +45,10 @@ func (i *installer) repairBinary() error {
 	i.log("wrote " + i.plugin())
 	c.file, c.err = os.Stat(i.plugin())
 	return c.err
+}
+
+func unchanged(was, is os.FileInfo) bool {
+	return is.Size() == was.Size() && is.Mode() == was.Mode() && is.ModTime().Equal(was.ModTime())
 }
 
 // checkBinary returns an error if the container runtime cannot execute the plugin.

@@ -4,6 +4,7 @@ package install
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -43,8 +44,10 @@ func (n Node) apply(want *chain, err error) (change string, _ error) {
 		return "", err
 	}
 	if failed := want.write(n.config()); failed != nil {
-		// Without the outdated copy, the runtime uses the cluster's own configuration again.
-		change, _ = n.removeConfig()
+		if n.dependent() == "" {
+			// Without the outdated copy, the runtime uses the cluster's own configuration again.
+			change, _ = n.removeConfig()
+		}
 		return change, failed
 	}
 	return "wrote " + n.config(), err
@@ -85,7 +88,8 @@ func isConfiguration(e os.DirEntry) bool {
 //
 // desiredChain can return both a list and an error. That happens if picot's configuration is already
 // installed, but the runtime prefers another file, such as that of Multus. picot's configuration must then
-// stay installed, because the other file may refer to it.
+// stay installed, because the other file may refer to it. If it does, picot's configuration follows the cluster's
+// own even where picot cannot be added.
 func (n Node) desiredChain() (*chain, error) {
 	// ReadDir sorts the CNI configuration files by name, which is also the order in which container runtimes
 	// read them.
@@ -105,20 +109,21 @@ func (n Node) desiredChain() (*chain, error) {
 				"rename it, or with Multus set the chart's cni.multus or use the overlay multus")
 			continue
 		}
-		if _, err := os.Stat(n.config()); hidden != nil && err != nil {
+		if _, err := os.Stat(n.config()); hidden != nil && err != nil && n.dependent() == "" {
 			break
 		}
 		c, err := readChain(path)
 		if err != nil {
 			return nil, n.fault(finding.CNIPrimaryUnreadable, fmt.Sprintf("cannot read %s: %v", path, err), "repair or remove that file")
 		}
-		if slices.ContainsFunc(c.plugins, isPicot) {
-			return nil, hidden
+		listed := slices.ContainsFunc(c.plugins, isPicot)
+		if !listed {
+			err = n.addPicot(c, path)
 		}
-		if err := n.addPicot(c, path); err != nil {
-			return nil, err
+		if (listed || err != nil) && n.dependent() == "" {
+			c = nil
 		}
-		return c, hidden
+		return c, cmp.Or(err, hidden)
 	}
 	if hidden != nil {
 		return nil, hidden

@@ -31,6 +31,9 @@ func (n Node) findConfig(pattern string) string {
 	return ""
 }
 
+// dependent returns the path of a CNI configuration that refers to the file of picot's configuration, or "".
+func (n Node) dependent() string { return n.findConfig(regexp.QuoteMeta(Config)) }
+
 // unchain removes picot's configuration. If another configuration refers to that file, it only removes picot from
 // the file's plugins.
 func (n Node) unchain() (change string, err error) {
@@ -38,7 +41,7 @@ func (n Node) unchain() (change string, err error) {
 	if err != nil {
 		return n.removeConfig()
 	}
-	user := n.findConfig(regexp.QuoteMeta(Config))
+	user := n.dependent()
 	if user == "" {
 		return n.removeConfig()
 	}

@@ -173,3 +173,58 @@ func TestUninstallKeepsTheFilesThatPodsStillNeed(t *testing.T) {
 		})
 	}
 }
+
+// Multus starts no pod while the file that its configuration refers to is missing.
+func TestCopyThatMultusRefersToOutlastsEveryFault(t *testing.T) {
+	const original = "10-primary.conflist"
+	edit := func(from, to string) func(*testing.T, *installer) {
+		return func(t *testing.T, i *installer) {
+			write(t, filepath.Join(i.ConfDir, original), strings.Replace(primaryList, from, to, 1))
+		}
+	}
+	for name, c := range map[string]struct {
+		fault func(*testing.T, *installer)
+		want  string
+	}{
+		"the primary plugin restarts": {func(t *testing.T, i *installer) {
+			testnet.Must(t, os.Remove(filepath.Join(i.ConfDir, original)))
+			_ = i.repair(t.Context())
+			write(t, filepath.Join(i.ConfDir, original), primaryList)
+		}, chained},
+		"the copy is removed":      {func(t *testing.T, i *installer) { testnet.Must(t, os.Remove(i.config())) }, chained},
+		"the original lists picot": {edit("portmap", "picot"), "primary: bridge picot"},
+		"a newer version":          {edit("1.0.0", "9.0.0"), "primary: bridge portmap"},
+		"the disk is full": {func(t *testing.T, i *installer) {
+			edit("1500", "1400")(t, i)
+			_ = os.WriteFile(filepath.Join(i.ConfDir, "fill"), make([]byte, 1<<20), 0o600)
+		}, chained},
+		"the runtime uses another directory": {func(t *testing.T, i *installer) {
+			testnet.Must(t, os.Remove(i.link()), os.Remove(filepath.Join(i.BinDir, "bridge")))
+		}, "primary: bridge portmap"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := node(t, nil)
+			mount(t, "tmpfs", n.ConfDir, 0)
+			write(t, filepath.Join(n.ConfDir, original), primaryList)
+			i := n.installer(plugin(t), true, func(string) {})
+			testnet.Must(t, i.repair(t.Context()))
+			write(t, filepath.Join(n.ConfDir, "00-multus.conf"), `{"clusterNetwork": "/host/etc/cni/net.d/00-picot.conflist"}`)
+			c.fault(t, i)
+			if err := i.repair(t.Context()); describe(n) != c.want {
+				t.Errorf("chain %q, want %q: %v", describe(n), c.want, err)
+			}
+		})
+	}
+}
+
+// A plugin that cannot run stops every pod of the node.
+func TestOverwrittenPluginOfTheSameSizeIsRestored(t *testing.T) {
+	n := node(t, map[string]string{"10-primary.conflist": primaryList})
+	i := n.installer(plugin(t), true, func(string) {})
+	testnet.Must(t, i.repair(t.Context()))
+	write(t, n.plugin(), "THE PLUGIN")
+	testnet.Must(t, os.Chtimes(n.plugin(), time.Time{}, time.Now().Add(time.Second)), i.repair(t.Context()))
+	if got, err := os.ReadFile(n.plugin()); string(got) != "the plugin" {
+		t.Errorf("the plugin is %q, %v", got, err)
+	}
+}

@@ -147,10 +147,11 @@ func (i *installer) withdraw() error {
 		return nil
 	}
 	i.copied, i.contest = lastCopy{}, contest{}
-	if err := remove(i.config()); err != nil {
+	if change, err := i.unchain(); err != nil {
 		return err
+	} else if change != "" {
+		i.log(change)
 	}
-	i.log("removed " + i.config())
 	return remove(i.link())
 }
 
