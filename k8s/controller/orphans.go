@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -137,7 +136,7 @@ func (o *orphans) checkBinding(ctx context.Context, resource string, b *listedBi
 		return nil
 	}
 	expired := age >= o.grace && o.lacksAgent(b.node)
-	if b.node != "" && !expired && podOf(b.endpoint.Name) == "" {
+	if pod, _ := cniapi.PodOf(b.endpoint.Name); b.node != "" && !expired && pod == "" {
 		return nil
 	}
 	if err := o.limit.Wait(ctx); err != nil {
@@ -167,24 +166,27 @@ func (o *orphans) isLeftOver(ctx context.Context, b *listedBinding, expired bool
 	return err == nil && string(e.UID) != b.endpoint.UID, err
 }
 
-// podOf returns the first part of an endpoint's name <pod>.<interface>, or "" if the name has another form.
-func podOf(endpoint string) string { return endpoint[:max(strings.LastIndexByte(endpoint, '.'), 0)] }
-
 // nodeOfPod returns the node of the Pod after which an endpoint is named. It returns "" if there is no such Pod, or if
 // the Pod has terminated or is not scheduled yet.
-func nodeOfPod(ctx context.Context, api *client.Client, namespace, endpoint string) (string, error) {
-	name := podOf(endpoint)
+func nodeOfPod(ctx context.Context, api *client.Client, namespace, endpoint string) (node string, err error) {
+	name, mayBeShortened := cniapi.PodOf(endpoint)
 	if name == "" {
 		return "", nil
 	}
-	pod, err := api.Core().Pods(namespace).Get(ctx, name, metav1.GetOptions{})
-	switch {
-	case apierrors.IsNotFound(err), err == nil && hasTerminated(pod):
-		return "", nil
-	case err != nil:
+	var candidates metav1.ListOptions
+	if !mayBeShortened {
+		candidates.FieldSelector = fields.OneTermEqualSelector(metav1.ObjectNameField, name).String()
+	}
+	err = client.Each(ctx, api.Core().Pods(namespace), candidates, func(pod *corev1.Pod) error {
+		if cniapi.IsEndpointOf(endpoint, pod.Name) && !hasTerminated(pod) {
+			node = pod.Spec.NodeName
+		}
+		return nil
+	})
+	if err != nil {
 		return "", fmt.Errorf("read Pod %s/%s: %w", namespace, name, err)
 	}
-	return pod.Spec.NodeName, nil
+	return node, nil
 }
 
 func hasTerminated(pod *corev1.Pod) bool {

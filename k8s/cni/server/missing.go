@@ -132,7 +132,7 @@ func absent(pod *corev1.Pod, has []attached) (found []defect) {
 		return []defect{{missing: true, cause: "annotation " + cniapi.NetworksAnnotation + " has no effect on a pod with hostNetwork", remedy: "remove one of the two"}}
 	}
 	for _, w := range wants {
-		i := slices.IndexFunc(has, func(a attached) bool { return a.Endpoint.Name == endpointName(pod.Name, w.Interface) })
+		i := slices.IndexFunc(has, func(a attached) bool { return a.Endpoint.Name == cniapi.EndpointName(pod.Name, w.Interface) })
 		if i >= 0 && satisfies(&has[i].Endpoint.Spec, &w) {
 			continue
 		}

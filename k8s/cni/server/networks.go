@@ -87,7 +87,7 @@ func (s *Server) checkLimits(r *cniapi.Request, planned []cniapi.Attachment) err
 	for _, e := range s.o.Source.Endpoints() {
 		ifname := e.Name[strings.LastIndexByte(e.Name, '.')+1:]
 		replaced := slices.ContainsFunc(planned, func(a cniapi.Attachment) bool { return a.Endpoint == e.Name })
-		if e.Namespace != r.Pod.Namespace || e.Attachment == "" || e.Deleting && !e.Kept || replaced || e.Name != endpointName(r.Pod.Name, ifname) {
+		if e.Namespace != r.Pod.Namespace || e.Attachment == "" || e.Deleting && !e.Kept || replaced || e.Name != cniapi.EndpointName(r.Pod.Name, ifname) {
 			continue
 		}
 		if there, err := s.hasDevice(e.Attachment, e.Interface); err != nil {

@@ -6,10 +6,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"encoding/hex"
 	"net/netip"
-
-	"k8s.io/apimachinery/pkg/util/validation"
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
@@ -113,8 +110,8 @@ func (s *Server) attachment(r *cniapi.Request, network, ifname string) (cniapi.A
 		return cniapi.Attachment{}, retryLater("%v", s.o.Source.MissingNetwork(network))
 	}
 	a := cniapi.Attachment{
-		Endpoint: endpointName(r.Pod.Name, ifname), Network: network, Interface: ifname, Device: cniapi.DeviceName(r.ID, ifname),
-		MAC: macOf(network, r.Pod.Namespace, endpointName(r.Pod.Name, ifname)).String(), MTU: n.MTU, Gateways: n.Gateway.Addresses, Prefixes: n.Prefixes,
+		Endpoint: cniapi.EndpointName(r.Pod.Name, ifname), Network: network, Interface: ifname, Device: cniapi.DeviceName(r.ID, ifname),
+		MAC: macOf(network, r.Pod.Namespace, cniapi.EndpointName(r.Pod.Name, ifname)).String(), MTU: n.MTU, Gateways: n.Gateway.Addresses, Prefixes: n.Prefixes,
 	}
 	if a.MTU == 0 {
 		a.MTU = max(s.o.MTU(), n.MinMTU())
@@ -142,26 +139,6 @@ func addressIn(n *model.Network, text string) (netip.Prefix, error) {
 		p = netip.PrefixFrom(p.Addr(), prefix.Bits())
 	}
 	return p, nil
-}
-
-// maxName is the maximum length of a Kubernetes object's name.
-const maxName = 253
-
-// endpointName returns the name of the NetworkEndpoint for a pod's interface: <pod>.<interface>. A part that
-// is too long, or not valid in an object's name, is shortened or replaced with a hash.
-func endpointName(pod, ifname string) string {
-	if len(validation.IsDNS1123Label(ifname)) > 0 {
-		ifname = "if-" + shortHash(ifname)
-	}
-	if len(pod)+1+len(ifname) > maxName {
-		pod = pod[:maxName-40] + "-" + shortHash(pod)
-	}
-	return pod + "." + ifname
-}
-
-func shortHash(s string) string {
-	sum := sha256.Sum256([]byte(s))
-	return hex.EncodeToString(sum[:8])
 }
 
 // macOf derives a locally administered MAC address from an endpoint's name, so that a recreated pod keeps its

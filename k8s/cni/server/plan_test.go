@@ -12,6 +12,7 @@ import (
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
 func object(labels, annotations map[string]string) *metav1.ObjectMeta {
@@ -78,8 +79,8 @@ func TestEndpointNamesAreValidAndTellPodsApart(t *testing.T) {
 		{"web-0", "net1"}, {"web-0", "net2"}, {"web", "0.net1"}, {"web-0.net1", "net1"}, {"web-0", "Net1"}, {"web-0", "net_1"},
 		{long, "net1"}, {long[:252] + "b", "net1"}, {long, "net2"},
 	} {
-		name := endpointName(c[0], c[1])
-		if name != endpointName(c[0], c[1]) || len(name) > maxName {
+		name := cniapi.EndpointName(c[0], c[1])
+		if name != cniapi.EndpointName(c[0], c[1]) || len(name) > cniapi.MaxName {
 			t.Errorf("%v: %s", c, name)
 		}
 		if len(validation.IsDNS1123Subdomain(name)) > 0 {

@@ -211,7 +211,7 @@ func (t *records) isAdding(namespace, pod string) bool {
 // file returns the path of a record's file. The name is a hash, because namespace and name together can be
 // too long for a file name.
 func (t *records) file(r *record) string {
-	return filepath.Join(t.dir, shortHash(r.key().String())+".json")
+	return filepath.Join(t.dir, cniapi.ShortHash(r.key().String())+".json")
 }
 
 func (t *records) write(r *record) {

@@ -95,10 +95,10 @@ func (s *Server) reservationOf(ctx context.Context, r *cniapi.Request, o *podObj
 func reservationName(prefix, name string, r *cniapi.Request, a *cniapi.Attachment) string {
 	suffix := a.Network
 	if a.Device != cniapi.DeviceName(r.ID, a.Interface) {
-		suffix = endpointName(a.Network, a.Interface)
+		suffix = cniapi.EndpointName(a.Network, a.Interface)
 	}
-	if len(prefix)+len(name)+len(suffix)+2 > maxName {
-		name = shortHash(name)
+	if len(prefix)+len(name)+len(suffix)+2 > cniapi.MaxName {
+		name = cniapi.ShortHash(name)
 	}
 	return prefix + "." + name + "." + suffix
 }
