@@ -149,9 +149,9 @@ cluster-down:
 	test/lab/cluster/cluster down
 
 # Follows docs/install.md line by line on a cluster of its own, then tests outages and underlays. Not part of make test-all: it
-# takes about an hour and needs an idle machine.
+# takes up to two hours and needs an idle machine.
 test-cluster: needs-cluster needs-test-cluster
-	PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 90m -skip '^TestStockNode$$'
+	PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 3h -skip '^TestStockNode$$'
 
 # Installs, upgrades and removes picot on a cluster with the stock node. It takes 20 minutes and needs an idle core.
 test-stock: needs-cluster needs-test-cluster needs-stock kubernetes

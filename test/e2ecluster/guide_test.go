@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// guide is docs/install.md: the commands of each section that has some, in the order of the page.
+// guide is a page of docs: the commands of each section that has some, in the order of the page.
 type guide struct {
 	sections []string
 	commands map[string][]string
@@ -24,7 +24,12 @@ var (
 
 func readGuide(t *testing.T) *guide {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(root, "docs/install.md"))
+	return readPage(t, "install.md")
+}
+
+func readPage(t *testing.T, name string) *guide {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(root, "docs", name))
 	if err != nil {
 		t.Fatal(err)
 	}
