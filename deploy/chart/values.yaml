@@ -16,7 +16,7 @@ tolerations:
 # are lost while its worker waits: alongside pods that take all of two CPUs 0.4 % of 8,000 frames/s with 200m, 0.03 % with
 # 500m. A CPU limit also makes the agent lose frames.
 # Unless you set one, the memory request is 450Mi, or 800Mi if the settings have "transport: native". Both suffice for
-# 110 ports and an uplink with 64 queues.
+# 110 ports and an uplink with 64 queues. A lower limit lowers the request too.
 resources:
   requests: {cpu: 500m}
 

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -24,6 +25,19 @@ func TestRenderedFilesHaveTheConfigMapOnlyWithSettings(t *testing.T) {
 		testnet.Must(t, err)
 		if got := strings.Contains(string(data), "agent.yaml:"); got != want {
 			t.Errorf("with %s, data.yaml has settings: %t, want %t", values, got, want)
+		}
+	}
+}
+
+// The API server refuses a pod whose request exceeds its limit.
+func TestDefaultMemoryRequestIsWithinTheLimit(t *testing.T) {
+	for values, want := range map[string]string{
+		"256Mi": "256Mi", "460M": "460M", "0.25Gi": "0.25Gi", "512Mi": "450Mi", "1Gi": "450Mi", "512Mi,settings.transport=native": "512Mi",
+	} {
+		out, err := exec.Command(filepath.Join(apitest.Root(), "scripts/helm"), "template", filepath.Join(apitest.Root(), "deploy/chart"),
+			"--show-only", "templates/daemonset.yaml", "--set", "resources.limits.memory="+values).CombinedOutput()
+		if err != nil || !regexp.MustCompile(`cpu: 500m\s+memory: `+want+`\n`).Match(out) {
+			t.Errorf("with the limit %s: %v, want the request %s in\n%s", values, err, want, out)
 		}
 	}
 }

@@ -146,8 +146,7 @@ spec:
           requests: {{- toYaml .Values.dedicated.resources | nindent 12 }}
           limits: {{- toYaml .Values.dedicated.resources | nindent 12 }}
         {{- else }}
-        {{- $native := include "picot.settings" . | fromYaml | dig "transport" "" | toString | eq "native" }}
-        {{- $defaults := dict "requests" (dict "memory" (ternary "800Mi" "450Mi" $native)) }}
+        {{- $defaults := dict "requests" (dict "memory" (include "picot.memoryRequest" .)) }}
         resources: {{- mergeOverwrite $defaults (.Values.resources | default dict) | toYaml | nindent 10 }}
         {{- end }}
         volumeMounts:
