@@ -144,3 +144,26 @@ func TestDeviceThatTheNodeUsesKeepsItsProgramWhenOffloadsChange(t *testing.T) {
 		w.drivers("when the node no longer uses it", status.DriverPacket, status.DriverPacket, status.DriverPacket)
 	})
 }
+
+// The table protects the node from all pods, so its repair must not depend on one port.
+func TestTableOfThePortsIsRepairedWhileOtherPodsEnd(t *testing.T) {
+	for range 10 { // the agent visits its ports in a random order
+		inWorld(t, func(w *world) {
+			for i := range w.links {
+				if strings.HasPrefix(w.links[i].Link.Name, "v") {
+					w.links[i].Link.Type = "veth"
+				}
+			}
+			w.startWith(withOffloads())
+			w.mutations()
+			w.devices.DeleteDevice(101)
+			w.devices.DeleteDevice(102)
+			w.devices.FlushTables()
+			w.agent.nftables <- struct{}{}
+			w.pass(time.Millisecond)
+			if got := w.stepsOn("v3"); got != "block" {
+				t.Errorf("the steps on the remaining port are %q, want block", got)
+			}
+		})
+	}
+}

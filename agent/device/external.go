@@ -161,8 +161,8 @@ func (Netlink) NodeUse(ifindex int, own []netip.Addr) (use Use, err error) {
 		}
 	}
 	// The kernel's routes follow from the addresses and from Router Advertisements.
-	to, err := findRoute(ifindex, addrs, func(protocol uint8, _ netip.Addr) bool {
-		return protocol != unix.RTPROT_KERNEL && protocol != unix.RTPROT_RA
+	to, err := findRoute(ifindex, addrs, func(r route) bool {
+		return r.Protocol != unix.RTPROT_KERNEL && r.Protocol != unix.RTPROT_RA
 	})
 	if to.IsValid() {
 		use.Configured = "route to " + to.String()

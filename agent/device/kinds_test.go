@@ -29,6 +29,26 @@ func TestNoKindOfDeviceOfTheNodeMayBecomeAPort(t *testing.T) {
 	}
 }
 
+// picot removes a zeroconf address at once, so the program that has added it adds its routes to a device without it.
+func TestZeroconfRouteWithoutItsAddressClosesNoPort(t *testing.T) {
+	ns := testnet.New(t, "zeroconf")
+	ns.IP(t, "link add pod index 50 up type veth peer name inside")
+	for route, refused := range map[string]bool{
+		"default metric 1050 scope link":           false, // avahi-autoipd
+		"224.0.0.0/4 metric 100":                   false, // NetworkManager
+		"default":                                  true,
+		"default via 192.0.2.1 onlink metric 1050": true,
+		"169.254.169.254 metric 1050":              true,
+		"239.1.1.0/24":                             true,
+	} {
+		ns.IP(t, "route add "+route+" dev pod")
+		if err := usable(t, ns, "pod"); (err != nil) != refused {
+			t.Errorf("route %s: got %v, want a refusal: %v", route, err, refused)
+		}
+		ns.IP(t, "route flush dev pod")
+	}
+}
+
 // usable is what the agent asks before it touches a device.
 func usable(t *testing.T, ns *testnet.NS, name string) (err error) {
 	t.Helper()

@@ -9,6 +9,7 @@ import (
 	"fmt"
 
 	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/agent/portguard"
@@ -20,11 +21,12 @@ import (
 // AnyIndex is the device index that [Watch] reports if any device may have changed.
 const AnyIndex = -1
 
-// Watch calls touched with the index of a device whenever the kernel reports its settings or a new address.
-// Unlike package linkmon, it also reports changes that cancel each other, such as a repair that another program
-// undoes at once. It returns when ctx ends or its socket fails.
+// Watch calls touched with the index of a device whenever the kernel reports its settings, a new address, or a
+// new IPv4 route without a gateway. Unlike package linkmon, it also reports changes that cancel each other, such as a
+// repair that another program undoes at once. It returns when ctx ends or its socket fails.
 func Watch(ctx context.Context, touched func(ifindex int)) error {
-	s, err := nlwatch.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR, unix.RTNLGRP_IPV6_IFINFO)
+	s, err := nlwatch.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_LINK,
+		unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV4_ROUTE, unix.RTNLGRP_IPV6_IFADDR, unix.RTNLGRP_IPV6_IFINFO)
 	if err != nil {
 		return err
 	}
@@ -35,6 +37,10 @@ func Watch(ctx context.Context, touched func(ifindex int)) error {
 			touched(AnyIndex)
 		} else if kind := binary.NativeEndian.Uint16(b[kindAt:]); kind == unix.RTM_NEWLINK || kind == unix.RTM_NEWADDR {
 			touched(int(binary.NativeEndian.Uint32(b[indexAt:])))
+		} else if kind == unix.RTM_NEWROUTE {
+			if r, err := parseRoute(b[unix.SizeofNlMsghdr:]); err == nil && r.Scope == unix.RT_SCOPE_LINK {
+				touched(r.ifindex)
+			}
 		}
 	})
 }
@@ -72,6 +78,22 @@ func (c *changes) removeAddresses(l netlink.Link, selected func(netlink.Addr) bo
 		// An address may have vanished together with the first one of its subnet.
 		if err := netlink.AddrDel(l, &netlink.Addr{IPNet: a.IPNet, Peer: a.Peer}); !errors.Is(err, unix.EADDRNOTAVAIL) {
 			c.record("remove the address "+a.IPNet.String(), err)
+		}
+	}
+}
+
+// removeRoutes removes the IPv4 routes without a gateway, which send the node's own packets to the workload.
+func (c *changes) removeRoutes(ifindex int) {
+	list, err := dumpRoutes(ifindex, unix.AF_INET)
+	c.err = errors.Join(c.err, err)
+	for _, r := range list {
+		if r.Scope != unix.RT_SCOPE_LINK || r.ifindex != ifindex {
+			continue
+		}
+		request := nl.NewNetlinkRequest(unix.RTM_DELROUTE, unix.NLM_F_ACK)
+		request.AddRawData(r.message)
+		if _, err := request.Execute(unix.NETLINK_ROUTE, 0); !errors.Is(err, unix.ESRCH) {
+			c.record("remove the route to "+r.dst.String(), err)
 		}
 	}
 }
@@ -136,6 +158,8 @@ type Own struct {
 	Name   string
 	MinMTU int
 	Up     bool
+	// NoRoutes also removes the routes without a gateway. To find them, the kernel reads all routes of the node.
+	NoRoutes bool
 }
 
 // Reclaim implements Kernel.
@@ -147,6 +171,9 @@ func (Netlink) Reclaim(ifindex int, want Own) ([]string, error) {
 	var c changes
 	is := *l.Attrs()
 	c.removeAddresses(l, func(netlink.Addr) bool { return true })
+	if want.NoRoutes {
+		c.removeRoutes(ifindex)
+	}
 	if is.MasterIndex != 0 {
 		c.record("leave the bridge or bond", netlink.LinkSetNoMaster(l))
 	}

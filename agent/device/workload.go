@@ -82,8 +82,9 @@ func (Netlink) CheckWorkload(ifindex int) error {
 			return RefuseWorkload("the node uses its address %s", a.IPNet)
 		}
 	}
-	to, err := findRoute(ifindex, addrs, func(protocol uint8, dst netip.Addr) bool {
-		return protocol != unix.RTPROT_KERNEL || !dst.IsLinkLocalUnicast() && !dst.IsMulticast()
+	to, err := findRoute(ifindex, addrs, func(r route) bool {
+		dst := r.dst.Addr()
+		return !r.followsZeroconf() && (r.Protocol != unix.RTPROT_KERNEL || !dst.IsLinkLocalUnicast() && !dst.IsMulticast())
 	})
 	if to.IsValid() {
 		return RefuseWorkload("the node's route to %s uses it", to)
@@ -156,59 +157,88 @@ func isZeroconf(a netlink.Addr) bool {
 	return a.IP.IsLinkLocalUnicast() && length == 16 && bits == 32
 }
 
-// isZeroconfRoute reports whether a route is one that those programs add together with the address.
-func isZeroconfRoute(r *nl.RtMsg, dst netip.Prefix) bool {
-	return dst.Addr().Is4() && (dst.Addr().IsLinkLocalUnicast() || dst.Addr().IsMulticast() || dst.Bits() == 0 && r.Scope == unix.RT_SCOPE_LINK)
+// route is a route of the node.
+type route struct {
+	unix.RtMsg
+	dst     netip.Prefix
+	ifindex int // 0 if the route has several next hops
+	metric  uint32
+	message []byte // the kernel's description, without the netlink header
+}
+
+// isZeroconf reports whether a route is one that programs add together with a zeroconf address.
+func (r route) isZeroconf() bool {
+	dst := r.dst.Addr()
+	return dst.Is4() && (dst.IsLinkLocalUnicast() || dst.IsMulticast() || r.dst.Bits() == 0 && r.Scope == unix.RT_SCOPE_LINK)
+}
+
+// followsZeroconf reports whether a route is one that a program adds even after picot has removed its zeroconf
+// address: the default route of avahi-autoipd, or the multicast route of NetworkManager.
+func (r route) followsZeroconf() bool {
+	avahisMetric := 1000 + r.ifindex // from its script avahi-autoipd.action
+	return r.isZeroconf() && (r.dst.Bits() == 0 && int(r.metric) == avahisMetric || r.dst.Bits() == 4)
 }
 
 // findRoute returns the destination of the first route through a device, in any table, for which "counts"
 // returns true. It returns the zero Prefix if there is none. It skips the routes that belong to a zeroconf
 // address among addrs, the device's addresses.
-func findRoute(ifindex int, addrs []netlink.Addr, counts func(protocol uint8, dst netip.Addr) bool) (netip.Prefix, error) {
+func findRoute(ifindex int, addrs []netlink.Addr, counts func(route) bool) (netip.Prefix, error) {
 	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} {
 		routes, err := dumpRoutes(ifindex, family)
 		if err != nil {
-			return netip.Prefix{}, fmt.Errorf("list its routes: %w", err)
+			return netip.Prefix{}, err
 		}
-		for _, m := range routes {
-			r := nl.DeserializeRtMsg(m)
-			dst, err := destination(r, m[unix.SizeofRtMsg:])
-			if err != nil {
-				return netip.Prefix{}, fmt.Errorf("read a route: %w", err)
-			}
-			if isZeroconfRoute(r, dst) && slices.ContainsFunc(addrs, isZeroconf) {
+		for _, r := range routes {
+			if r.isZeroconf() && slices.ContainsFunc(addrs, isZeroconf) {
 				continue
 			}
-			if r.Flags&unix.RTM_F_CLONED == 0 && counts(r.Protocol, dst.Addr()) {
-				return dst, nil
+			if r.Flags&unix.RTM_F_CLONED == 0 && counts(r) {
+				return r.dst, nil
 			}
 		}
 	}
 	return netip.Prefix{}, nil
 }
 
-// dumpRoutes returns the routes through a device as netlink messages. The kernel filters the dump by device
-// (strict checking, Linux 5.0).
-func dumpRoutes(ifindex int, family uint8) ([][]byte, error) {
+// dumpRoutes returns the routes through a device. The kernel filters the dump by device (strict checking, Linux 5.0).
+func dumpRoutes(ifindex int, family uint8) ([]route, error) {
 	device := nl.NewRtAttr(unix.RTA_OIF, nl.Uint32Attr(uint32(ifindex)))
-	return netdev.Request(unix.RTM_GETROUTE, unix.NLM_F_DUMP, &nl.RtMsg{RtMsg: unix.RtMsg{Family: family}}, device)
+	messages, err := netdev.Request(unix.RTM_GETROUTE, unix.NLM_F_DUMP, &nl.RtMsg{RtMsg: unix.RtMsg{Family: family}}, device)
+	if err != nil {
+		return nil, fmt.Errorf("list its routes: %w", err)
+	}
+	routes := make([]route, len(messages))
+	for i, m := range messages {
+		if routes[i], err = parseRoute(m); err != nil {
+			return nil, fmt.Errorf("read a route: %w", err)
+		}
+	}
+	return routes, nil
 }
 
-func destination(r *nl.RtMsg, attributes []byte) (netip.Prefix, error) {
-	attrs, err := nl.ParseRouteAttr(attributes)
-	if err != nil {
-		return netip.Prefix{}, err
+// parseRoute reads a netlink message without its header.
+func parseRoute(message []byte) (route, error) {
+	if len(message) < unix.SizeofRtMsg {
+		return route{}, unix.EINVAL
 	}
+	r := route{RtMsg: nl.DeserializeRtMsg(message).RtMsg, message: message}
+	attrs, err := nl.ParseRouteAttr(message[unix.SizeofRtMsg:])
 	dst := netip.IPv4Unspecified()
 	if r.Family == unix.AF_INET6 {
 		dst = netip.IPv6Unspecified()
 	}
 	for _, a := range attrs {
-		if a.Attr.Type == unix.RTA_DST {
+		switch {
+		case a.Attr.Type == unix.RTA_DST:
 			if ip, ok := netip.AddrFromSlice(a.Value); ok {
 				dst = ip
 			}
+		case a.Attr.Type == unix.RTA_OIF && len(a.Value) == 4:
+			r.ifindex = int(nl.NativeEndian().Uint32(a.Value))
+		case a.Attr.Type == unix.RTA_PRIORITY && len(a.Value) == 4:
+			r.metric = nl.NativeEndian().Uint32(a.Value)
 		}
 	}
-	return netip.PrefixFrom(dst, int(r.Dst_len)), nil
+	r.dst = netip.PrefixFrom(dst, int(r.Dst_len))
+	return r, err
 }

@@ -54,6 +54,8 @@ type Manager struct {
 	// repairs counts the pins, XDP programs, XSKMAP entries and settings of ports that the agent restored after
 	// another process changed them.
 	repairs uint64
+	// checkTable is true if the nftables table of the ports may have changed.
+	checkTable bool
 	// noMemory is set from the refusal of a port until the memory limit leaves room for one.
 	noMemory error
 	// closeErr is set if a port could not be closed within the time limit manager.CloseWithin. The agent must then
@@ -99,7 +101,7 @@ func (m *Manager) OnUpdate(u *manager.Update) {
 		m.onTouched(u.Now, u.Touched)
 	}
 	if u.NFTables {
-		m.onNFTables()
+		m.checkTable, m.dirty = true, true
 	}
 	if u.Refresh {
 		m.refresh()

@@ -83,7 +83,7 @@ func (m *Manager) ensure(e model.Endpoint, l linkmon.Link) error {
 	}
 	entry := a.entry
 	entry.ClampMSS = m.behindBridge(a, e)
-	a.needsCheck, a.link, a.mtu = false, l, e.MTUBehind(l.MTU)
+	a.needsCheck, a.touched, a.link, a.mtu = false, false, l, e.MTUBehind(l.MTU)
 	entry.Name, entry.MAC, entry.Addresses, entry.Virtual = l.Name, e.MAC, e.Addresses, e.VirtualAddresses
 	entry.Segment, entry.MTU, entry.Down = table.Segment(e.Segment), min(a.mtu, m.maxMTU(a)), !l.Up
 	entry.Security, entry.Roles, entry.Standby = e.PortSecurity, e.Roles, e.Standby

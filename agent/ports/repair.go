@@ -11,6 +11,7 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/nlwatch"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/xsk/xdp"
 )
 
 // This file undoes the changes that other programs make to the device of a port.
@@ -33,16 +34,26 @@ func (m *Manager) onTouched(now time.Time, ifindex int) {
 func (m *Manager) startChecks(now time.Time) {
 	for name, a := range m.attached {
 		if manager.Reached(now, a.checkAt) {
-			a.checkAt, a.needsCheck = time.Time{}, a.needsCheck || !m.deleted(name)
+			a.checkAt, a.touched, a.needsCheck = time.Time{}, true, a.needsCheck || !m.deleted(name)
 		}
 	}
 }
 
-// onNFTables marks one port that needs the nftables table of the ports. Its check repairs the table for all.
-func (m *Manager) onNFTables() {
-	for name, a := range m.attached {
-		if a.usesPacket() && device.CanSkipTC(a.link.Type) && m.retry[name] == nil {
-			a.needsCheck, m.dirty = true, true
+// repairTable restores the nftables table of the ports if it may have changed. One port does that for all, so
+// repairTable stops at the first one whose device still exists.
+func (m *Manager) repairTable() {
+	if !m.checkTable {
+		return
+	}
+	m.checkTable = false
+	for _, a := range m.attached {
+		if !a.usesPacket() || !device.CanSkipTC(a.link.Type) || a.usedByHost || !a.closing.IsZero() {
+			continue
+		}
+		changed, err := m.kernel.BlockIP(a.link.Index)
+		m.repairs += device.LogRepairs(m.log, "", changed)
+		if !errors.Is(err, xdp.ErrNoDevice) {
+			a.needsCheck = a.needsCheck || err != nil // the port's check retries, and reports the error
 			return
 		}
 	}
@@ -55,7 +66,7 @@ func (m *Manager) configure(a *port, e model.Endpoint, up bool) (changed []strin
 		changed, err = append(changed, more...), errors.Join(err, failed)
 	}
 	if device.IsOwnVeth(a.link) {
-		want := device.Own{Up: up}
+		want := device.Own{Up: up, NoRoutes: a.touched || !a.sockets}
 		if e.MTU != 0 { // otherwise the device's MTU is that of the workload
 			want.MinMTU = cniapi.PortMTU(e.MTU)
 		}

@@ -50,6 +50,7 @@ type port struct {
 	// checkAt is the time of the check that an event of the device has caused, or zero. pace limits such checks.
 	checkAt time.Time
 	pace    *rate.Limiter
+	touched bool // true if an event has caused the next check, which then includes the routes
 }
 
 const (
@@ -79,6 +80,7 @@ func (m *Manager) sync(now time.Time) (next time.Time) {
 	want := m.wanted()
 	m.closeUnwanted(now, want)
 	m.startChecks(now)
+	m.repairTable()
 	m.openWanted(now, want)
 	m.used = len(want) - len(m.missing)
 	for name := range m.unadopted {

@@ -46,6 +46,7 @@ func TestChangesByOtherProgramsAreRepairedAndLogged(t *testing.T) {
 		"D=$OWN; " + zeroconf,
 		"D=$GIVEN; " + zeroconf,
 		"ip address add 10.0.0.99/24 dev $OWN",
+		"ip route add default dev $OWN metric 1001", // avahi-autoipd does this even if its address is gone
 		"sysctl -w net.ipv6.conf.$GIVEN.disable_ipv6=0",
 		"ip link set $GIVEN promisc off",
 		"ip link set $OWN master br0",

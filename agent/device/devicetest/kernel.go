@@ -34,6 +34,7 @@ type Kernel struct {
 	uplinks map[int]*sockets // sockets of uplinks, by uplink number
 	udp     []*udp.Sockets   // sockets of the UDP transport, without file descriptors
 	guarded []uint16         // the UDP ports that have a guard
+	flushed bool             // true from FlushTables until the next BlockIP
 	lastID  uint32
 	log     []string
 	tries   map[string]int
@@ -204,11 +205,14 @@ func (k *Kernel) BlockIP(ifindex int) ([]string, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	d, err := k.find(ifindex)
-	if err != nil || d.blocked {
+	if err != nil || d.blocked && !k.flushed {
 		return nil, err
 	}
-	return k.change("block "+d.name, func() { d.blocked = true })
+	return k.change("block "+d.name, func() { d.blocked, k.flushed = true, false })
 }
+
+// FlushTables removes the nftables table that BlockIP writes for all devices.
+func (k *Kernel) FlushTables() { k.mu.Lock(); defer k.mu.Unlock(); k.flushed = true }
 
 // Reclaim implements device.Kernel. It only sets the device up.
 func (k *Kernel) Reclaim(ifindex int, want device.Own) ([]string, error) {
