@@ -127,8 +127,9 @@ func (u *uninstall) checkControllerStopped(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read the controller's Lease: %w", err)
 	}
-	if slices.ContainsFunc(list.Items, isRenewed) {
-		return fmt.Errorf("%w: delete the Deployment %s, wait a minute, and run this again", ErrControllerRuns, Name)
+	if i := slices.IndexFunc(list.Items, isRenewed); i >= 0 {
+		return fmt.Errorf("%w: the Lease %s/%s has a holder: delete the Deployment %s in that namespace, wait a minute, and run this again",
+			ErrControllerRuns, list.Items[i].Namespace, active.LeaseName, Name)
 	}
 	return nil
 }

@@ -106,7 +106,7 @@ func (n Node) desiredChain() (*chain, error) {
 		if e.Name() < Config {
 			hidden = n.fault(finding.CNIConfigurationHidden,
 				fmt.Sprintf("%s comes before %s, so the container runtime does not run picot", path, Config),
-				"rename it, or with Multus set the chart's cni.multus or use the overlay multus")
+				"rename it, or with Multus set the chart's cni.multus")
 			continue
 		}
 		if _, err := os.Stat(n.config()); hidden != nil && err != nil && n.dependent() == "" {
