@@ -1,0 +1,103 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package esp
+
+import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/binary"
+	"hash"
+
+	"picot.dev/picot/arpnd"
+)
+
+// A handshake costs the agent a thousand times as much as a packet costs a worker. So each message has an envelope
+// by which a worker refuses forgeries and limits replays, like the field mac1 and the timestamp of WireGuard. The
+// secrecy of a session does not depend on the envelope.
+//
+//	4 bytes    zero: the non-ESP marker (RFC 3948 section 2.2)
+//	4          version
+//	8          the sending node's ID, whose first byte is the lane 0
+//	8          the sending node's clock
+//	BodyLen    the message
+//	16         HMAC-SHA-256 of all the above, truncated
+
+const (
+	// BodyLen is the length of a handshake message in bytes.
+	BodyLen = 66
+
+	version           = 1
+	bodyAt, macLen    = 24, 16
+	handshakeLen      = bodyAt + BodyLen + macLen
+	idAt, timestampAt = 8, 16
+)
+
+// These are the numbers of messages per second and in a burst that the agent gets from each peer. Only the peer
+// can make a message with a newer timestamp, so replays cannot crowd those out. The others pass slowly, because the
+// peer's clock may have been set back.
+const (
+	newRate, newBurst = 20, 40
+	oldRate, oldBurst = 1, 2
+)
+
+// Peer is another node whose public key is known.
+type Peer struct {
+	Name         string
+	ownID, id    uint64
+	sign, verify hash.Hash
+
+	// Only the Receiver of lane 0 uses these fields, and the field verify.
+	newest   uint64
+	new, old arpnd.Bucket
+}
+
+// NewPeer returns the peer "name" of the node "self". The envelopes to and from it are authenticated by the two keys.
+func NewPeer(self, name string, to, from []byte) *Peer {
+	return &Peer{
+		Name: name, ownID: nodeID(self), id: nodeID(name), sign: hmac.New(sha256.New, to), verify: hmac.New(sha256.New, from),
+		new: arpnd.NewBucket(newRate, newBurst, 0), old: arpnd.NewBucket(oldRate, oldBurst, 0),
+	}
+}
+
+// nodeID depends on the name and not on the public key, because a node could publish another node's key.
+func nodeID(name string) uint64 {
+	sum := sha256.Sum256([]byte(name))
+	return binary.BigEndian.Uint64(sum[:]) >> 8
+}
+
+// Wrap returns the datagram that carries a handshake message to the peer. The timestamp should grow with each
+// call. Only one goroutine may call Wrap.
+func (p *Peer) Wrap(body *[BodyLen]byte, timestamp uint64) []byte {
+	b := binary.BigEndian.AppendUint64(nil, version)
+	b = binary.BigEndian.AppendUint64(b, p.ownID)
+	b = binary.BigEndian.AppendUint64(b, timestamp)
+	b = append(b, body[:]...)
+	p.sign.Reset()
+	p.sign.Write(b)
+	return p.sign.Sum(b)[:handshakeLen]
+}
+
+// unwrap checks the envelope of a handshake message.
+func (r *Receiver) unwrap(k *Keyring, b []byte, now int64) Verdict {
+	if len(b) != handshakeLen || binary.BigEndian.Uint64(b) != version || b[LaneOffset] != 0 {
+		return Forged
+	}
+	p := k.peers[binary.BigEndian.Uint64(b[idAt:])]
+	if p == nil {
+		return UnknownPeer
+	}
+	p.verify.Reset()
+	p.verify.Write(b[:bodyAt+BodyLen])
+	if !hmac.Equal(p.verify.Sum(r.sum[:0])[:macLen], b[bodyAt+BodyLen:]) {
+		return UnknownPeer
+	}
+	if timestamp := binary.BigEndian.Uint64(b[timestampAt:]); timestamp > p.newest {
+		if p.newest = timestamp; !p.new.Take(now) {
+			return Limited
+		}
+	} else if !p.old.Take(now) {
+		return Replayed
+	}
+	r.Message = Message{Peer: p, Body: [BodyLen]byte(b[bodyAt:])}
+	return Control
+}

@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package esp
+
+import "encoding/binary"
+
+// Keyring holds a node's peers and sessions. It must not change once a worker has it. The zero value is empty.
+type Keyring struct {
+	peers   map[uint64]*Peer    // by node ID
+	send    map[string]*Session // by node name
+	receive map[uint32]*Session // by SPI
+}
+
+// NewKeyring returns an empty Keyring with room for the given number of peers.
+func NewKeyring(peers int) *Keyring {
+	return &Keyring{make(map[uint64]*Peer, peers), make(map[string]*Session, peers), make(map[uint32]*Session, peers)}
+}
+
+// AddPeer accepts the handshakes of a peer.
+func (k *Keyring) AddPeer(p *Peer) { k.peers[p.id] = p }
+
+// AddSession accepts the packets of a session. If send is true, the session also seals the packets to its peer.
+func (k *Keyring) AddSession(s *Session, send bool) {
+	if k.receive[s.in.SPI] = s; send {
+		k.send[s.peer.Name] = s
+	}
+}
+
+// SessionTo returns the session that seals the packets to a node, or nil.
+func (k *Keyring) SessionTo(node string) *Session { return k.send[node] }
+
+// In an upgrade, the sequence numbers and replay windows pass to the new process while neither forwards. Each
+// session has one record:
+//
+//	4 bytes        the SPI of the packets that it receives
+//	4              the length of the rest
+//	1              1 if a packet has authenticated under it
+//	for a sender   the volume, and the last sequence number of each lane
+//	for a window   its top and its bits
+
+const recordHead, senderLen, windowLen = 8, 8 + 4*Lanes, 4 + 8*windowWords
+
+func (s *Session) stateLen() int { return 1 + len(s.senders)*senderLen + len(s.windows)*windowLen }
+
+// StateLen returns the number of bytes that Save writes.
+func (k *Keyring) StateLen() (n int) {
+	for _, s := range k.receive {
+		n += recordHead + s.stateLen()
+	}
+	return n
+}
+
+// Save writes the sequence numbers and replay windows into b, which must have StateLen bytes. It writes no key.
+// No goroutine may seal or open meanwhile.
+func (k *Keyring) Save(b []byte) {
+	le := binary.LittleEndian
+	b = b[:0]
+	for spi, s := range k.receive {
+		b = append(le.AppendUint32(le.AppendUint32(b, spi), uint32(s.stateLen())), 0)
+		if s.Heard() {
+			b[len(b)-1] = 1
+		}
+		for i := range s.senders {
+			b = le.AppendUint64(b, s.senders[i].volume.Load())
+			for _, n := range &s.senders[i].last {
+				b = le.AppendUint32(b, n)
+			}
+		}
+		for i := range s.windows {
+			b = le.AppendUint32(b, s.windows[i].top)
+			for _, word := range &s.windows[i].seen {
+				b = le.AppendUint64(b, word)
+			}
+		}
+	}
+}
+
+// Restore loads what another process has saved into the sessions from [InheritSession]. A session without a
+// matching record stays unusable. No goroutine may seal or open meanwhile. Afterwards only one of the two processes
+// may use these sessions, or their nonces would repeat.
+func (k *Keyring) Restore(b []byte) {
+	for len(b) >= recordHead {
+		s, n := k.receive[binary.LittleEndian.Uint32(b)], int(binary.LittleEndian.Uint32(b[4:]))
+		if b = b[recordHead:]; n > len(b) {
+			return
+		}
+		if s != nil && n == s.stateLen() {
+			s.restore(b[:n])
+		}
+		b = b[n:]
+	}
+}
+
+func (s *Session) restore(b []byte) {
+	le := binary.LittleEndian
+	s.heard.Store(b[0] == 1)
+	b = b[1:]
+	for i := range s.senders {
+		s.senders[i].volume.Store(le.Uint64(b))
+		for lane := range Lanes {
+			s.senders[i].last[lane] = le.Uint32(b[8+4*lane:])
+		}
+		b = b[senderLen:]
+	}
+	for i := range s.windows {
+		s.windows[i].top = le.Uint32(b)
+		for j := range windowWords {
+			s.windows[i].seen[j] = le.Uint64(b[4+8*j:])
+		}
+		b = b[windowLen:]
+	}
+}

@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package esp
+
+import "encoding/binary"
+
+// Verdict is the result of opening a datagram.
+type Verdict uint8
+
+// These are the verdicts.
+const (
+	Data           Verdict = iota // the datagram held an SRv6 packet
+	Control                       // the datagram is for the agent: see Receiver.Message
+	Forged                        // it is malformed, or it was changed
+	Replayed                      // it has arrived before, or is too old to tell
+	UnknownSession                // no session has its SPI
+	UnknownPeer                   // it is a handshake that was not made with the key of a known node
+	Limited                       // its peer sends too many messages for the agent
+)
+
+// Message is an authentic datagram for the agent: a handshake message, or a dummy packet.
+type Message struct {
+	Peer *Peer
+	// Session is the session of a dummy packet. If it is nil, Body holds a handshake message.
+	Session *Session
+	Body    [BodyLen]byte
+}
+
+// Receiver opens the datagrams of the lanes whose number modulo Workers is Worker.
+type Receiver struct {
+	Worker, Workers int
+	// Message is set when Open returns the verdict Control.
+	Message Message
+
+	nonce [12]byte
+	sum   [32]byte
+}
+
+// Open decrypts a datagram in place. With the verdict Data it returns the SRv6 packet and the peer that sealed it.
+// now is a monotonic time in nanoseconds.
+func (r *Receiver) Open(k *Keyring, b []byte, now int64) (packet []byte, from *Peer, v Verdict) {
+	// The kernel chooses the worker by the first of the datagrams that it has merged (UDP_GRO). So an attacker can
+	// attach a datagram of another lane, whose window belongs to another worker.
+	if len(b) < Overhead || b[LaneOffset] >= Lanes || int(b[LaneOffset])%r.Workers != r.Worker {
+		return nil, nil, Forged
+	}
+	spi := binary.BigEndian.Uint32(b)
+	if spi == 0 {
+		return nil, nil, r.unwrap(k, b, now)
+	}
+	s := k.receive[spi]
+	if s == nil {
+		return nil, nil, UnknownSession
+	}
+	lane, sender, number := int(b[LaneOffset]), int(b[LaneOffset+1]), binary.BigEndian.Uint32(b[4:])
+	if sender >= s.in.Senders {
+		return nil, nil, Forged
+	}
+	w := &s.windows[lane*s.in.Senders+sender]
+	if !w.admits(number) {
+		return nil, nil, Replayed
+	}
+	text, err := s.open.Open(b[headerLen:headerLen], nonce(&r.nonce, s.in.Key, b), b[headerLen:], b[:8])
+	if err != nil {
+		return nil, nil, Forged
+	}
+	w.record(number)
+	if !s.heard.Load() {
+		s.heard.Store(true)
+	}
+	end := len(text) - trailerLen - int(text[len(text)-2])
+	switch next := text[len(text)-1]; {
+	case next == nextIPv6 && end >= 0:
+		return text[:end], s.peer, Data
+	case next != nextDummy || lane != 0:
+		return nil, nil, Forged
+	case !s.peer.new.Take(now):
+		return nil, nil, Limited
+	}
+	r.Message = Message{Peer: s.peer, Session: s}
+	return nil, nil, Control
+}
