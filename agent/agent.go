@@ -54,9 +54,8 @@ type Agent struct {
 	// held contains the updates of the desired state that the agent has not applied yet, because they delete
 	// objects and the deletions look accidental.
 	held delayed
-	// These fields hold the findings about the pin directory, about the objects and their source, and about
-	// the Secret of the UDP transport.
-	pinFindings, sourceFindings, secretFindings finding.List
+	// These fields hold the findings about the pin directory, and about the objects and their source.
+	pinFindings, sourceFindings finding.List
 
 	// kube is the agent's connection to the API server. It is nil if the agent reads manifests instead.
 	kube *kube
@@ -109,6 +108,9 @@ func New(c Config) (*Agent, error) {
 		return nil, fmt.Errorf("--bpffs: pin directory: %w", err)
 	}
 	if err := preflight(&c); err != nil {
+		return nil, err
+	}
+	if err := c.loadIdentity(); err != nil {
 		return nil, err
 	}
 	queues := c.UplinkQueues()
@@ -190,14 +192,14 @@ func assemble(base platform, c Config, queues []int, owner *upgrade.Owner) (*Age
 	}
 	a.node = node.New(manager.Config{
 		NodeName: c.NodeName, Uplinks: c.Uplinks, MaxPorts: c.MaxPorts, RunDir: c.RunDir, Function: c.Function,
-		Transport: c.Transport, UDPPort: c.UDPPort,
+		Transport: c.Transport, UDPPort: c.UDPPort, PublicKey: c.identity.Public, KeyLifetime: c.KeyLifetime,
 		FixedSource: c.FixedSource, AllowGeneric: c.AllowGeneric, LocatorPool: c.locatorPool(), SweepGrace: c.SweepGrace, Owner: c.Owner,
 		PinDir: c.pinDir(), Queues: queues, MaxMTU: c.maxMTU, HashKey: owner.HashKey(), Learns: !c.fromManifests(),
 		Devices: base.devices, Routes: base.routes, Programs: base.programs, Log: c.Log,
 		Alive: a.alive, Published: a.onPublished, AttachTook: a.timings.Attach.Observe, ChangeTook: a.timings.Change.Observe,
 		NodeDown: a.nodeDown, NodeAnswers: a.nodeAnswers, Unready: a.podUnready,
 		CheckUplinkMemory: engineConfig(&c, queues).CheckUplinkMemory,
-	}, api)
+	}, c.identity, api)
 	a.reported.Set(a.loopFindings()...)
 	return a, nil
 }

@@ -8,6 +8,7 @@ import (
 	"net"
 
 	"picot.dev/picot/agent/cleanup"
+	"picot.dev/picot/agent/keys"
 	"picot.dev/picot/agent/upgrade"
 )
 
@@ -42,6 +43,7 @@ func Cleanup(c Config, dryRun bool, report func(string)) error {
 	left := cleanup.Config{
 		BPFFS: c.BPFFS, PinDir: c.pinDir(), RunDir: c.RunDir, StateDir: c.StateDir, Owner: c.Owner,
 		ControlSocket: c.ControlPath(), TakeoverSocket: c.ownership().SocketPath(), LastSettings: LastSettings(c.StateDir, c.NodeName),
+		PrivateKey: keys.Path(c.StateDir, c.NodeName),
 	}
 	return cleanup.Run(left, dryRun, report)
 }

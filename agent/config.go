@@ -3,12 +3,14 @@
 package agent
 
 import (
+	"errors"
 	"log/slog"
 	"path/filepath"
 	"time"
 
 	"picot.dev/picot/agent/cpus"
 	"picot.dev/picot/agent/device"
+	"picot.dev/picot/agent/keys"
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/agent/upgrade"
 	"picot.dev/picot/fastpath"
@@ -31,6 +33,8 @@ type Config struct {
 	// Transport selects how packets travel to other nodes, unless the node's SRv6Node overrides it.
 	Transport model.Transport
 	UDPPort   uint16 // the port at which this node receives the packets of the UDP transport
+	// KeyLifetime is the time after which the UDP transport replaces the keys of a session.
+	KeyLifetime time.Duration
 
 	// The agent reads its objects either from the directory Manifests, or from the API server that the file
 	// Kubeconfig names, or, if InCluster is true, from the API server of the cluster that its pod runs in.
@@ -43,7 +47,7 @@ type Config struct {
 
 	BPFFS       string // the directory for BPF pins; the agent mounts a bpffs there if necessary
 	RunDir      string // the directory for the control socket, locks and the checkpoint
-	StateDir    string // the directory for files that must survive a reboot; may be empty
+	StateDir    string // the directory for files that must survive a reboot, such as the node's private key
 	MetricsAddr string // the host:port of the metrics server; empty disables the server
 
 	// Workers is the number of worker threads, or [cpus.Auto].
@@ -98,6 +102,7 @@ type Config struct {
 	Log      *slog.Logger
 
 	maxMTU    int            // the largest MTU that the running kernel supports on AF_XDP sockets
+	identity  keys.Identity  // the node's key pair, which New loads
 	placement cpus.Placement // the result of PlaceWorkers, which Validate stores
 }
 
@@ -134,7 +139,7 @@ func DefaultConfig() Config {
 	return Config{
 		BPFFS: "/sys/fs/bpf/picot", RunDir: control.DefaultRunDir, StateDir: "/var/lib/picot",
 		Workers: cpus.Auto, MaxPorts: engine.MaxPorts, Limits: engine.Limits,
-		LocatorPool: controller.DefaultLocatorPool, Transport: model.UDP, UDPPort: model.DefaultUDPPort,
+		LocatorPool: controller.DefaultLocatorPool, Transport: model.UDP, UDPPort: model.DefaultUDPPort, KeyLifetime: keys.DefaultLifetime,
 		Function: srv6.DefaultFunction, Owner: routes.DefaultOwner(),
 		CNI: true, Takeover: upgrade.Auto, Learning: learner.DefaultConfig(), Leases: defaultLeases(),
 		Refresh: defaultRefresh, SweepGrace: time.Minute, DeletionHold: 5 * time.Second,
@@ -157,6 +162,26 @@ func (c *Config) pinDir() string { return c.ownership().PinDir() }
 // LastSettings returns the path of the file with the settings that last worked on a node. The file is named
 // after the node, so that a cloned disk does not start with another node's settings.
 func LastSettings(stateDir, node string) string { return filepath.Join(stateDir, node+".yaml") }
+
+// PublicKey returns the node's public key, and creates its private key if it has none.
+func (c *Config) PublicKey() (model.PublicKey, error) {
+	var errs configErrors
+	c.completeNodeName(&errs)
+	c.validateLocation(&errs)
+	if err := errors.Join(errs...); err != nil {
+		return model.PublicKey{}, err
+	}
+	err := c.loadIdentity()
+	return c.identity.Public, err
+}
+
+func (c *Config) loadIdentity() (err error) {
+	if c.StateDir == "" {
+		return errors.New("--state-dir: must not be empty, because it holds the node's private key")
+	}
+	c.identity, err = keys.LoadIdentity(keys.Path(c.StateDir, c.NodeName))
+	return err
+}
 
 // PlaceWorkers returns the number of workers and their CPUs, for these settings and the calling process.
 func (c *Config) PlaceWorkers() cpus.Placement {

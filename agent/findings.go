@@ -49,7 +49,7 @@ func (a *Agent) loopFindings() finding.List {
 	if a.applies == 0 {
 		return all
 	}
-	return explainMissingNodes(slices.Concat(all, a.trial.findings(self), a.explainSecret(a.node.Findings().Sorted())))
+	return explainMissingNodes(slices.Concat(all, a.trial.findings(self), a.node.Findings().Sorted()))
 }
 
 // explainMissingNodes removes SRv6NodeMissing for each SRv6Node that exists, but that the source has rejected. The
@@ -62,20 +62,6 @@ func explainMissingNodes(list finding.List) finding.List {
 		}
 	}
 	return list
-}
-
-// explainSecret adds the source's findings about the Secret to those of the managers, if the node needs it. They
-// replace UDPSecretMissing, whose cause they name, and take its severity.
-func (a *Agent) explainSecret(list finding.List) finding.List {
-	if len(a.secretFindings) == 0 || !a.node.NeedsSecret() {
-		return list
-	}
-	causes := slices.Clone(a.secretFindings)
-	if i := slices.IndexFunc(list, func(f finding.Finding) bool { return f.Code == finding.UDPSecretMissing }); i >= 0 {
-		causes[0].Severity = list[i].Severity
-		list = slices.Delete(list, i, i+1)
-	}
-	return append(list, causes...)
 }
 
 // starting keeps the agent unready until it has listed and applied all devices and objects. It returns nothing
@@ -91,6 +77,8 @@ func (a *Agent) starting(self model.Ref) finding.List {
 		f.Cause = "the agent has not read all objects yet"
 	case a.applies == 0:
 		f.Cause = "the agent has not applied the objects yet"
+	case a.node.Handshaking():
+		f.Cause = "the agent waits for its first handshakes with the other nodes"
 	default:
 		return nil
 	}

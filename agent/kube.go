@@ -97,7 +97,7 @@ func connect(config *rest.Config, c *Config, took metrics.Timings, wall func() t
 func (k *kube) connectBindings(c *Config, took metrics.Timings, wall func() time.Time) (err error) {
 	feed := learner.NewFeed()
 	k.writer = writer.New[source.Object](writer.Options{API: k.api, Observe: k.writes.observe, Log: c.Log})
-	k.source = source.New(source.Options{Client: k.api, Node: c.NodeName, SecretNamespace: k.namespace, Feedback: feed.Add, Log: c.Log})
+	k.source = source.New(source.Options{Client: k.api, Node: c.NodeName, Feedback: feed.Add, Log: c.Log})
 	k.static = bindings.NewStatic(bindings.StaticOptions{
 		Source: k.source, Queue: k.writer, Node: c.NodeName, Port: k.portStates.port, Closed: k.portStates.closed,
 	})
@@ -143,7 +143,7 @@ func (k *kube) run(ctx context.Context, send func(update)) {
 		if n := k.source.Relists(); n != relists {
 			relists, u.relisted = n, true
 		}
-		u.findings, u.secret = k.source.WatchFindings(opened), k.source.SecretFindings()
+		u.findings = k.source.WatchFindings(opened)
 		for _, list := range k.source.Problems() {
 			for _, p := range list {
 				u.findings, u.rejected = append(u.findings, finding.Of(p)), true

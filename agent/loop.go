@@ -66,6 +66,8 @@ func (a *Agent) loop(ctx context.Context) error {
 			a.engine.Events().Drain(outbox.All, a.node.OnSocket)
 		case <-a.engine.PathMTUs().Wait():
 			a.engine.PathMTUs().Drain(outbox.All, a.node.OnPathMTU)
+		case <-a.engine.Handshakes().Wait():
+			a.node.OnHandshakes()
 		case err := <-a.engine.Fallbacks():
 			a.log.Warn("the data path is slower than configured", "error", err)
 			continue
@@ -139,8 +141,8 @@ func (a *Agent) sleep(now time.Time, result manager.Result, refresh, probe time.
 }
 
 func (a *Agent) onDesired(u update) {
-	if !a.desiredSynced || !slices.Equal(a.sourceFindings, u.findings) || !slices.Equal(a.secretFindings, u.secret) {
-		a.sourceFindings, a.secretFindings = u.findings, u.secret
+	if !a.desiredSynced || !slices.Equal(a.sourceFindings, u.findings) {
+		a.sourceFindings = u.findings
 		defer a.reportHealth()
 	}
 	if !a.desiredSynced {

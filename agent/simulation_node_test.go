@@ -27,7 +27,6 @@ import (
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apisim"
-	"picot.dev/picot/k8s/resolve"
 	"picot.dev/picot/learning"
 )
 
@@ -73,7 +72,6 @@ var hostPort = table.NewPortID(0, 1)
 
 func newSimCluster(t *testing.T, networks int) *simCluster {
 	c := &simCluster{t: t, server: apisim.New(), began: time.Now()}
-	c.server.Put(&corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: resolve.SecretName}})
 	for i := range networks {
 		c.server.Put(&v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: simNetwork(i)},
 			Spec: v1alpha1.NetworkSpec{NamespaceSelector: &v1alpha1.NamespaceSelector{}, ID: int32(1 + i), Prefixes: []v1alpha1.Prefix{"10.0.0.0/8", "fd00::/64"}}})

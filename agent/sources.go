@@ -18,7 +18,6 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/nft"
 	"picot.dev/picot/internal/retry"
-	"picot.dev/picot/k8s/resolve"
 )
 
 // update is a message to the event loop about a change of the desired state, from the goroutine that watches
@@ -31,8 +30,6 @@ type update struct {
 	// that the desired state is missing or out of date.
 	findings finding.List
 	rejected bool // true if any object or manifest is rejected
-	// secret reports an unusable Secret, which matters only to a node that needs the UDP transport.
-	secret finding.List
 	// positions holds the manifest file and line of each object. It is nil if the objects come from the API
 	// server.
 	positions map[model.Ref]manifests.Position
@@ -120,13 +117,6 @@ func (a *Agent) follow(ctx context.Context) error {
 			u.findings = append(u.findings, f)
 		}
 		listed = u.synced
-		if s.Secrets == (model.Secrets{}) && last.Secrets != s.Secrets {
-			s.Secrets = last.Secrets
-			u.secret = finding.List{{
-				Code: finding.SecretManifestRemoved, Object: model.Ref{Kind: resolve.KindSecret, Name: resolve.SecretName}, Severity: finding.Problem,
-				Cause: "it is no longer in " + a.config.Manifests + ", so its last value stays in effect until the agent restarts", Remedy: "restore its manifest",
-			}}
-		}
 		last = s.State
 		send(ctx, a.desired, u)
 	})

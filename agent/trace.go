@@ -51,7 +51,7 @@ func (a *Agent) traceInputs() trace.Node {
 	n.Via = a.node.State().Nodes[n.Name].Via
 	n.Uplinks, n.PathProblems, n.Pod = a.node.UplinkNames(), a.node.PathProblems(), podAt
 	n.TransportReasons = a.node.TransportReasons()
-	if n.Snapshot.Secrets[0] != 0 {
+	if a.node.UsesUDP() {
 		n.Uplinks, n.UDPUplink = slices.Concat(n.Uplinks, []string{underlay.UDPUplinkName}), underlay.UDPUplinkName
 	}
 	n.LastMinute, _ = a.node.LastMinute()

@@ -34,10 +34,11 @@ func (w *world) bothTransports(further int, changes ...func(*resolve.Candidates)
 			n := &c.Nodes[i]
 			prefix := n.Locator.Addr().As16()
 			n.Addresses = []netip.Addr{netip.AddrFrom4([4]byte{172, 16 + prefix[5], prefix[6], prefix[7]})}
+			n.PublicKey = testKey
 			if w.config.Transport == model.Native {
 				n.Receives = &model.Receives{Native: true, UDP: n.UDPAddresses(model.DefaultUDPPort)}
 			}
-			w.routes.SetPath(n.Addresses[0], routes.Path{Link: uplinkIndex, Source: netip.MustParseAddr("172.16.0.1"), MTU: 1600})
+			w.routes.SetPath(n.Addresses[0], routes.Path{Link: uplinkIndex, Source: netip.MustParseAddr("172.16.0.1"), MTU: 1616})
 			l, err := srv6.LocatorFrom(n.Locator)
 			if err != nil {
 				w.t.Fatal(err)
@@ -48,9 +49,11 @@ func (w *world) bothTransports(further int, changes ...func(*resolve.Candidates)
 			change(c)
 		}
 	})
-	s.Secrets.Current = 1
 	return s
 }
+
+// testKey is the public key of every node. These tests have no handshakes, because they simulate the probes.
+var testKey = model.PublicKey{9}
 
 // startWithBoth starts an agent in an underlay that loses the given probes, and lets a tenth of a second pass.
 func (w *world) startWithBoth(lost func([]byte) bool) {
@@ -133,7 +136,7 @@ func TestNewUDPPortMustPassTheTrial(t *testing.T) {
 		inWorld(t, func(w *world) {
 			w.config.Transport, w.config.UDPPort = model.UDP, 4574
 			w.start()
-			if err := w.devices.OpenUDP(model.DefaultUDPPort, 0); err != nil {
+			if err := w.devices.OpenUDP(model.DefaultUDPPort); err != nil {
 				t.Fatal(err)
 			}
 			w.ask(func() { w.agent.trial = &trial{began: time.Now(), nodes: []string{"node2"}} })
@@ -174,7 +177,7 @@ func TestFaultOfThisNodeHidesItsConsequences(t *testing.T) {
 		finding.AddressNotLocal:    func(w *world, _ *model.State) { w.routes.SetLinkAddresses(uplinkIndex, parseAddrs("172.16.0.99")...) },
 		finding.UplinkNoCarrier:    func(w *world, _ *model.State) { w.links[0].Link.Up = false },
 		finding.UDPPortUnavailable: func(w *world, _ *model.State) { w.devices.Fail("open udp 4754", -1) },
-		finding.UDPSecretMissing:   func(_ *world, s *model.State) { s.Secrets = model.Secrets{} },
+		finding.NodeKeyWrong:       func(w *world, _ *model.State) { w.config.identity.Public = model.PublicKey{8} },
 		finding.SRv6NodeMissing:    func(_ *world, s *model.State) { delete(s.Nodes, "node1") },
 	} {
 		inWorld(t, func(w *world) {

@@ -47,7 +47,7 @@ func statusPatch(mtu int, r *model.Receives) string {
 	if r != nil {
 		status["receives"] = map[string]any{
 			"udp": append([]netip.AddrPort(nil), r.UDP...), "native": nullIfZero(r.Native), "linkLocal": nullIfZero(r.LinkLocal),
-			"rotationStep": nullIfZero(r.RotationStep),
+			"publicKey": nullIfZero(r.PublicKey.String()),
 		}
 	}
 	patch, _ := json.Marshal(map[string]any{"status": status}) // none of these types can fail

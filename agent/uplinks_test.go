@@ -32,7 +32,7 @@ func parseAddrs(list string) (all []netip.Addr) {
 	return all
 }
 
-// site is a world in which the agent has no --uplink. Both nodes have an address and share a secret. Besides
+// site is a world in which the agent has no --uplink. Both nodes have an address and a key. Besides
 // up0, which leads to node2, the node has a second card and a tunnel.
 type site struct {
 	*world
@@ -56,9 +56,10 @@ func inSite(t *testing.T, test func(*site)) {
 		w.routes.SetLinkAddresses(uplinkIndex, parseAddrs("192.0.2.1 fd00::1 fe80::1")...)
 		w.routes.SetLinkAddresses(otherIndex, parseAddrs("198.51.100.1 198.51.100.77 fe80::11")...)
 		w.routes.SetLinkAddresses(tunnelIndex, parseAddrs("10.9.0.1")...)
-		s.state.Secrets.Current = 1
-		s.edit("node1", func(n *model.Node) { n.Addresses = parseAddrs("192.0.2.1") })
-		s.edit("node2", func(n *model.Node) { n.Addresses, n.NextHop = parseAddrs("192.0.2.2"), netip.Addr{} })
+		s.edit("node1", func(n *model.Node) { n.Addresses, n.PublicKey = parseAddrs("192.0.2.1"), testKey })
+		s.edit("node2", func(n *model.Node) {
+			n.Addresses, n.NextHop, n.PublicKey = parseAddrs("192.0.2.2"), netip.Addr{}, testKey
+		})
 		s.routeOver(uplinkIndex, "192.0.2.1")
 		test(s)
 	})
@@ -349,14 +350,14 @@ func TestUplinkFlagThatMatchesNothingIsAFault(t *testing.T) {
 
 // A merge patch keeps the fields that it omits, so the patch must name every field that the node withdraws.
 func TestStatusPatchRemovesWithdrawnFields(t *testing.T) {
-	full := &model.Receives{UDP: []netip.AddrPort{netip.MustParseAddrPort("[fd00::1]:4754")}, Native: true, LinkLocal: netip.MustParseAddr("fe80::1"), RotationStep: 2}
+	full := &model.Receives{UDP: []netip.AddrPort{netip.MustParseAddrPort("[fd00::1]:4754")}, Native: true, LinkLocal: netip.MustParseAddr("fe80::1"), PublicKey: testKey}
 	for _, c := range []struct {
 		receives *model.Receives
 		want     string
 	}{
 		{nil, ``},
-		{&model.Receives{UDP: []netip.AddrPort{}}, `"receives":{"linkLocal":null,"native":null,"rotationStep":null,"udp":null},`},
-		{full, `"receives":{"linkLocal":"fe80::1","native":true,"rotationStep":2,"udp":["[fd00::1]:4754"]},`},
+		{&model.Receives{UDP: []netip.AddrPort{}}, `"receives":{"linkLocal":null,"native":null,"publicKey":null,"udp":null},`},
+		{full, `"receives":{"linkLocal":"fe80::1","native":true,"publicKey":"CQAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=","udp":["[fd00::1]:4754"]},`},
 	} {
 		if got, want := statusPatch(1500, c.receives), `{"status":{`+c.want+`"underlayMTU":1500}}`; got != want {
 			t.Errorf("the patch is %s, want %s", got, want)

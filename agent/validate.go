@@ -162,6 +162,7 @@ func (c *Config) validateDurations(errs *configErrors) {
 		flag            string
 		value, min, max time.Duration
 	}{
+		{"--key-lifetime", c.KeyLifetime, time.Second, 30 * time.Minute},
 		{"--refresh", c.Refresh, minRefresh, time.Hour},
 		{"--sweep-grace", c.SweepGrace, 0, 24 * time.Hour},
 		{"--deletion-hold", c.DeletionHold, 0, 10 * time.Minute},

@@ -91,6 +91,7 @@ func inWorld(t *testing.T, test func(*world)) {
 			Transport: model.Native, MaxPorts: 16, Log: slog.New(slog.NewTextHandler(w.log, nil)),
 		})
 		w.config.SweepGrace, w.config.DeletionHold, w.config.StateDir = 0, 0, ""
+		w.config.identity.Public = testKey
 		if err := w.config.Validate(); err != nil {
 			t.Fatal(err)
 		}

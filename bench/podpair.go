@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/agent/keys"
 	"picot.dev/picot/internal/netns"
 )
 
@@ -175,8 +175,12 @@ func (p *podPair) createBridges(context.Context) (err error) {
 
 // startAgents connects the pods by a picot agent on each node.
 func (p *podPair) startAgents(ctx context.Context) error {
+	manifests, err := p.manifests()
+	if err != nil {
+		return err
+	}
 	for _, a := range p.nodes {
-		if err := os.WriteFile(filepath.Join(a.dir, "manifests", manifestName), []byte(p.manifests()), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(a.dir, "manifests", manifestName), []byte(manifests), 0o600); err != nil {
 			return err
 		}
 		a.ports = len(p.pods) / len(p.nodes)
@@ -188,26 +192,28 @@ func (p *podPair) startAgents(ctx context.Context) error {
 }
 
 // manifests returns the objects that the agents of both pods read.
-func (p *podPair) manifests() string {
+func (p *podPair) manifests() (string, error) {
 	const object = "---\n{apiVersion: picot.dev/v1alpha1, kind: %s, metadata: {name: %s}, spec: {%s}}\n"
 	network := "id: 100, prefixes: [10.0.0.0/16]"
 	if p.driver == afPacket {
 		network += ", offloads: true"
 	}
 	m := fmt.Sprintf(object, "Network", "red", network)
-	for i := range p.nodes {
-		m += fmt.Sprintf(object, "SRv6Node", fmt.Sprint("node", i+1),
-			fmt.Sprintf(`locator: "2001:db8:0:%d::/64", nextHop: "fd00:99::%[1]d", addresses: ["fd00:99::%[1]d"]`, i+1))
+	for i, a := range p.nodes {
+		name := fmt.Sprint("node", i+1)
+		id, err := keys.LoadIdentity(keys.Path(a.dir, name))
+		if err != nil {
+			return "", err
+		}
+		m += fmt.Sprintf(object, "SRv6Node", name,
+			fmt.Sprintf(`locator: "2001:db8:0:%d::/64", nextHop: "fd00:99::%[1]d", addresses: ["fd00:99::%[1]d"], publicKey: "%s"`, i+1, id.Public))
 	}
 	for i := range p.pods {
 		m += fmt.Sprintf(object, "NetworkEndpoint", fmt.Sprintf("pod-%d, namespace: default", i),
 			fmt.Sprintf("network: red, nodeName: node%d, mac: %q, addresses: [%s], interface: %s",
 				i%len(p.nodes)+1, portMAC(i), portAddr(i).Addr(), portName(i)))
 	}
-	if p.transport == byUDP {
-		m += "---\n{apiVersion: v1, kind: Secret, metadata: {name: picot-udp}, stringData: {secret: " + lab.Secret + "}}\n"
-	}
-	return m
+	return m, nil
 }
 
 // errWrongPath means that the traffic of a benchmark did not take the path that its row names.

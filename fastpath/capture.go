@@ -101,8 +101,8 @@ type Captured struct {
 }
 
 // Capture is a running packet capture. It sees every received frame, except frames longer than MaxSnaplen,
-// which the workers drop as malformed without assembling them from their buffers, and UDP packets without the
-// secret. Only one goroutine may call Drain and Missed.
+// which the workers drop as malformed without assembling them from their buffers, and UDP packets that hold no
+// authentic SRv6 packet. Only one goroutine may call Drain and Missed.
 type Capture struct {
 	options CaptureOptions
 	reasons [walk.NumReasons]bool

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/fastpath/esp"
 	"picot.dev/picot/fastpath/observe"
 	"picot.dev/picot/fastpath/outbox"
 	"picot.dev/picot/fastpath/table"
@@ -75,10 +76,12 @@ type Engine struct {
 	fallbacks chan error
 
 	snapshot atomic.Pointer[table.Snapshot]
+	keys     atomic.Pointer[esp.Keyring]
 	start    time.Time
 
 	events       *outbox.Reader[SocketEvent]
 	pathMTUs     *outbox.Reader[walk.PathMTU]
+	handshakes   *outbox.Reader[esp.Message]
 	echoes       *outbox.Reader[walk.EchoAnswer]
 	observations *outbox.Reader[observe.Observation]
 	punts        [walk.NumPunts]*outbox.Reader[walk.Punted]
@@ -148,6 +151,9 @@ func (c *Config) validate() error {
 	if c.Workers < 1 || c.MaxPorts < 1 || c.MaxPorts >= 1<<16-1 {
 		return fmt.Errorf("%w: %d workers, %d ports: at least one of each, at most 65534 ports", ErrConfig, c.Workers, c.MaxPorts)
 	}
+	if c.Workers >= esp.MaxSenders {
+		return fmt.Errorf("%w: %d workers: at most %d", ErrConfig, c.Workers, esp.MaxSenders-1)
+	}
 	if c.CPUs != nil && len(c.CPUs) != c.Workers {
 		return fmt.Errorf("%w: %d CPUs for %d workers: name one each", ErrConfig, len(c.CPUs), c.Workers)
 	}
@@ -184,7 +190,7 @@ func build(c Config, mem *xsk.Memory) (*Engine, error) {
 		places: make([]place, (workload+c.uplinkShards())*c.ChunksPerShard),
 		events: outbox.NewReader[SocketEvent](), pathMTUs: outbox.NewReader[walk.PathMTU](),
 		echoes: outbox.NewReader[walk.EchoAnswer](), observations: outbox.NewReader[observe.Observation](),
-		punts:     newPuntReaders(),
+		punts: newPuntReaders(), handshakes: outbox.NewReader[esp.Message](),
 		fallbacks: make(chan error, 4), observed: map[table.PortID]observe.SuppressorOptions{},
 	}
 	for i := range workload {
@@ -208,6 +214,7 @@ func build(c Config, mem *xsk.Memory) (*Engine, error) {
 		e.UseQueues(i, len(e.owners[i]))
 	}
 	e.snapshot.Store(table.NewBuilder().Snapshot())
+	e.keys.Store(&esp.Keyring{})
 	for i := range c.Workers {
 		w, err := e.newWorker(i)
 		if err != nil {

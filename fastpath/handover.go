@@ -37,6 +37,8 @@ type Handover struct {
 	// counter. If the new process lacks one of these counters, it starts all its counters at 0.
 	Cells   int
 	Counted string
+	// SessionsLen is the number of bytes that the sequence numbers of the sessions take in the state.
+	SessionsLen int
 }
 
 // HandoverSocket describes the properties of one socket that do not change while it forwards.
@@ -57,9 +59,9 @@ func (c Config) Geometry() string {
 }
 
 // Offer describes the engine for a new process and returns the sockets' file descriptors, which the Engine
-// still owns. The result is valid until a socket is added or removed.
+// still owns. The result is valid until a socket is added or removed, or SetKeys is called.
 func (e *Engine) Offer() (h *Handover, fds []int) {
-	h = &Handover{Config: e.config, Cells: numCells, Counted: counterNames()}
+	h = &Handover{Config: e.config, Cells: numCells, Counted: counterNames(), SessionsLen: e.keys.Load().StateLen()}
 	for i := range e.inUse {
 		h.InUse = append(h.InUse, e.inUse[i].Load())
 	}
@@ -265,7 +267,8 @@ func (e *Engine) validSocket(s *HandoverSocket) bool {
 	return !s.Packet && s.Uplink < len(e.owners) && s.Queue < len(e.owners[s.Uplink]) && s.Port == e.firstUplinkRow()+s.Uplink
 }
 
-// Adopt takes over from the old process and starts forwarding. The caller must have published a snapshot.
+// Adopt takes over from the old process and starts forwarding. The caller must have published a snapshot, and set
+// the keyring with the inherited sessions.
 //
 // Adopt calls two callbacks on the first worker's thread. The callback "wait" must block until the old
 // process, in Freeze, has filled the shared buffer "state". The callback "take" must block until this process

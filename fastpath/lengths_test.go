@@ -24,7 +24,7 @@ func TestFramesOfEveryLengthFromTheUnderlayReachTheirOwnNetwork(t *testing.T) {
 			}
 			if transport == "udp" {
 				p := useUDP(t, r.Engine, r.Node)
-				send = func(network table.NetworkID, frame []byte) { p.send(ownPort, datagram(t, testSecret, network, frame)) }
+				send = func(network table.NetworkID, frame []byte) { p.send(ownPort, p.datagram(network, frame)) }
 			}
 			r.publishAndWait()
 			for first := headers; first <= longest; first += step {

@@ -27,7 +27,8 @@ import (
 //	8 per counter the counters of its port
 //	16 per part   the descriptors of the incomplete frame
 //
-// The counters of the UDP transport come last, with 8 bytes for each.
+// The counters of the UDP transport follow, with 8 bytes for each. The sequence numbers of its sessions come last
+// (esp.Keyring.Save).
 
 const (
 	stateHead  = 8
@@ -41,7 +42,7 @@ const (
 // StateLen returns the maximum size in bytes of the state that Freeze writes.
 func (h *Handover) StateLen() (int, error) {
 	o, err := h.Config.MemoryOptions()
-	return stateHead + 8*o.Shards*o.ChunksPerShard + len(h.Sockets)*(stateFixed+8*h.Cells+maxParts*statePart) + 8*h.Cells, err
+	return stateHead + 8*o.Shards*o.ChunksPerShard + len(h.Sockets)*(stateFixed+8*h.Cells+maxParts*statePart) + 8*h.Cells + h.SessionsLen, err
 }
 
 // writeState serialises the location of all frame buffers and the state of all sockets into b, for the new
@@ -80,7 +81,7 @@ func (e *Engine) writeState(b []byte, since int64) {
 			b = b[statePart:]
 		}
 	}
-	e.writeCounters(b, e.firstUplinkRow()+e.UDPUplink())
+	e.keys.Load().Save(e.writeCounters(b, e.firstUplinkRow()+e.UDPUplink()))
 }
 
 // writeCounters writes the counters of one port, summed over all workers, into b. It returns the rest of b.
@@ -132,7 +133,7 @@ func (e *Engine) readState(h *Handover, b []byte) (since int64, err error) {
 	if err != nil {
 		return 0, fmt.Errorf("%w: %w", ErrHandover, err)
 	}
-	if h.Cells < 0 || len(b) < want || len(h.Sockets) != e.sockets() {
+	if h.Cells < 0 || h.SessionsLen < 0 || len(b) < want || len(h.Sockets) != e.sockets() {
 		return 0, fmt.Errorf("%w: the state has %d bytes for %d sockets, want %d bytes for %d", ErrHandover, len(b), len(h.Sockets), want, e.sockets())
 	}
 	since = int64(binary.LittleEndian.Uint64(b))
@@ -167,6 +168,7 @@ func (e *Engine) readState(h *Handover, b []byte) (since int64, err error) {
 		}
 	}
 	e.readCounters(b, e.firstUplinkRow()+e.UDPUplink(), cells)
+	e.keys.Load().Restore(b[8*h.Cells:][:h.SessionsLen])
 	e.restorePlaces(places, partial)
 	for _, s := range e.slots {
 		if s != nil {

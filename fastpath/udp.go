@@ -5,10 +5,13 @@ package fastpath
 import (
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/fastpath/esp"
+	"picot.dev/picot/fastpath/outbox"
 	"picot.dev/picot/fastpath/udp"
 )
 
@@ -71,12 +74,33 @@ func (e *Engine) setUDP(open []*udp.Sockets) {
 func (e *Engine) UDPSockets() []*udp.Sockets { return e.udp }
 
 // OpenUDP opens the sockets for a port with [udp.Open], and adds them with AddUDP.
-func (e *Engine) OpenUDP(port uint16, mark uint32) error {
-	s, err := udp.Open(port, len(e.workers), mark)
+func (e *Engine) OpenUDP(port uint16) error {
+	s, err := udp.Open(port, len(e.workers))
 	if err != nil {
 		return err
 	}
 	return e.AddUDP(s)
+}
+
+// AgentSender is the sender, in the streams of package esp, that belongs to the control goroutine. The workers have
+// the following numbers.
+const AgentSender = 0
+
+// Senders returns the number of senders of this node's sessions.
+func (e *Engine) Senders() int { return 1 + len(e.workers) }
+
+// SetKeys makes the workers use a keyring, from their next batch of packets.
+func (e *Engine) SetKeys(k *esp.Keyring) { e.keys.Store(k) }
+
+// Handshakes returns the reader for the handshake messages and dummy packets of known nodes.
+func (e *Engine) Handshakes() *outbox.Reader[esp.Message] { return e.handshakes }
+
+// SendUDP sends a handshake message or a dummy packet. A failure is like a loss on the way: the caller repeats the
+// message, and the probes report a path that stays broken.
+func (e *Engine) SendUDP(from netip.Addr, to netip.AddrPort, payload []byte) {
+	if len(e.udp) > 0 {
+		_ = e.udp[len(e.udp)-1].SendOne(from, to, payload)
+	}
 }
 
 // HandoverUDP describes one [udp.Sockets] to the new process. Its file descriptors are those that receive, one

@@ -13,9 +13,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/fastpath/esp"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
-	"picot.dev/picot/fastpath/udp"
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
 	"picot.dev/picot/internal/lab/testnet"
@@ -23,7 +23,7 @@ import (
 	"picot.dev/picot/xsk"
 )
 
-const testSecret, ownPort = 0x0123456789abcdef, 4754
+const ownPort = 4754
 
 // udpPeer plays node2 with an ordinary UDP socket, in the same network namespace as the engine's sockets.
 type udpPeer struct {
@@ -31,6 +31,27 @@ type udpPeer struct {
 	ns   *testnet.NS
 	conn *net.UDPConn
 	node table.Node
+	// own is the engine's end of the session, and session is node2's.
+	own, session *esp.Session
+	opener       esp.Receiver
+}
+
+func keyring(sessions ...*esp.Session) *esp.Keyring {
+	k := esp.NewKeyring(1)
+	for _, s := range sessions {
+		k.AddSession(s, true)
+	}
+	return k
+}
+
+// connect returns both ends of a session between an engine and the named node.
+func connect(t testing.TB, e *Engine, node string, spi uint32) (own, other *esp.Session) {
+	in, out := esp.Direction{SPI: spi, Key: &esp.Key{1, byte(spi)}, Senders: 1}, esp.Direction{SPI: spi + 1, Key: &esp.Key{2, byte(spi)}, Senders: e.Senders()}
+	own, err := esp.NewSession(esp.NewPeer("node1", node, nil, nil), in, out)
+	testnet.Must(t, err)
+	other, err = esp.NewSession(esp.NewPeer(node, "node1", nil, nil), out, in)
+	testnet.Must(t, err)
+	return own, other
 }
 
 // useUDP opens the engine's UDP port, and makes the UDP transport the next hop to node2.
@@ -43,10 +64,12 @@ func useUDP(t testing.TB, e *Engine, n *Node) *udpPeer {
 		Name: "node2", Locator: OtherLocator, Alive: true, UDP: netip.MustParseAddrPort("127.0.0.1:5000"),
 		NextHops: []table.NextHop{{Uplink: uint8(e.UDPUplink()), Encap: encap, MTU: 9000}},
 	}
-	n.SetSecrets([2]uint64{testSecret})
+	p.own, p.session = connect(t, e, "node2", 0x100)
+	p.opener.Workers = 1
+	e.SetKeys(keyring(p.own))
 	n.Must(n.SetNode(p.node))
 	e.Publish(n.Snapshot())
-	n.Must(p.ns.Do(func() error { return e.OpenUDP(ownPort, 0) }))
+	n.Must(p.ns.Do(func() error { return e.OpenUDP(ownPort) }))
 	p.conn = p.listen(5000)
 	return p
 }
@@ -58,9 +81,13 @@ func (p *udpPeer) listen(port int) (conn *net.UDPConn) {
 }
 
 // datagram returns the UDP payload with which node2 sends an inner frame into a network.
-func datagram(t testing.TB, secret uint64, network table.NetworkID, inner []byte) []byte {
-	h := udp.Header(secret)
-	return append(h[:], Outer(t, inner, nil, uint32(network), 7)[packet.EthernetLen:]...)
+func (p *udpPeer) datagram(network table.NetworkID, inner []byte) []byte {
+	return seal(p.session, 0, Outer(p.t, inner, nil, uint32(network), 7))
+}
+
+func seal(s *esp.Session, lane int, outer []byte) []byte {
+	b, _ := s.Seal(nil, 0, lane, [][]byte{outer[packet.EthernetLen:]})
+	return b
 }
 
 func (p *udpPeer) send(port int, payload []byte) {
@@ -76,8 +103,8 @@ func (p *udpPeer) receive() []byte {
 	testnet.Must(p.t, p.conn.SetReadDeadline(time.Now().Add(time.Minute)))
 	n, err := p.conn.Read(b)
 	testnet.Must(p.t, err)
-	outer, ok := udp.Parse(b[:n], [2]uint64{testSecret})
-	if !ok || packet.IPv6(outer).Destination().Hi != OtherLocator.Hi {
+	outer, _, verdict := p.opener.Open(keyring(p.session), b[:n], 0)
+	if verdict != esp.Data || packet.IPv6(outer).Destination().Hi != OtherLocator.Hi {
 		p.t.Fatalf("node2 received %x", b[:n])
 	}
 	return outer[packet.IPv6Len:]
@@ -117,7 +144,7 @@ func TestUDPCarriesFramesBothWaysWithoutAnyDevice(t *testing.T) {
 				if got := p.receive(); !bytes.Equal(got, out) {
 					t.Errorf("%d workers: node2 received %x", workers, got)
 				}
-				p.send(ownPort, datagram(t, testSecret, Red, in))
+				p.send(ownPort, p.datagram(Red, in))
 				received++
 				if c := udpAccounted(t, r.Engine, received); c.Verdicts[walk.Local] != received {
 					t.Fatalf("%d workers, %d bytes: the transport's counters: %+v", workers, size, c)
@@ -136,28 +163,68 @@ func TestUDPCarriesFramesBothWaysWithoutAnyDevice(t *testing.T) {
 	}
 }
 
-func TestUDPWithoutTheSecretIsOnlyCounted(t *testing.T) {
-	r := newRig(t, Config{Workers: 1, UplinkQueues: []int{1}})
+func TestRefusedUDPPacketsAreOnlyCounted(t *testing.T) {
+	r := newRig(t, Config{Workers: 4, UplinkQueues: []int{1}})
 	p := useUDP(t, r.Engine, r.Node)
+	own3, node3 := connect(t, r.Engine, "node3", 0x200)
+	_, deleted := connect(t, r.Engine, "node4", 0x300)
+	r.SetKeys(keyring(p.own, own3))
 	capture, err := r.StartCapture(CaptureOptions{})
 	r.Must(err)
 	defer r.EndCapture(capture)
-	inner := UDPFrame(MACA, MACD, false, 5, 30)
-	good := datagram(t, testSecret, Red, inner)
-	bad := [][]byte{
-		nil, good[:20], good[udp.HeaderLen:], datagram(t, 0, Red, inner), datagram(t, testSecret+1, Red, inner),
-		datagram(t, testSecret+1, 0, ProbeFrame(packet.ICMPv6Echo)),
-	}
-	for _, b := range append(bad, good) {
-		p.send(ownPort, b)
-	}
-	c := udpAccounted(t, r.Engine, uint64(len(bad)+1))
-	if c.Drops[walk.ReasonUDPSecret] != uint64(len(bad)) || c.Verdicts[walk.Local] != 1 || c.TX != 0 {
-		t.Errorf("%+v", c)
+	outer := Outer(t, UDPFrame(MACA, MACD, false, 5, 30), nil, uint32(Red), 7)
+	good, changed := seal(p.session, 1, outer), seal(p.session, 1, outer)
+	changed[len(changed)/2] ^= 1
+	otherLane := slices.Clone(good)
+	otherLane[esp.LaneOffset]++
+	p.send(ownPort, good)
+	received, want := uint64(1), map[walk.DropReason]uint64{}
+	udpAccounted(t, r.Engine, received)
+	for i, c := range []struct {
+		name     string
+		datagram []byte
+		reason   walk.DropReason
+	}{
+		{"empty", nil, walk.ReasonUDPForged},
+		{"changed", changed, walk.ReasonUDPForged},
+		{"truncated", seal(p.session, 1, outer)[:len(good)-4], walk.ReasonUDPForged},
+		{"replayed", good, walk.ReasonUDPReplayed},
+		{"replayed from another port", good, walk.ReasonUDPReplayed},
+		{"replayed to another worker", otherLane, walk.ReasonUDPForged},
+		{"reflected", seal(p.own, 1, outer), walk.ReasonUDPUnknownSession},
+		{"from a deleted node", seal(deleted, 1, outer), walk.ReasonUDPUnknownSession},
+		{"from another node's locator", seal(node3, 1, outer), walk.ReasonOuterSource},
+		{"shorter than an IPv6 header", seal(p.session, 1, outer[:30]), walk.ReasonOuter},
+		{"a stranger's handshake", esp.NewPeer("node9", "node1", nil, nil).Wrap(&[esp.BodyLen]byte{}, 1), walk.ReasonUDPUnknownKey},
+	} {
+		attacker := udpPeer{t: t, conn: p.listen(6000 + i)}
+		attacker.send(ownPort, c.datagram)
+		received++
+		want[c.reason]++
+		if got := udpAccounted(t, r.Engine, received); got.Drops[c.reason] != want[c.reason] || got.Verdicts[walk.Local] != 1 || got.TX != 0 {
+			t.Fatalf("%s: %+v", c.name, got)
+		}
 	}
 	got := drained(t, capture, 1)
-	if len(got) != 1 || got[0].From != UplinkDevice(r.UDPUplink()) || !bytes.Equal(got[0].data[packet.EthernetLen:], good[udp.HeaderLen:]) {
+	if len(got) != 1 || got[0].From != UplinkDevice(r.UDPUplink()) || !bytes.Equal(got[0].data[packet.EthernetLen:], outer[packet.EthernetLen:]) {
 		t.Errorf("captured %+v", got)
+	}
+}
+
+// The kernel passes all datagrams of one message to the socket that it has chosen for the first.
+func TestReplayBehindAnotherDatagramIsRefusedByTheOtherWorker(t *testing.T) {
+	r := newRig(t, Config{Workers: 4, UplinkQueues: []int{1}})
+	p := useUDP(t, r.Engine, r.Node)
+	outer := Outer(t, UDPFrame(MACA, MACD, false, 5, 30), nil, uint32(Red), 7)
+	original := seal(p.session, 1, outer)
+	p.send(ownPort, original)
+	udpAccounted(t, r.Engine, 1)
+	raw, err := p.conn.SyscallConn()
+	r.Must(err)
+	r.Must(raw.Control(func(fd uintptr) { r.Must(unix.SetsockoptInt(int(fd), unix.SOL_UDP, unix.UDP_SEGMENT, len(original))) }))
+	p.send(ownPort, slices.Concat(seal(p.session, 2, outer), original))
+	if c := udpAccounted(t, r.Engine, 3); c.Verdicts[walk.Local] != 2 || c.Drops[walk.ReasonUDPForged] != 1 {
+		t.Errorf("%+v", c)
 	}
 }
 
@@ -168,7 +235,7 @@ func TestUDPProbeIsAnsweredByUDPToTheNodesAddress(t *testing.T) {
 	r.Must(r.SetNode(p.node))
 	r.publishAndWait()
 	elsewhere := udpPeer{t: t, conn: p.listen(5001)}
-	elsewhere.send(ownPort, datagram(t, testSecret, 0, ProbeFrame(packet.ICMPv6Echo)))
+	elsewhere.send(ownPort, p.datagram(0, ProbeFrame(packet.ICMPv6Echo)))
 	if got := p.receive(); !bytes.Equal(got, ProbeFrame(packet.ICMPv6EchoReply)) {
 		t.Errorf("the answer is %x", got)
 	}
@@ -204,9 +271,12 @@ func TestUnsentUDPPacketsHaveTheirReasons(t *testing.T) {
 		reason walk.DropReason
 	}{
 		{p.node.UDP, walk.ReasonTooBig}, {netip.MustParseAddrPort("192.0.2.1:4754"), walk.ReasonUDPSend},
-		{netip.AddrPort{}, walk.ReasonNodeUnresolved}, {p.node.UDP, walk.ReasonNoSocket},
+		{netip.AddrPort{}, walk.ReasonNodeUnresolved}, {p.node.UDP, walk.ReasonUDPNoSession}, {p.node.UDP, walk.ReasonNoSocket},
 	} {
-		if c.reason == walk.ReasonNoSocket {
+		switch c.reason {
+		case walk.ReasonUDPNoSession:
+			r.SetKeys(keyring())
+		case walk.ReasonNoSocket:
 			r.Must(r.CloseUDP(ownPort))
 		}
 		p.node.UDP = c.to
@@ -226,19 +296,13 @@ func TestUnsentUDPPacketsHaveTheirReasons(t *testing.T) {
 	}
 }
 
-// Packets that arrive while neither engine forwards wait in the sockets. The new engine has another port, and
-// receives at both.
-func TestHandoverKeepsUDPPacketsAndCounters(t *testing.T) {
-	r := bareRig(t, Config{Workers: 2, UplinkQueues: []int{1}})
-	p, in := useUDP(t, r.Engine, r.Node), datagram(t, testSecret, Red, UDPFrame(MACA, MACD, false, 5, 30))
-	p.send(ownPort, in)
-	udpAccounted(t, r.Engine, 1)
-
+// udpSuccessor returns an engine that is prepared to take over r's sockets and its session with p.
+func (r *rig) udpSuccessor(p *udpPeer) (e *Engine, h *Handover, state []byte) {
 	h, fds := r.Offer()
 	if len(fds) != h.Descriptors() {
-		t.Fatalf("%d descriptors, want %d", len(fds), h.Descriptors())
+		r.t.Fatalf("%d descriptors, want %d", len(fds), h.Descriptors())
 	}
-	e := r.succeed(h)
+	e = r.succeed(h)
 	var copies []int
 	for _, fd := range fds[len(h.Sockets):] {
 		fd, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0)
@@ -246,19 +310,43 @@ func TestHandoverKeepsUDPPacketsAndCounters(t *testing.T) {
 		copies = append(copies, fd)
 	}
 	r.Must(e.prepareUDP(h.UDP, copies))
-	r.Must(p.ns.Do(func() error { return e.OpenUDP(ownPort+1, 0) }))
+	in, out := p.own.Directions()
+	inherited, err := esp.InheritSession(esp.NewPeer("node1", "node2", nil, nil), in, out)
+	r.Must(err)
+	e.SetKeys(keyring(inherited))
 	n, err := h.StateLen()
 	r.Must(err)
-	state := make([]byte, n)
+	return e, h, make([]byte, n)
+}
+
+// probeFrom makes an engine answer a probe of node2, which would refuse an answer whose nonce it has seen.
+func (p *udpPeer) probeFrom() []byte {
+	p.t.Helper()
+	probe := p.datagram(0, ProbeFrame(packet.ICMPv6Echo))
+	p.send(ownPort, probe)
+	p.receive()
+	return probe
+}
+
+// Packets that arrive while neither engine forwards wait in the sockets. The new engine has another port, and
+// receives at both.
+func TestHandoverKeepsUDPPacketsCountersAndSequenceNumbers(t *testing.T) {
+	r := bareRig(t, Config{Workers: 2, UplinkQueues: []int{1}})
+	p, in := useUDP(t, r.Engine, r.Node), UDPFrame(MACA, MACD, false, 5, 30)
+	e, h, state := r.udpSuccessor(p)
+	r.Must(p.ns.Do(func() error { return e.OpenUDP(ownPort + 1) }))
+	before := p.probeFrom()
 	r.Freeze(state, func() {})
 	for range 20 {
-		p.send(ownPort, in)
+		p.send(ownPort, p.datagram(Red, in))
 	}
-	_, err = e.Adopt(h, state, yes, yes)
+	_, err := e.Adopt(h, state, yes, yes)
 	r.Must(err)
 	r.stopFrozen()
-	p.send(ownPort+1, in)
-	if c := udpAccounted(t, e, 22); c.Verdicts[walk.Local] != 22 {
+	p.send(ownPort+1, p.datagram(Red, in))
+	p.send(ownPort, before)
+	p.probeFrom()
+	if c := udpAccounted(t, e, 24); c.Verdicts[walk.Local] != 21 || c.Drops[walk.ReasonUDPReplayed] != 1 {
 		t.Errorf("%+v", c)
 	}
 	r.Must(e.Stop())
@@ -272,6 +360,10 @@ func udpRound(t testing.TB, payload int) func() int {
 	p := useUDP(t, r.Engine, r.Node)
 	p.node.UDP = netip.MustParseAddrPort("127.0.0.1:4754")
 	r.Must(r.SetNode(p.node))
+	both := esp.Direction{SPI: 256, Key: &esp.Key{1}, Senders: r.Senders()}
+	loop, err := esp.NewSession(esp.NewPeer("node1", "node2", nil, nil), both, both)
+	r.Must(err)
+	r.SetKeys(keyring(loop))
 	r.Publish(r.Snapshot())
 	r.w.loadSnapshot()
 	return func() int {

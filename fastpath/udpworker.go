@@ -7,6 +7,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/fastpath/esp"
+	"picot.dev/picot/fastpath/outbox"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/udp"
 	"picot.dev/picot/fastpath/walk"
@@ -16,8 +18,8 @@ import (
 
 // This file is a worker's side of the UDP transport, which the rest of the worker sees as one more uplink.
 //
-//	kernel socket ─ check the secret ─ copy into a chunk ─ worker.process, like a frame of any uplink
-//	worker.stage ─ find the node's address ─ kernel socket ─ free the chunk
+//	kernel socket ─ decrypt ─ copy into a chunk ─ worker.process, like a frame of any uplink
+//	worker.stage ─ find the node's address and session ─ encrypt ─ kernel socket ─ free the chunk
 //
 // Every worker sends on the shared sockets itself, so no frame is handed to another worker for that. The
 // kernel copies a packet during the system call, so no chunk is in flight afterwards.
@@ -31,12 +33,17 @@ type workerUDP struct {
 	open     []*udp.Sockets // the worker receives on all of these, and sends on the last
 	readable bool           // true if a packet may wait in one of the sockets
 	receiver *udp.Receiver
+	opener   esp.Receiver
+	messages *outbox.Box[esp.Message] // only the worker that receives lane 0 has this
 	sender   udp.Sender
 	// The worker last reported to the agent at the monotonic time tooBigAt that a packet for the node
 	// tooBigNode was too long.
 	tooBigNode table.NodeIndex
 	tooBigAt   int64
 }
+
+// maxMessages is the number of handshake messages that may wait for the agent. After a start, all nodes answer at once.
+const maxMessages = 2048
 
 // addUDPUplink makes the UDP transport the last uplink of a new worker. The last shards of the frame memory
 // hold the packets that the transport receives, and each worker owns one of them.
@@ -47,6 +54,11 @@ func (w *worker) addUDPUplink() {
 		if s.owner == w.id {
 			k.shard = s
 		}
+	}
+	w.udp.opener, w.udp.sender.Number = esp.Receiver{Worker: w.id, Workers: e.config.Workers}, AgentSender+1+w.id
+	if w.id == 0 {
+		w.udp.messages = outbox.New[esp.Message](maxMessages)
+		e.handshakes.Add(w.udp.messages)
 	}
 	k.allocate(w)
 	k.shard.openAccounts()
@@ -71,19 +83,18 @@ func (w *worker) pollUDP() (total int) {
 }
 
 // processDatagrams processes the datagrams that the worker has just read, and returns their number. A datagram
-// without the secret is only counted. It is never captured, because it may contain a secret that this node
-// does not know yet.
+// that holds no authentic SRv6 packet is counted, but not captured.
 func (w *worker) processDatagrams() (n int) {
-	k, frames := &w.udp.sock, w.frames[:0]
+	k, frames, keys := &w.udp.sock, w.frames[:0], w.eng.keys.Load()
 	for payload, tos, ok := w.udp.receiver.Next(); ok; payload, tos, ok = w.udp.receiver.Next() {
-		if srv6, ok := udp.Parse(payload, w.snap.Secrets); ok {
+		if srv6, reason := w.open(keys, payload); reason == walk.ReasonNone {
 			f, src := w.newFrame(k.shard, packet.EthernetLen+len(srv6))
 			udp.PutFrame(f.Bytes(), srv6, tos)
 			frames = w.collect(k, frames, f, src)
 		} else {
 			w.tally.bytes += uint64(len(payload))
 			w.tally.add(cellRX, 1)
-			w.tally.drop(walk.ReasonUDPSecret)
+			w.tally.drop(reason)
 		}
 		if n++; n%batch == 0 {
 			w.process(k, frames)
@@ -96,12 +107,45 @@ func (w *worker) processDatagrams() (n int) {
 	return n
 }
 
+// open returns the SRv6 packet in a datagram, or the reason why the datagram ends here.
+func (w *worker) open(keys *esp.Keyring, datagram []byte) ([]byte, walk.DropReason) {
+	u := &w.udp
+	b, peer, verdict := u.opener.Open(keys, datagram, w.walk.Now)
+	switch verdict {
+	case esp.Data:
+		if len(b) < packet.IPv6Len {
+			return nil, walk.ReasonOuter
+		}
+		if node, ok := w.snap.NodeBySource(packet.IPv6(b).Source().Hi); !ok || w.snap.Nodes[node].Name != peer.Name {
+			return nil, walk.ReasonOuterSource
+		}
+		return b, walk.ReasonNone
+	case esp.Control:
+		if !u.messages.Put(u.opener.Message) {
+			return nil, walk.ReasonOuterRate
+		}
+		return nil, walk.ReasonUDPHandshake
+	case esp.Replayed:
+		return nil, walk.ReasonUDPReplayed
+	case esp.UnknownSession:
+		return nil, walk.ReasonUDPUnknownSession
+	case esp.UnknownPeer:
+		return nil, walk.ReasonUDPUnknownKey
+	case esp.Limited:
+		return nil, walk.ReasonOuterRate
+	}
+	return nil, walk.ReasonUDPForged
+}
+
 // transmitUDP sends the frames that are queued for the UDP transport, counts them, and frees their chunks.
 func (w *worker) transmitUDP() {
 	u := &w.udp
 	if len(u.staged) == 0 {
 		return
 	}
+	keys := w.eng.keys.Load()
+	var to *table.NodeView
+	var session *esp.Session
 	for i, d := range u.staged {
 		b := w.mem.Frame(d.Addr, int(d.Len))
 		if i > 0 && u.staged[i-1].Options&xsk.OptionContinues != 0 {
@@ -110,16 +154,20 @@ func (w *worker) transmitUDP() {
 		}
 		// The address comes from the tables, also for an answer. The source address of a received packet
 		// could be any host's.
-		var source netip.Addr
-		var to netip.AddrPort
-		if node, ok := w.destinationNode(d); ok {
-			source, to = w.snap.Nodes[node].UDPSource, w.snap.Nodes[node].UDP
+		node, ok := w.destinationNode(d)
+		if !ok {
+			u.sender.Add(netip.Addr{}, netip.AddrPort{}, nil, b[packet.EthernetLen:])
+			continue
 		}
-		u.sender.Add(source, to, b[packet.EthernetLen:])
+		if to != &w.snap.Nodes[node] {
+			to = &w.snap.Nodes[node]
+			session = keys.SessionTo(to.Name)
+		}
+		u.sender.Add(to.UDPSource, to.UDP, session, b[packet.EthernetLen:])
 	}
 	// The descriptors u.staged[from:at] were sent, but are not counted yet.
 	from, at := 0, 0
-	for _, errno := range u.sender.Flush(u.open[len(u.open)-1], w.snap.Secrets[0]) {
+	for _, errno := range u.sender.Flush(u.open[len(u.open)-1]) {
 		end := u.skipFrames(at, 1)
 		if errno != 0 {
 			w.count(&u.sock, from, at, end, w.refused(u.staged[at], errno))
@@ -151,7 +199,9 @@ func (w *worker) refused(d xsk.Desc, errno unix.Errno) walk.DropReason {
 		return walk.ReasonTooBig
 	case unix.EAGAIN, unix.ENOBUFS:
 		return walk.ReasonTXFull
-	case unix.EDESTADDRREQ, unix.ENOKEY:
+	case unix.ENOKEY:
+		return walk.ReasonUDPNoSession
+	case unix.EDESTADDRREQ:
 		return walk.ReasonNodeUnresolved
 	}
 	return walk.ReasonUDPSend

@@ -4,7 +4,7 @@
 // agent that starts while the API server is down forwards frames from this state. It deletes no leftovers and
 // writes no API objects until it has listed the objects again.
 //
-// Only the agent's user may read the file, because it holds the secrets of the UDP transport.
+// Only the agent's user may read the file, because it holds the names and addresses of all tenants' workloads.
 //
 // The file is a gob stream:
 //
@@ -82,7 +82,6 @@ type filePart struct {
 	Endpoints      []change[model.EndpointKey, model.Endpoint]
 	Nodes          []change[string, model.Node]
 	FDB, Neighbors []change[model.Key, model.Binding]
-	Secrets        model.Secrets // the zero value leaves the secrets unchanged
 }
 
 // change sets the object with a key, or deletes it if Value is nil.
@@ -275,7 +274,6 @@ func (c *File) replace(parts []*filePart) error {
 // the bindings. Any goroutine may use the result.
 func partsOf(s model.State) []*filePart {
 	objects := partOf(model.Diff(model.State{}, model.State{Networks: s.Networks, Endpoints: s.Endpoints, Nodes: s.Nodes}))
-	objects.Secrets = s.Secrets
 	parts := []*filePart{objects}
 	for some := range slices.Chunk(listOf(s.FDB), maxPartBindings) {
 		parts = append(parts, &filePart{FDB: some})
@@ -287,13 +285,13 @@ func partsOf(s model.State) []*filePart {
 }
 
 func partOf(d model.Delta) *filePart {
-	return &filePart{listOf(d.Networks), listOf(d.Endpoints), listOf(d.Nodes), listOf(d.FDB), listOf(d.Neighbors), d.Secrets}
+	return &filePart{listOf(d.Networks), listOf(d.Endpoints), listOf(d.Nodes), listOf(d.FDB), listOf(d.Neighbors)}
 }
 
 func (p *filePart) delta() model.Delta {
 	return model.Delta{
 		Networks: mapOf(p.Networks), Endpoints: mapOf(p.Endpoints), Nodes: mapOf(p.Nodes),
-		FDB: mapOf(p.FDB), Neighbors: mapOf(p.Neighbors), Secrets: p.Secrets,
+		FDB: mapOf(p.FDB), Neighbors: mapOf(p.Neighbors),
 	}
 }
 

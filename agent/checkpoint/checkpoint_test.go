@@ -274,14 +274,14 @@ func TestCheckpointOnAFullDisk(t *testing.T) {
 	}
 }
 
-func TestCheckpointKeepsTheSecretsFromOtherUsers(t *testing.T) {
+func TestCheckpointKeepsPublicKeysAndIsPrivate(t *testing.T) {
 	dir := t.TempDir()
 	c, s := testCheckpoint(dir), model.NewState()
 	defer c.close()
-	for i, d := range []model.Delta{{Secrets: model.Secrets{Current: 1, Next: 2}}, manyEntries(0, 1), {Secrets: model.Secrets{Current: 2}}} {
-		if c.change(t, &s, d); mustLoad(t, dir).Secrets != s.Secrets {
-			t.Errorf("the checkpoint has other secrets after change %d", i)
-		}
+	node := &model.Node{Name: "node2", Receives: &model.Receives{PublicKey: model.PublicKey{7}}}
+	c.change(t, &s, model.Delta{Nodes: map[string]*model.Node{node.Name: node}})
+	if got := mustLoad(t, dir).Nodes[node.Name]; got.Key() != node.Key() {
+		t.Errorf("the checkpoint has the node %+v", got)
 	}
 	info, err := os.Stat(c.path)
 	testnet.Must(t, err)

@@ -7,6 +7,7 @@ import (
 	"os"
 	"testing"
 
+	"picot.dev/picot/agent/keys"
 	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/agent/node"
 	"picot.dev/picot/agent/routes/routestest"
@@ -32,7 +33,7 @@ func FuzzCheckpoint(f *testing.F) {
 			t.Fatal(err)
 		}
 		if s, ok, _ := c.Load(); ok {
-			r := node.New(manager.Config{NodeName: "node1", Function: srv6.DefaultFunction, Log: slog.New(slog.DiscardHandler), Routes: routestest.New()}, nil)
+			r := node.New(manager.Config{NodeName: "node1", Function: srv6.DefaultFunction, Log: slog.New(slog.DiscardHandler), Routes: routestest.New()}, keys.Identity{}, nil)
 			r.Restore(s)
 			r.Compile()
 		}

@@ -31,9 +31,9 @@ import (
 type Config struct {
 	BPFFS, PinDir, RunDir         string
 	ControlSocket, TakeoverSocket string
-	// LastSettings is the node's file in StateDir. StateDir is empty if the agent keeps no such file.
-	StateDir, LastSettings string
-	Owner                  routes.Owner
+	// LastSettings and PrivateKey are the node's files in StateDir. If StateDir is empty, they are not removed.
+	StateDir, LastSettings, PrivateKey string
+	Owner                              routes.Owner
 }
 
 // Run calls report for each item that it removes; with dryRun it removes nothing. It continues after errors.
@@ -74,6 +74,7 @@ func Run(c Config, dryRun bool, report func(string)) error {
 	removeSaved("holders of external ports", external.HoldersPath(c.RunDir))
 	if c.StateDir != "" {
 		removeSaved("last working settings", c.LastSettings)
+		removeSaved("private key", c.PrivateKey)
 	}
 	if _, err := control.Get(context.Background(), c.RunDir, "/gateway/health"); errors.Is(err, control.ErrNoGateway) {
 		remove("directory of the stopped OVN gateway", control.GatewayDir(c.RunDir), os.RemoveAll)

@@ -67,9 +67,9 @@ type Kernel interface {
 	// itself now uses the device.
 	RemovePin(xdp.Pin) error
 
-	// GuardPort lets only sockets with the mark receive the UDP transport's packets at a port, also after the
-	// agent has ended. UnguardPortsExcept removes the guards of all other ports. See package portguard.
-	GuardPort(port uint16, mark uint32) (changed []string, err error)
+	// GuardPort keeps the node's NAT from diverting the UDP transport's packets to a port.
+	// UnguardPortsExcept removes the guards of all other ports. See package portguard.
+	GuardPort(port uint16) (changed []string, err error)
 	UnguardPortsExcept(keep []uint16) error
 }
 
@@ -139,7 +139,7 @@ type Sockets interface {
 	SendOn(uplink int, device string, n int)
 
 	// The following methods open, list and close the sockets of the UDP transport. See [fastpath.Engine.OpenUDP].
-	OpenUDP(port uint16, mark uint32) error
+	OpenUDP(port uint16) error
 	UDPSockets() []*udp.Sockets
 	CloseUDP(port uint16) error
 }

@@ -139,9 +139,7 @@ func (Netlink) RemovePin(pin xdp.Pin) error {
 }
 
 // GuardPort implements Kernel.
-func (Netlink) GuardPort(port uint16, mark uint32) ([]string, error) {
-	return portguard.Keep(port, mark)
-}
+func (Netlink) GuardPort(port uint16) ([]string, error) { return portguard.Keep(port) }
 
 // UnguardPortsExcept implements Kernel.
 func (Netlink) UnguardPortsExcept(keep []uint16) error {

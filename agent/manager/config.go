@@ -4,12 +4,14 @@ package manager
 
 import (
 	"log/slog"
+	"net/netip"
 	"sync/atomic"
 	"time"
 
 	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/fastpath"
+	"picot.dev/picot/fastpath/esp"
 	"picot.dev/picot/fastpath/outbox"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/model"
@@ -24,6 +26,7 @@ type Config struct {
 	Uplinks      []string
 	Transport    model.Transport
 	UDPPort      uint16
+	KeyLifetime  time.Duration
 	MaxPorts     int
 	RunDir       string
 	Function     uint16
@@ -33,11 +36,12 @@ type Config struct {
 	SweepGrace   time.Duration
 	Owner        routes.Owner
 
-	PinDir  string
-	Queues  []int // the number of queues that the data path has reserved for each uplink
-	MaxMTU  int   // the largest MTU that the running kernel supports with AF_XDP
-	HashKey packet.HashKey
-	Learns  bool // true if the agent learns bindings from traffic
+	PinDir    string
+	Queues    []int // the number of queues that the data path has reserved for each uplink
+	MaxMTU    int   // the largest MTU that the running kernel supports with AF_XDP
+	HashKey   packet.HashKey
+	PublicKey model.PublicKey
+	Learns    bool // true if the agent learns bindings from traffic
 
 	Devices  device.Kernel
 	Routes   routes.Kernel
@@ -66,15 +70,16 @@ type Config struct {
 // DataPath bundles the engine with the interfaces through which the managers open sockets and send
 // frames. Tests without a kernel replace these interfaces.
 type DataPath struct {
-	Engine  *fastpath.Engine
-	Sockets device.Sockets
-	Sender  Sender
-	Prober  Prober
+	Engine     *fastpath.Engine
+	Sockets    device.Sockets
+	Sender     Sender
+	Prober     Prober
+	Handshaker Handshaker
 }
 
 // DataPathOf returns a DataPath whose interfaces are all implemented by the given engine.
 func DataPathOf(e *fastpath.Engine) DataPath {
-	return DataPath{e, device.EngineSockets{Engine: e}, e, e}
+	return DataPath{e, device.EngineSockets{Engine: e}, e, e, e}
 }
 
 // Sender is the part of [fastpath.Engine] that sends a frame to a local port.
@@ -86,4 +91,12 @@ type Sender interface {
 type Prober interface {
 	SendUplink(uplink int, hash uint64, frame []byte) (at *atomic.Int64, err error)
 	Echoes() *outbox.Reader[walk.EchoAnswer]
+}
+
+// Handshaker is the part of [fastpath.Engine] that carries the handshakes of the UDP transport, and takes their keys.
+type Handshaker interface {
+	SendUDP(from netip.Addr, to netip.AddrPort, payload []byte)
+	Handshakes() *outbox.Reader[esp.Message]
+	Senders() int
+	SetKeys(*esp.Keyring)
 }

@@ -50,6 +50,8 @@ type Update struct {
 	DataPath *DataPath
 	// LostSocket is a socket that has failed and must be reopened.
 	LostSocket *fastpath.SocketEvent
+	// Handshakes is true if the workers have received messages of handshakes.
+	Handshakes bool
 	// PathMTU is a path MTU that the underlay reported in an ICMPv6 Packet Too Big message, or a UDP packet
 	// that the kernel refused as too long.
 	PathMTU *walk.PathMTU

@@ -19,7 +19,6 @@ import (
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
-	"picot.dev/picot/k8s/resolve"
 )
 
 // content is the result of decoding one file.
@@ -115,9 +114,6 @@ var yamlLine = regexp.MustCompile(`line (\d+): `)
 func (d *decoder) syntax(doc document, err error) {
 	text := strings.TrimSpace(strings.TrimPrefix(err.Error(), "yaml:"))
 	text = strings.TrimSpace(strings.TrimPrefix(text, "unmarshal errors:"))
-	if bytes.Contains(doc.text, []byte(resolve.KindSecret)) {
-		text = hideSecrets(text)
-	}
 	for _, reason := range strings.Split(text, "\n") {
 		line := doc.line
 		if m := yamlLine.FindStringSubmatch(reason); m != nil {
@@ -191,20 +187,16 @@ func (d *decoder) object(raw []byte, node *yaml.Node, line int, tm metav1.TypeMe
 			ref.Namespace = metav1.NamespaceDefault
 		}
 	}
-	version := v1alpha1.APIVersion
-	if tm.Kind == resolve.KindSecret {
-		version = "v1"
-	}
-	if tm.APIVersion != version {
+	if tm.APIVersion != v1alpha1.APIVersion {
 		d.c.refused[ref] = true
 		d.fail(at("apiVersion"), model.Problem{
 			Object: ref, Field: "apiVersion", Reason: fmt.Sprintf("%q is not supported", tm.APIVersion),
-			Remedy: "write " + version + ", or move the object out of this directory", Is: model.ErrUnknown,
+			Remedy: "write " + v1alpha1.APIVersion + ", or move the object out of this directory", Is: model.ErrUnknown,
 		})
 		return
 	}
 	if !ours {
-		d.unreadable(at("kind"), "write Network, NetworkEndpoint, FDBEntry, Neighbor, SRv6Node or Secret", "kind: %q is not supported", tm.Kind)
+		d.unreadable(at("kind"), "write Network, NetworkEndpoint, FDBEntry, Neighbor or SRv6Node", "kind: %q is not supported", tm.Kind)
 		return
 	}
 	if name == "" {

@@ -52,7 +52,6 @@ func TestMutatedManifests(t *testing.T) {
 
 func seeds() []string {
 	return []string{
-		secretHead + "data: {secret: " + secretBase64 + "}\nstringData: {next: " + secretHex + "}\n",
 		lab, "", "---", "--- x", "a: [", "a: &x [*x]\n", "a: &a {b: *a}", "- 1", "kind: List\napiVersion: v1\nitems: [1, {}, null]",
 		`{"apiVersion":"picot.dev/v1alpha1","kind":"FDBEntry","metadata":{"name":"red.02-00-00-00-00-01"},"spec":{"network":"red","mac":"02:00:00:00:00:01","source":"static"},"status":{"managingNode":"n"}}`,
 		"apiVersion: picot.dev/v1alpha1\nkind: Neighbor\nmetadata: {name: red.10.0.0.1}\nspec: {network: red, ip: 10.0.0.1, source: learned}\nstatus: {mac: 02:00:00:00:00:01, managingNode: n, lastObserved: '2026-01-01T00:00:00.000001Z'}\n",

@@ -10,8 +10,7 @@ import (
 	"picot.dev/picot/k8s/resolve"
 )
 
-// object is one valid object of a file. Exactly one of network, srv6Node, endpoint, binding and secrets is
-// set.
+// object is one valid object of a file. Exactly one of network, srv6Node, endpoint and binding is set.
 type object struct {
 	ref   model.Ref
 	pos   Position
@@ -22,7 +21,6 @@ type object struct {
 	srv6Node *model.Node
 	endpoint *model.Endpoint
 	binding  *resolve.Explicit
-	secrets  *model.Secrets
 }
 
 // line returns the line number of one of the object's fields.
@@ -41,7 +39,6 @@ func kinds() map[string]kind {
 		v1alpha1.KindSRv6Node:        {parse: parseNode},
 		v1alpha1.KindFDBEntry:        {parse: parseFDB},
 		v1alpha1.KindNeighbor:        {parse: parseNeighbor},
-		resolve.KindSecret:           {parse: parseSecret},
 	}
 }
 

@@ -268,7 +268,6 @@ func (r *reader) resolve(objects map[model.Ref]*object) (State, []model.Problem)
 	})
 	c := resolve.Candidates{Refused: r.refusedNetworks(objects)}
 	state := State{Positions: make(map[model.Ref]Position, len(objects))}
-	var secrets model.Secrets
 	for _, o := range order {
 		switch {
 		case o.network != nil:
@@ -279,8 +278,6 @@ func (r *reader) resolve(objects map[model.Ref]*object) (State, []model.Problem)
 			c.Endpoints = append(c.Endpoints, *o.endpoint)
 		case o.binding != nil:
 			c.Bindings = append(c.Bindings, *o.binding)
-		case o.secrets != nil:
-			secrets = *o.secrets
 		}
 	}
 	for ref, o := range objects {
@@ -288,7 +285,6 @@ func (r *reader) resolve(objects map[model.Ref]*object) (State, []model.Problem)
 	}
 	var problems []model.Problem
 	state.State, problems = r.resolver.Resolve(c)
-	state.Secrets = secrets
 	return state, problems
 }
 

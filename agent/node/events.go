@@ -70,6 +70,9 @@ func (n *Node) OnNFTables() { n.update(manager.Update{NFTables: true}) }
 // OnPathMTU records a path MTU that a worker has reported.
 func (n *Node) OnPathMTU(m walk.PathMTU) { n.update(manager.Update{PathMTU: &m}) }
 
+// OnHandshakes records that the workers have received messages of handshakes.
+func (n *Node) OnHandshakes() { n.update(manager.Update{Handshakes: true}) }
+
 // OnSocket records that a socket has failed. It ignores sockets whose device is only down, because the worker
 // retries those by itself.
 func (n *Node) OnSocket(e fastpath.SocketEvent) {

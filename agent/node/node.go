@@ -14,6 +14,7 @@ import (
 	"picot.dev/picot/agent/announce"
 	"picot.dev/picot/agent/drops"
 	"picot.dev/picot/agent/external"
+	"picot.dev/picot/agent/keys"
 	"picot.dev/picot/agent/linkmon"
 	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/agent/nexthop"
@@ -37,6 +38,7 @@ type Node struct {
 	// The agent also asks these managers for facts of their own (view.go, takeover.go).
 	ports    *ports.Manager
 	underlay *underlay.Manager
+	keys     *keys.Manager
 	peers    *peers.Manager
 	external *external.Manager
 	publish  *publish.Manager
@@ -45,11 +47,12 @@ type Node struct {
 
 // New creates the managers, which change nothing until Apply is called. The caller must call SetDataPath before the
 // first Apply. api is nil if the agent has no API server; see [external.New].
-func New(c manager.Config, api external.API) *Node {
+func New(c manager.Config, id keys.Identity, api external.API) *Node {
 	t := tables.New(tables.Config{NodeName: c.NodeName, Function: c.Function, HashKey: c.HashKey, Learns: c.Learns})
 	n := &Node{config: c, tables: t, links: linkmon.List{}}
 	n.ports = ports.New(c, t, n.links)
 	n.underlay = underlay.New(c, t, n.links, n.ports)
+	n.keys = keys.New(c, t, id)
 	n.peers = peers.New(c, t, n.underlay)
 	n.external = external.New(c, t, n.links, n.ports, n.peers, api)
 	n.publish = publish.New(c, t)
@@ -62,6 +65,7 @@ func New(c manager.Config, api external.API) *Node {
 		n.external,
 		manager.Step(n.publishEarly),
 		n.underlay,
+		n.keys,
 		n.peers,
 		nexthop.New(c, t, n.peers),
 
@@ -78,7 +82,7 @@ func New(c manager.Config, api external.API) *Node {
 }
 
 // publishEarly gives the workers the new tables before the underlay opens sockets. Opening an uplink is slow, and
-// local ports can already forward to each other meanwhile. The workers also need the secret before the UDP port opens.
+// local ports can already forward to each other meanwhile.
 func (n *Node) publishEarly(now time.Time) manager.Result {
 	if !n.underlay.Opening() {
 		return manager.Result{}

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/agent/device/devicetest"
+	"picot.dev/picot/agent/keys"
 	"picot.dev/picot/agent/linkmon"
 	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/agent/routes"
@@ -85,7 +86,7 @@ func cluster(t testing.TB, s size) (*Node, *routestest.Kernel, model.Delta) {
 		NodeName:  bigName("node", 0), Uplinks: []string{uplinkName}, Queues: []int{1}, RunDir: t.TempDir(), PinDir: t.TempDir(),
 		MaxMTU: fastpath.MaxMTU, Function: srv6.DefaultFunction, Owner: routes.DefaultOwner(), Devices: devices, Routes: kernel,
 		Log: slog.New(slog.DiscardHandler), Alive: func() {}, Published: func() {}, ChangeTook: func(float64) {},
-	}, nil)
+	}, keys.Identity{}, nil)
 	engine, err := fastpath.New(optiontest.Override(fastpath.DefaultConfig(), fastpath.Config{Workers: 1, MaxPorts: 16, UplinkQueues: []int{1}}))
 	if err != nil {
 		t.Fatal(err)

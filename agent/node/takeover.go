@@ -6,7 +6,9 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
+	"picot.dev/picot/agent/keys"
 	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/control/status"
@@ -73,6 +75,12 @@ func (n *Node) Disinherit() (err error) {
 	}
 	return err
 }
+
+// Sessions returns the sessions of the UDP transport for a new agent; see [keys.Manager.Offer].
+func (n *Node) Sessions() []keys.Offered { return n.keys.Offer(time.Now()) }
+
+// InheritSessions adopts the old agent's sessions. Call it after SetDataPath.
+func (n *Node) InheritSessions(list []keys.Offered) { n.keys.Inherit(time.Now(), list) }
 
 // Function returns the SRv6 function number that this agent uses. In a SID, this number follows the locator.
 func (n *Node) Function() uint16 { return n.config.Function }

@@ -38,8 +38,11 @@ func (n *Node) UnderlayMTU() int { return n.underlay.UnderlayMTU() }
 // Receives returns the transports to publish in this node's SRv6Node, or nil if they are not known yet.
 func (n *Node) Receives() *model.Receives { return n.underlay.Receives() }
 
-// NeedsSecret reports whether this node may have to use the UDP transport to reach another node.
-func (n *Node) NeedsSecret() bool { return n.underlay.NeedsSecret() }
+// UsesUDP reports whether the node has the UDP transport.
+func (n *Node) UsesUDP() bool { return n.underlay.UsesUDP() }
+
+// Handshaking reports whether the agent has just started and still lacks a session with a node.
+func (n *Node) Handshaking() bool { return n.keys.Starting() }
 
 // TransportReasons returns, by node, the reason for the transport in use.
 func (n *Node) TransportReasons() map[string]string { return n.underlay.TransportReasons() }

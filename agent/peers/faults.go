@@ -89,7 +89,7 @@ func (m *Manager) fault(now time.Time, s *session, path underlay.Path, minMTU in
 	case p.transport == model.UDP:
 		f.Code, f.Cause = finding.NodeSilent, fmt.Sprintf("it does not answer at UDP %s", path.UDP)
 		f.Remedy = fmt.Sprintf("check that its agent runs at that address, that firewalls and security groups allow UDP to port %d "+
-			"from any source port between all nodes, and that both nodes have the same Secret picot-udp (picot show drops on that node)", path.UDP.Port())
+			"from any source port between all nodes, and that each SRv6Node has the key that picot key prints on its node", path.UDP.Port())
 	default:
 		f = m.nativeProbesLost(now, s, p.nextHopMAC(path))
 	}

@@ -154,34 +154,21 @@ func (m *Manager) Apply(now time.Time) manager.Result {
 // outgoing describes a packet for the method send.
 type outgoing struct {
 	hop   table.NextHop
-	udp   bool   // true if hop belongs to the UDP transport
 	flow  uint64 // the flow hash, which selects the path through the underlay
 	frame func(token uint32) []byte
 }
 
 // send sends a packet with a new token. It reports whether r.done will be called.
-func (m *Manager) send(now time.Time, s *session, o outgoing, r request) bool {
+func (m *Manager) send(o outgoing, r request) bool {
 	token := rand.Uint32()
 	var err error
-	if o.udp && m.mayLackAgent(now, s) {
-		// Do not send the packet, but give it a send time, so that it counts as lost.
-		r.at = new(atomic.Int64)
-		r.at.Store(1)
-	} else if r.at, err = m.prober.SendUplink(int(o.hop.Uplink), o.flow, o.frame(token)); err != nil {
+	if r.at, err = m.prober.SendUplink(int(o.hop.Uplink), o.flow, o.frame(token)); err != nil {
 		// SendUplink fails only if the worker is slow or hangs, and the agent detects such a worker when it next
 		// publishes the tables.
 		return false
 	}
 	m.sent[token] = r
 	return true
-}
-
-// mayLackAgent reports whether another node may have no agent: it is down, or no agent has ever written the
-// status of its SRv6Node. Such a node gets no UDP packets. Only an agent guards the UDP port (see package
-// portguard), so any pod on that node could read the secret in them. A recent probe from the node proves that
-// it has an agent.
-func (m *Manager) mayLackAgent(now time.Time, s *session) bool {
-	return (m.unpublished(s) || s.liveness == down) && now.Sub(s.heard) >= heardFor
 }
 
 // unpublished reports whether the SRv6Node of another node still waits for its agent's status. With manifests, no

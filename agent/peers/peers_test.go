@@ -98,30 +98,18 @@ func TestQuestionsSharePackets(t *testing.T) {
 	}
 }
 
-func TestNodeWithoutAnAgentGetsNoPacketsWithTheSecret(t *testing.T) {
-	for _, c := range []struct {
-		name               string
-		node               model.Node
-		manifests, packets bool
-	}{
-		{name: "the agent has stopped for a moment", node: model.Node{Receives: &model.Receives{}}, packets: true},
-		{name: "manifests", manifests: true, packets: true},
-		{name: "no agent has ever run"},
-		{name: "the node is down", node: model.Node{Receives: &model.Receives{}, Dead: true}},
+func TestSilentNodeIsAProblem(t *testing.T) {
+	for name, node := range map[string]model.Node{
+		"the agent has stopped for a moment": {Receives: &model.Receives{}},
+		"no agent has ever run":              {},
+		"the node is down":                   {Receives: &model.Receives{}, Dead: true},
 	} {
-		t.Run(c.name, func(t *testing.T) {
-			r := newRig(t, 1, 1, c.node)
-			r.config.Learns = !c.manifests
-			r.run(80, true) // the agent finds out that the node does not answer
-			if got := r.run(80, true); (got > 0) != c.packets {
-				t.Errorf("the node gets %d probes and queries, want some: %t", got, c.packets)
-			}
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t, 1, 1, node)
+			r.config.Learns = true
+			r.run(160, true)
 			if problem := r.PathProblems()["n1"]; !strings.Contains(problem, "check that its agent runs") || !r.Answer(r.asked[0]).Silent() {
 				t.Errorf("the problem is %q, and the answer %+v", problem, r.Answer(r.asked[0]))
-			}
-			r.box.Put(walk.EchoAnswer{EchoAnswer: srv6.EchoAnswer{Type: packet.ICMPv6Echo, From: packet.IP{Hi: locator(1).Hi}}})
-			if r.run(80, true) <= 80 {
-				t.Error("the node does not get both probes and queries after it has sent a probe")
 			}
 		})
 	}

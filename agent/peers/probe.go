@@ -148,8 +148,8 @@ func (m *Manager) sendProbe(now time.Time, s *session, hop table.NextHop, length
 			s.answered++
 		}
 	}
-	o := outgoing{hop: hop, udp: p.transport == model.UDP, flow: p.flow, frame: frame}
-	if m.send(now, s, o, request{until: now.Add(lostAfter), done: done}) {
+	o := outgoing{hop: hop, flow: p.flow, frame: frame}
+	if m.send(o, request{until: now.Add(lostAfter), done: done}) {
 		p.pending++
 	}
 }
@@ -168,7 +168,7 @@ func (m *Manager) askTransport(now time.Time, s *session, hop table.NextHop) {
 		}
 	}
 	questions := []srv6.Question{{Kind: srv6.AskTransport}}
-	m.sendQuery(now, s, outgoing{hop: hop, udp: true}, questions, request{until: now.Add(lostAfter), done: done})
+	m.sendQuery(s, outgoing{hop: hop}, questions, request{until: now.Add(lostAfter), done: done})
 }
 
 // trialNodes is the maximum number of nodes for each transport that ReachesOneOf has probed early.

@@ -11,7 +11,6 @@ import (
 
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/walk"
-	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -118,19 +117,19 @@ func (m *Manager) sendBatch(now time.Time, batch []*question) bool {
 			}
 		}
 	}
-	o := outgoing{hop: path.NextHops[rand.N(len(path.NextHops))], udp: path.Transport == model.UDP}
-	m.sendQuery(now, s, o, questions, request{until: now.Add((MaxMissed + 1) * QueryEvery), done: done})
+	o := outgoing{hop: path.NextHops[rand.N(len(path.NextHops))]}
+	m.sendQuery(s, o, questions, request{until: now.Add((MaxMissed + 1) * QueryEvery), done: done})
 	return true
 }
 
 // sendQuery sends one query over the next hop of o. Each takes another path through the underlay, so that one
 // broken path does not lose all of them.
-func (m *Manager) sendQuery(now time.Time, s *session, o outgoing, questions []srv6.Question, r request) {
+func (m *Manager) sendQuery(s *session, o outgoing, questions []srv6.Question, r request) {
 	from, err := srv6.LocatorFrom(m.tables.State().Nodes[s.name].Locator)
 	if err != nil {
 		return // the tables report an invalid locator
 	}
 	r.from, o.flow = &from, rand.Uint64()
 	o.frame = func(token uint32) []byte { return o.hop.Encap.Query(o.flow, token, questions) }
-	m.send(now, s, o, r)
+	m.send(o, r)
 }

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-
-	"picot.dev/picot/fastpath/udp"
 )
 
 // Keeper remembers which UDP ports need a guard, and whether their tables must be compared with the kernel. The
@@ -37,21 +35,18 @@ func (k *Keeper) Due() bool { return !k.checked }
 // Err returns the reason why a port was not guarded at the last check, or nil.
 func (k *Keeper) Err() error { return k.err }
 
-// Check marks the sockets, and calls keep, which acts like [Keep], for each port. It names the tables that another
+// Check calls keep, which acts like [Keep], for each port. It names the tables that another
 // program had changed.
-func (k *Keeper) Check(sockets []*udp.Sockets, mark uint32, keep func(uint16, uint32) ([]string, error)) (repaired []string) {
+func (k *Keeper) Check(keep func(uint16) ([]string, error)) (repaired []string) {
 	var err error
-	for _, s := range sockets {
-		err = errors.Join(err, s.Mark(mark)) // an earlier agent may have opened the sockets with another --mark
-	}
 	for _, port := range k.ports {
-		written, failed := keep(port, mark)
+		written, failed := keep(port)
 		if err = errors.Join(err, failed); k.written {
 			repaired = append(repaired, written...)
 		}
 	}
 	if err != nil {
-		err = fmt.Errorf("other processes and pods of this node can read the secret of the UDP transport: %w", err)
+		err = fmt.Errorf("a NAT rule of this node can divert the packets of the UDP transport: %w", err)
 	}
 	k.checked, k.written, k.err = true, k.written || err == nil, err
 	return repaired

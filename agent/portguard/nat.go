@@ -10,7 +10,6 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/fastpath/udp"
 	"picot.dev/picot/internal/nft"
 )
 
@@ -24,11 +23,11 @@ import (
 //     nor "ct status", but the kernel then skips the other chains for destination NAT (nf_nat_inet_fn in
 //     net/netfilter/nf_nat_core.c).
 //
-// With PICOT for "udp dport 4754 @th,64,32 0x300086dd", the chains are:
+// With PICOT for "udp dport 4754 udp sport >= 61000", the chains are:
 //
 //	chain zone-in {
 //		PICOT fib daddr type local ct state ! untracked ct zone set 28777
-//		... the same for ICMP errors about picot's packets ...
+//		... the same for ICMP errors about picot's packets, which are "related" only in that zone ...
 //	}
 //	chain zone-out { PICOT ct state ! untracked ct zone set 28777 }
 //	chain nat-in   { PICOT fib daddr type local dnat to :4754 }
@@ -54,20 +53,14 @@ func natChains(port uint16) []nft.Chain {
 		&expr.Immediate{Register: 1, Data: binary.BigEndian.AppendUint16(nil, port)},
 		&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_INET, RegProtoMin: 1, RegProtoMax: 1, Specified: true},
 	}
-	// An ICMP error is "related" only in the zone of its connection. A router may quote no more than the UDP
-	// header (RFC 792), so the source port takes the place of the GRE header.
-	errorsAbout := func(protocol byte, udpAt uint32) []expr.Any {
-		return append(toPort(protocol, udpAt, port),
-			load(udpAt, 2), &expr.Cmp{Op: expr.CmpOpGte, Register: 1, Data: binary.BigEndian.AppendUint16(nil, udp.FirstSourcePort)})
-	}
 	picots := match(unix.IPPROTO_UDP, 0, port)
 	const ownZone, notDiverted = "picot's packets belong to no other connection", "NAT must not divert picot's packets"
 	before, after := *nftables.ChainPriorityConntrack-1, *nftables.ChainPriorityConntrack+1
 	return []nft.Chain{
 		hook("zone-in", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, before,
 			rule(ownZone, slices.Concat(picots, local, setZone)),
-			rule("ICMP errors are related to picot's packets", slices.Concat(errorsAbout(unix.IPPROTO_ICMP, quotedUDP4), local, setZone)),
-			rule("ICMPv6 errors are related to picot's packets", slices.Concat(errorsAbout(unix.IPPROTO_ICMPV6, quotedUDP6), local, setZone))),
+			rule("ICMP errors are related to picot's packets", slices.Concat(match(unix.IPPROTO_ICMP, quotedUDP4, port), local, setZone)),
+			rule("ICMPv6 errors are related to picot's packets", slices.Concat(match(unix.IPPROTO_ICMPV6, quotedUDP6, port), local, setZone))),
 		hook("zone-out", nftables.ChainTypeFilter, nftables.ChainHookOutput, before, rule(ownZone, slices.Concat(picots, setZone))),
 		hook("nat-in", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, after, rule(notDiverted, slices.Concat(picots, local, keepDestination))),
 		hook("nat-out", nftables.ChainTypeNAT, nftables.ChainHookOutput, after, rule(notDiverted, slices.Concat(picots, keepDestination))),

@@ -3,7 +3,6 @@
 package tables
 
 import (
-	"cmp"
 	"errors"
 
 	"picot.dev/picot/fastpath/table"
@@ -14,13 +13,12 @@ import (
 // of objects whose previous value a manager needs.
 type Replaced struct {
 	Neighbors map[model.Key]*model.Binding
-	Secrets   model.Secrets
 }
 
 // Apply writes a change of the desired state into the table builder. It processes deletions first, so that an
 // ID or address that moves from one object to another is free when the second object is added.
 func (t *Tables) Apply(d model.Delta) Replaced {
-	replaced := Replaced{Neighbors: map[model.Key]*model.Binding{}, Secrets: t.state.Secrets}
+	replaced := Replaced{Neighbors: map[model.Key]*model.Binding{}}
 	for k, v := range d.Neighbors {
 		old, ok := t.state.Neighbors[k]
 		if ok {
@@ -57,8 +55,6 @@ func (t *Tables) Apply(d model.Delta) Replaced {
 		}
 	}
 	t.state.Apply(d)
-	s := t.state.Secrets
-	t.builder.SetSecrets([2]uint64{uint64(s.Current), uint64(cmp.Or(s.Next, s.Previous))})
 	for _, v := range d.Networks {
 		if v != nil {
 			t.setNetwork(*v)

@@ -75,9 +75,6 @@ func (t *Tables) NetworkID(name string) (table.NetworkID, bool) {
 // HasIPv6 reports whether any network has an IPv6 prefix.
 func (t *Tables) HasIPv6() bool { return t.with6 > 0 }
 
-// HasSecret reports whether the UDP transport has a secret. Once it has one, it never loses it.
-func (t *Tables) HasSecret() bool { return t.state.Secrets.Current != 0 }
-
 // SetAnswer sets the answer that this node gives to q. The value 0 removes the answer.
 func (t *Tables) SetAnswer(q srv6.Question, value uint32) {
 	t.dirty = t.builder.SetAnswer(q, value) || t.dirty

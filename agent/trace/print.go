@@ -110,7 +110,7 @@ func printOuter(o *Out, row addRow) {
 	nextHop := ", next hop " + x.NextHop
 	if o.UDP != nil {
 		nextHop = ""
-		row("udp", "to %s, source port by flow, GRE with the secret (not shown), %d bytes of IP", o.UDP.To, o.UDP.Length)
+		row("udp", "to %s, source port by flow, encrypted (ESP), %d bytes of IP", o.UDP.To, o.UDP.Length)
 	}
 	row("outer", "%s > %s, flow label %#05x%s, %d bytes of IP, MTU %d", x.Source, x.SID, x.FlowLabel, nextHop, x.Length, o.MTU)
 	if len(x.Segments) > 0 {

@@ -83,7 +83,7 @@ type Out struct {
 	MTU int `json:"mtu,omitempty"`
 }
 
-// UDP describes the IP, UDP and GRE headers of the UDP transport. It never contains the secret.
+// UDP describes the IP, UDP and ESP headers of the UDP transport.
 type UDP struct {
 	To     string `json:"to"`     // the other node's address and port
 	Length int    `json:"length"` // length of the whole IP packet in bytes

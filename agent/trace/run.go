@@ -280,7 +280,7 @@ func (x *run) remote() *Out {
 		out.Transport, out.TransportReason = string(model.Native), x.node.TransportReasons[v.Name]
 		if packet.MAC(b[0:6]) == srv6.UDPMAC {
 			out.Transport, o.NextHop = string(model.UDP), ""
-			out.UDP = &UDP{To: v.UDP.String(), Length: o.Length + model.UDPOverhead(v.UDP.Addr())}
+			out.UDP = &UDP{To: v.UDP.String(), Length: (o.Length + model.UDPOverhead(v.UDP.Addr()) + 3) &^ 3}
 		}
 	}
 	return out

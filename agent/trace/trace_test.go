@@ -319,23 +319,22 @@ func TestUnknownDestinationIsAVerdict(t *testing.T) {
 	}
 }
 
-// A trace names the transport and the reason for it. It shows the UDP headers, but never the secret.
+// A trace names the transport and the reason for it. It shows the UDP headers.
 func TestTraceShowsTheUDPTransport(t *testing.T) {
 	n := testNode(t, func(b *table.Builder) {
 		node2 := locator(t, "2001:db8:0:2::/64")
 		e, err := srv6.NewEncap(srv6.EncapConfig{SrcMAC: srv6.UDPMAC, DstMAC: srv6.UDPMAC, Source: locator(t, "2001:db8:0:1::/64"), Dest: node2, Function: srv6.DefaultFunction})
 		testnet.Must(t, err)
 		testnet.Must(t, b.SetNode(table.Node{
-			Name: "node2", Locator: node2, Alive: true, UDP: netip.MustParseAddrPort("192.0.2.2:4754"), NextHops: []table.NextHop{{Uplink: 1, Encap: e, MTU: 1460}},
+			Name: "node2", Locator: node2, Alive: true, UDP: netip.MustParseAddrPort("192.0.2.2:4754"), NextHops: []table.NextHop{{Uplink: 1, Encap: e, MTU: 1438}},
 		}))
-		b.SetSecrets([2]uint64{0x1122334455667788})
 	})
 	n.Uplinks, n.UDPUplink, n.TransportReasons = []string{"up0", "udp"}, "udp", map[string]string{"node2": "native SRv6 fails"}
 	for _, x := range []struct {
 		request Request
 		want    []string
 	}{
-		{Request{In: "va", Dst: "10.0.0.13"}, []string{"node2 via UDP to 192.0.2.2:4754, MTU 1500, outer headers of 80 bytes", "udp, to node node2", "udp (native SRv6 fails)", "to 192.0.2.2:4754, source port by flow"}},
+		{Request{In: "va", Dst: "10.0.0.13"}, []string{"node2 via UDP to 192.0.2.2:4754, MTU 1500, outer headers of 102 bytes", "udp, to node node2", "udp (native SRv6 fails)", "to 192.0.2.2:4754, source port by flow"}},
 		{Request{In: "udp", FromNode: "node2", Network: "red", Src: "10.0.0.13", Dst: "10.0.0.10"}, []string{"received by the UDP transport", "delivers it to a port"}},
 	} {
 		r, err := Run(n, x.request)
@@ -346,9 +345,6 @@ func TestTraceShowsTheUDPTransport(t *testing.T) {
 			if !strings.Contains(text.String(), want) {
 				t.Errorf("%q is missing in\n%s", want, &text)
 			}
-		}
-		if all := text.String() + r.Frame.Hex + r.Out.Frame.Hex; strings.Contains(all, "11223344") {
-			t.Errorf("the secret is in %s", all)
 		}
 	}
 }

@@ -24,7 +24,7 @@ func (x *run) uplink(w *frameSpec) error {
 	frame = withoutPriority(frame)
 	switch {
 	case w.in == x.node.UDPUplink:
-		x.step("socket", "received by the UDP transport: the trace assumes that the packet had the right secret")
+		x.step("socket", "received by the UDP transport: the trace assumes that the packet was authentic")
 	case x.isForLocator(frame):
 		x.step("program", "untagged IPv6 to %s: redirected to picot", x.snap.Self)
 	default:

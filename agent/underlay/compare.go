@@ -57,7 +57,7 @@ func (m *Manager) checkTransports(old *status.Status) error {
 		}
 		if m.setting() == model.UDP && n.Transport == string(model.Native) && n.Standby != string(model.UDP) {
 			return fmt.Errorf("transport udp: only native SRv6 is known to reach node %s: run this version with the transport native "+
-				"on all nodes first, give them addresses and the Secret picot-udp, and allow UDP port %d between them", n.Node, m.config.UDPPort)
+				"on all nodes first, give them addresses and public keys, and allow UDP port %d between them", n.Node, m.config.UDPPort)
 		}
 		// A node that publishes no port is assumed to use this node's port.
 		at := strings.Join(n.NextHops, ", ")

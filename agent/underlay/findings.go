@@ -122,10 +122,12 @@ func (m *Manager) uplinkFindings() (list finding.List) {
 // udpFindings returns the faults of this node's end of the UDP transport. A closed port has the given severity.
 func (m *Manager) udpFindings(closed finding.Severity) finding.List {
 	list := m.udp.findings(closed)
-	if !m.tables.HasSecret() && m.hasAddressedNode(model.UDP) {
+	// With an API server, a node without spec.publicKey publishes its key itself.
+	if self := m.tables.Self(); self != nil && self.PublicKey != m.config.PublicKey &&
+		(!m.config.Learns || !self.PublicKey.IsZero()) && m.udp.wanted && m.hasAddressedNode(model.UDP) {
 		list = append(list, finding.Finding{
-			Code: finding.UDPSecretMissing, Object: finding.Node(m.config.NodeName), Severity: closed,
-			Cause: "the UDP transport has no secret", Remedy: "create the Secret picot-udp as docs/operations.md describes",
+			Code: finding.NodeKeyWrong, Object: finding.Node(self.Name), Severity: closed,
+			Cause: "its SRv6Node does not have this node's public key, so no node accepts its UDP packets", Remedy: "set spec.publicKey to " + m.config.PublicKey.String(),
 		})
 	}
 	// If the agent still publishes an earlier address, the new one is wrong even though UDP works.
@@ -134,11 +136,6 @@ func (m *Manager) udpFindings(closed finding.Severity) finding.List {
 		list = append(list, f)
 	}
 	return list
-}
-
-// NeedsSecret reports whether this node uses the UDP transport, or would after a change of the transport.
-func (m *Manager) NeedsSecret() bool {
-	return m.hasAddressedNode(model.UDP) || m.hasAddressedNode(model.Native)
 }
 
 // hasAddressedNode reports whether a transport is in use to any node that has an address for UDP.

@@ -128,11 +128,11 @@ func (n *nodes) reachableAddresses(node *model.Node, paths map[netip.AddrPort]ro
 // udpHop returns the next hop of the UDP transport to a node with its addresses, or else the fault.
 func (n *nodes) udpHop(node *model.Node, p *plan) (tables.Path, finding.Finding) {
 	i := slices.IndexFunc(p.addresses, func(a address) bool { return n.udp.carries(a.Addr()) })
-	if i < 0 || !receivesUDP(node) {
+	if i < 0 || !receivesUDP(node) || n.lacksKey(node) {
 		return tables.Path{}, n.udpFault(node, p)
 	}
 	a := p.addresses[i]
-	size := a.path.MTU - model.UDPOverhead(a.Addr())
+	size := a.path.MTU - model.UDPOverhead(a.Addr()) - model.UDPPadding(a.path.MTU)
 	if size <= model.SRv6Overhead {
 		cause := fmt.Sprintf("the route to %s has an MTU of only %d", a.Addr(), a.path.MTU)
 		return tables.Path{}, unreachable(node, finding.NoRouteToNode, cause, "correct that route")
@@ -149,6 +149,11 @@ func (n *nodes) udpHop(node *model.Node, p *plan) (tables.Path, finding.Finding)
 	return path, finding.Finding{}
 }
 
+// lacksKey reports whether a node has no public key, and no starting agent is about to publish one.
+func (n *nodes) lacksKey(node *model.Node) bool {
+	return node.Key().IsZero() && (node.Receives != nil || !n.config.Learns)
+}
+
 // udpFault explains why this node cannot send UDP to another node. It returns the zero value if the cause is this
 // node's closed port, which has a finding of its own.
 func (n *nodes) udpFault(node *model.Node, p *plan) finding.Finding {
@@ -160,6 +165,10 @@ func (n *nodes) udpFault(node *model.Node, p *plan) finding.Finding {
 		return finding.Finding{}
 	case !receivesUDP(node):
 		return unreachable(node, finding.NodeAddressUnusable, "it does not receive UDP", "follow picot show status on that node, or upgrade its agent")
+	case n.lacksKey(node) && node.Receives != nil:
+		return unreachable(node, finding.NodeKeyMissing, "its agent has published no public key", "upgrade that agent")
+	case n.lacksKey(node):
+		return unreachable(node, finding.NodeKeyMissing, "its SRv6Node has no public key", "set spec.publicKey to the output of picot key on that node")
 	case p.noAddress == nil:
 		return unreachable(node, finding.NodeAddressUnusable, "this node's kernel has no IPv6", setAddress)
 	case errors.Is(p.noAddress, routes.ErrOwnAddress) || errors.Is(p.noAddress, errInLocator):

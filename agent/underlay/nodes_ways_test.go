@@ -44,11 +44,11 @@ type pair struct {
 func newPair(t *testing.T, transport model.Transport) *pair {
 	t.Helper()
 	r, kernel, _ := cluster(t, 1)
-	r.config.Transport = transport
-	r.onDesired(model.Delta{Secrets: model.Secrets{Current: 1}})
+	r.config.Transport, r.config.PublicKey, r.udp.wanted = transport, model.PublicKey{1}, true
 	p := &pair{rig: r, kernel: kernel, self: bigNode(0), peer: bigNode(1), now: time.Now()}
 	p.peer.NextHop, p.peer.Addresses = netip.Addr{}, []netip.Addr{peer4}
 	p.peer.Receives = &model.Receives{Native: true, LinkLocal: peerLinkLocal, UDP: []netip.AddrPort{netip.AddrPortFrom(peer4, 4000)}}
+	p.self.PublicKey, p.peer.PublicKey = r.config.PublicKey, model.PublicKey{2}
 	kernel.SetPath(peer4, onLink)
 	reachable(t, kernel, p.peer)
 	return p
@@ -105,17 +105,19 @@ func TestUDPGoesToTheFirstUsableAddress(t *testing.T) {
 		mtu    int
 		why    string
 	}{
-		{name: "published address", change: func(*pair) {}, to: "192.0.2.2:4000", mtu: 1460},
-		{name: "nothing published", change: func(p *pair) { p.peer.Receives = nil }, to: "192.0.2.2:4754", mtu: 1460},
-		{name: "IPv6 preferred", change: func(p *pair) { p.publish(peer6, peer4); p.kernel.SetPath(peer6, onLink) }, to: "[fd00:a::2]:4000", mtu: 1440},
-		{name: "no IPv6 route", change: func(p *pair) { p.publish(peer6, peer4) }, to: "192.0.2.2:4000", mtu: 1460},
-		{name: "over a mesh", change: func(p *pair) { p.kernel.SetPath(peer4, overMesh) }, to: "192.0.2.2:4000", mtu: 1380},
-		{name: "via", change: via, to: "192.0.2.2:4000", mtu: 1460},
+		{name: "published address", change: func(*pair) {}, to: "192.0.2.2:4000", mtu: 1438},
+		{name: "nothing published", change: func(p *pair) { p.peer.Receives = nil }, to: "192.0.2.2:4754", mtu: 1438},
+		{name: "IPv6 preferred", change: func(p *pair) { p.publish(peer6, peer4); p.kernel.SetPath(peer6, onLink) }, to: "[fd00:a::2]:4000", mtu: 1418},
+		{name: "no IPv6 route", change: func(p *pair) { p.publish(peer6, peer4) }, to: "192.0.2.2:4000", mtu: 1438},
+		{name: "over a mesh", change: func(p *pair) { p.kernel.SetPath(peer4, overMesh) }, to: "192.0.2.2:4000", mtu: 1358},
+		{name: "via", change: via, to: "192.0.2.2:4000", mtu: 1438},
 		{name: "peer receives none", change: func(p *pair) { p.publish() }, why: "does not receive UDP"},
+		{name: "an older agent", change: func(p *pair) { p.peer.PublicKey = model.PublicKey{} }, why: "upgrade that agent"},
+		{name: "no key in the manifest", change: func(p *pair) { p.peer.Receives, p.peer.PublicKey = nil, model.PublicKey{} }, why: "picot key"},
 		{name: "no address", change: func(p *pair) { p.peer.Receives, p.peer.Addresses = nil, nil }, why: "no spec.addresses"},
 		{name: "no route", change: func(p *pair) { p.kernel.SetPath(peer4, routes.Path{}) }, why: "route to 192.0.2.2"},
 		{name: "own address", change: func(p *pair) { p.self.Addresses = []netip.Addr{peer4} }, why: "belongs to this node"},
-		{name: "own address by a typo", to: "192.0.2.2:4000", mtu: 1460, change: func(p *pair) {
+		{name: "own address by a typo", to: "192.0.2.2:4000", mtu: 1438, change: func(p *pair) {
 			p.self.Addresses, p.self.Receives = []netip.Addr{peer4}, &model.Receives{UDP: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:4754")}}
 		}},
 		{name: "tiny MTU", change: func(p *pair) { p.kernel.SetPath(peer4, routes.Path{Link: uplinkIndex, MTU: 68}) }, why: "MTU of only 68"},
@@ -253,11 +255,11 @@ func TestUDPMTUFollowsTheKernel(t *testing.T) {
 		event        func()
 		wait         time.Duration
 	}{
-		{"the kernel refuses a packet", 1400, 1360, tooLong, 0},
-		{"it refuses another one at once", 1373, 1360, tooLong, 0},
-		{"the rate limit ends", 1373, 1333, func() {}, askKernelEvery},
-		{"the kernel's path MTU expires", 1420, 1380, func() { p.OnUpdate(&manager.Update{Refresh: true}) }, 0},
-		{"the device's MTU changes", 1374, 1334, func() {
+		{"the kernel refuses a packet", 1400, 1338, tooLong, 0},
+		{"it refuses another one at once", 1373, 1338, tooLong, 0},
+		{"the rate limit ends", 1373, 1310, func() {}, askKernelEvery},
+		{"the kernel's path MTU expires", 1420, 1358, func() { p.OnUpdate(&manager.Update{Refresh: true}) }, 0},
+		{"the device's MTU changes", 1374, 1310, func() {
 			p.OnUpdate(&manager.Update{Links: []linkmon.Event{{Kind: linkmon.MTUChanged, Link: linkmon.Link{Index: meshIndex, Name: "wg0"}}}})
 		}, 0},
 	} {

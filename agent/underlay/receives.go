@@ -39,7 +39,7 @@ func (m *Manager) Receives() *model.Receives {
 	if self == nil || u.survey.addresses == nil || u.udpExpected && len(self.Addresses) > 0 {
 		return nil
 	}
-	now, before := model.Receives{Native: m.transport.native, RotationStep: m.tables.State().Secrets.RotationStep()}, model.Receives{}
+	now, before := model.Receives{Native: m.transport.native, PublicKey: m.config.PublicKey}, model.Receives{}
 	if self.Receives != nil {
 		before = *self.Receives
 	}

@@ -14,6 +14,7 @@ import (
 	"picot.dev/picot/agent/portguard"
 	"picot.dev/picot/fastpath/udp"
 	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
 )
 
 // UDPUplinkName is the name under which the status and captures show the UDP transport among the uplinks.
@@ -28,6 +29,8 @@ const udpLinger = time.Minute
 type udpTransport struct {
 	*inputs
 	sockets device.Sockets
+	// wanted is false only with manifests, until this node's SRv6Node has had an address.
+	wanted bool
 	// ipv4 and ipv6 are true while this node sends and receives packets of that address family.
 	ipv4, ipv6 bool
 	backoff    manager.Backoff
@@ -44,19 +47,25 @@ func (u *udpTransport) isOpen() bool { return u.ipv4 }
 // carries reports whether this node can send and receive UDP packets in the address family of a.
 func (u *udpTransport) carries(a netip.Addr) bool { return u.isOpen() && (a.Is4() || u.ipv6) }
 
-// wanted reports whether the agent should receive at its UDP port. Without a secret it could accept no packet,
-// so it does not open the port.
-func (u *udpTransport) wanted() bool {
-	return u.tables.HasSecret()
+// onSelf records a change of this node's SRv6Node, which may be nil. It reports whether the port is newly wanted.
+func (u *udpTransport) onSelf(self *model.Node) bool {
+	if u.wanted || self == nil || len(self.Addresses) == 0 {
+		return false
+	}
+	u.wanted = true
+	return true
 }
 
+// UsesUDP reports whether the node has the UDP transport.
+func (m *Manager) UsesUDP() bool { return m.udp.wanted }
+
 // waiting reports whether the sockets are wanted but not open yet.
-func (u *udpTransport) waiting() bool { return u.wanted() && u.current() == nil }
+func (u *udpTransport) waiting() bool { return u.wanted && u.current() == nil }
 
 // current returns the sockets at the configured port, or nil if they are not open or not wanted.
 func (u *udpTransport) current() *udp.Sockets {
 	all := u.sockets.UDPSockets()
-	if i := slices.IndexFunc(all, func(s *udp.Sockets) bool { return s.Port == u.config.UDPPort }); i >= 0 && u.wanted() {
+	if i := slices.IndexFunc(all, func(s *udp.Sockets) bool { return s.Port == u.config.UDPPort }); i >= 0 && u.wanted {
 		return all[i]
 	}
 	return nil
@@ -64,7 +73,7 @@ func (u *udpTransport) current() *udp.Sockets {
 
 // open opens the configured port if it is wanted and no retry is pending.
 func (u *udpTransport) open(now time.Time) {
-	if !u.wanted() || u.current() != nil {
+	if !u.wanted || u.current() != nil {
 		u.backoff = manager.Backoff{}
 		return
 	}
@@ -72,7 +81,7 @@ func (u *udpTransport) open(now time.Time) {
 		return
 	}
 	port := u.config.UDPPort
-	if err := u.sockets.OpenUDP(port, u.config.Owner.Mark); err != nil {
+	if err := u.sockets.OpenUDP(port); err != nil {
 		u.backoff.Failed(now, fmt.Errorf("open UDP port %d: %w", port, err))
 		return
 	}

@@ -10,8 +10,8 @@ import (
 	"picot.dev/picot/agent/portguard"
 )
 
-// portGuards is the state of the nftables tables that keep other processes and pods from reading the secret
-// in the packets of the UDP transport (see package portguard).
+// portGuards is the state of the nftables tables that keep the node's NAT from diverting the packets of the UDP
+// transport (see package portguard).
 type portGuards struct {
 	portguard.Keeper
 	// sweepAt is the time from which the guards of an earlier agent's ports are removed. Until then the other
@@ -23,12 +23,11 @@ type portGuards struct {
 // guard guards the configured port and all open ports, and removes the guards of other ports. It returns the
 // time at which to call it again.
 //
-// A port is guarded even if it cannot be opened, because the process that has it must not read the secret. A
-// kernel that cannot guard a port does not stop the UDP transport.
+// A kernel that cannot guard a port does not stop the UDP transport.
 func (u *udpTransport) guard(now time.Time) (next time.Time) {
 	g := &u.guards
 	var ports []uint16
-	if u.wanted() {
+	if u.wanted {
 		ports = append(ports, u.config.UDPPort)
 	}
 	for _, s := range u.sockets.UDPSockets() {
@@ -47,7 +46,7 @@ func (u *udpTransport) guard(now time.Time) (next time.Time) {
 		return g.sweepAt
 	}
 	if !g.swept {
-		// Keep the guard of the configured port while the secret is merely missing.
+		// Keep the guard of the configured port while the SRv6Node is merely missing.
 		ports = append(ports, u.config.UDPPort)
 		if err := u.config.Devices.UnguardPortsExcept(ports); err != nil {
 			u.log.Warn("cannot remove the guard of an old UDP port", "error", err)
@@ -63,7 +62,7 @@ func (u *udpTransport) checkGuards() bool {
 		return false
 	}
 	before := u.guards.Err()
-	repaired := u.guards.Check(u.sockets.UDPSockets(), u.config.Owner.Mark, u.config.Devices.GuardPort)
+	repaired := u.guards.Check(u.config.Devices.GuardPort)
 	u.repairs += device.LogRepairs(u.log, "", repaired)
 	return before != nil || u.guards.Err() != nil
 }

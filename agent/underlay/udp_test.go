@@ -3,6 +3,7 @@
 package underlay
 
 import (
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -15,26 +16,29 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-func udpNode(t *testing.T, transport model.Transport, secret model.Secret) (*rig, *devicetest.Kernel) {
+func udpNode(t *testing.T, transport model.Transport) (*rig, *devicetest.Kernel) {
 	r, _, _ := cluster(t, 0)
-	r.config.Transport = transport
-	r.onDesired(model.Delta{Secrets: model.Secrets{Current: secret}})
+	r.config.Transport, r.udp.wanted = transport, true
 	return r, r.devices
 }
 
-func TestUDPPortOpensWithASecretForBothTransports(t *testing.T) {
+func TestUDPPortOpensForBothTransportsOnceTheNodeHasAnAddress(t *testing.T) {
 	for _, transport := range []model.Transport{model.UDP, model.Native} {
-		for secret := range 2 {
-			r, k := udpNode(t, transport, model.Secret(secret))
-			if next := r.syncUDP(time.Now()); len(k.UDPSockets()) != secret || !next.IsZero() {
-				t.Errorf("%s with the secret %d: sockets %v, next call at %v", transport, secret, k.UDPSockets(), next)
+		r, _, _ := cluster(t, 0)
+		r.config.Transport = transport
+		for want, addresses := range [][]netip.Addr{nil, {peer4}} {
+			self := bigNode(0)
+			self.Addresses = addresses
+			r.onDesired(model.Delta{Nodes: map[string]*model.Node{self.Name: self}})
+			if next := r.syncUDP(time.Now()); len(r.devices.UDPSockets()) != want || !next.IsZero() {
+				t.Errorf("%s with the addresses %v: sockets %v, next call at %v", transport, addresses, r.devices.UDPSockets(), next)
 			}
 		}
 	}
 }
 
 func TestUDPPortInUseIsAProblemUntilItIsFree(t *testing.T) {
-	r, k := udpNode(t, model.Native, 1)
+	r, k := udpNode(t, model.Native)
 	k.Fail("open udp 4754", 1)
 	now := time.Now()
 	retry := r.syncUDP(now)
@@ -51,8 +55,8 @@ func TestUDPPortInUseIsAProblemUntilItIsFree(t *testing.T) {
 func TestUDPPortOfTheOldAgentStaysOpenForAWhile(t *testing.T) {
 	want := []string{"open udp 5000", "open udp 4754"}
 	for _, transport := range []model.Transport{model.UDP, model.Native} {
-		r, k := udpNode(t, transport, 1)
-		testnet.Must(t, k.OpenUDP(5000, 0))
+		r, k := udpNode(t, transport)
+		testnet.Must(t, k.OpenUDP(5000))
 		now := time.Now()
 		r.syncUDP(now)
 		end := r.syncUDP(now.Add(udpLinger - time.Second))
@@ -66,27 +70,17 @@ func TestUDPPortOfTheOldAgentStaysOpenForAWhile(t *testing.T) {
 	}
 }
 
-func TestSlowElectionDoesNotUseUpTheWaitForTheSecret(t *testing.T) {
-	r, _ := udpNode(t, model.Native, 0)
-	r.config.Learns = true
-	now := time.Now()
-	r.ups.watchUDP(now, nil)
-	if r.ups.watchUDP(now.Add(2*udpGrace), &model.Node{}); !r.ups.udpExpected {
-		t.Error("the agent does not wait for the secret")
-	}
-}
-
 // The agent keeps the nftables rules of a UDP port while the port is open, and removes them whenever it closes.
 func TestOnlyUDPPortsInUseStayGuarded(t *testing.T) {
-	r, k := udpNode(t, model.Native, 1)
-	testnet.Must(t, k.OpenUDP(5000, 0))
+	r, k := udpNode(t, model.Native)
+	testnet.Must(t, k.OpenUDP(5000))
 	now := time.Now()
 	expect := func(when string, want ...uint16) {
 		if got := slices.Sorted(slices.Values(k.Guarded())); !slices.Equal(got, want) {
 			t.Errorf("%s: guarded ports %v, want %v", when, got, want)
 		}
 	}
-	_, err := k.GuardPort(6000, 0) // an earlier agent has left this guard
+	_, err := k.GuardPort(6000) // an earlier agent has left this guard
 	testnet.Must(t, err)
 	r.udp.guard(now)
 	expect("at the start", 4754, 5000, 6000)
@@ -97,10 +91,10 @@ func TestOnlyUDPPortsInUseStayGuarded(t *testing.T) {
 	expect("when the old port is closed", 4754)
 }
 
-// After a failed takeover the agent starts with a new data path, whose workers need the secret before the port
+// After a failed takeover the agent starts with a new data path, whose workers need the tables before the port
 // opens.
 func TestNewDataPathWaitsForItsUDPPort(t *testing.T) {
-	r, _ := udpNode(t, model.UDP, 1)
+	r, _ := udpNode(t, model.UDP)
 	r.syncUDP(time.Now())
 	r.OnUpdate(&manager.Update{DataPath: &manager.DataPath{Sockets: devicetest.New()}})
 	if !r.udp.waiting() {

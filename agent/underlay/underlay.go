@@ -69,7 +69,7 @@ type Manager struct {
 // New returns a Manager, which changes nothing until Apply is called.
 func New(c manager.Config, t *tables.Tables, links manager.Links, p Ports) *Manager {
 	in := &inputs{config: c, log: c.Log, tables: t, links: links, ports: p}
-	m := &Manager{inputs: in, udp: &udpTransport{inputs: in}}
+	m := &Manager{inputs: in, udp: &udpTransport{inputs: in, wanted: c.Learns}}
 	m.locators.refused, m.locators.watched = map[string]refusal{}, map[string][]netip.Prefix{}
 	m.ups = newUplinks(in, m.udp)
 	m.transport = &transport{inputs: in, answers: map[string]uint32{}}
@@ -94,7 +94,9 @@ func (m *Manager) OnUpdate(u *manager.Update) {
 	if self := u.Desired.Nodes[m.config.NodeName]; self != nil {
 		m.override = self.Transport
 	}
-	m.onSecrets(u.Replaced.Secrets, u.Desired.Secrets)
+	if m.udp.onSelf(u.Desired.Nodes[m.config.NodeName]) {
+		m.markAll()
+	}
 	m.ups.onUpdate(u)
 	m.transport.onDesired(u.Desired)
 	m.nodes.onDesired(u.Desired)
@@ -116,17 +118,6 @@ func (m *Manager) OnUpdate(u *manager.Update) {
 func (m *Manager) affectsPaths(e linkmon.Event) bool {
 	matters := func(l linkmon.Link) bool { return m.ups.onLink(l) || m.nodes.usesLink(l.Index) }
 	return matters(e.Link) || matters(e.Old)
-}
-
-func (m *Manager) onSecrets(before, now model.Secrets) {
-	switch {
-	case now.Current == 0 || now == before:
-	case before.Current == 0:
-		m.markAll() // the first secret makes the UDP transport usable
-	default:
-		m.log.Info("the secrets of the UDP transport changed", "rotationStep", cmp.Or(now.RotationStep(), 3))
-		m.ups.dirty = true // the agent must publish the new step
-	}
 }
 
 func (m *Manager) markAll() {
@@ -153,7 +144,7 @@ func (m *Manager) Find(now time.Time) manager.Result {
 }
 
 // Opening reports whether the next Apply may open sockets. The workers should get the new tables first: opening
-// an uplink is slow, and they need the secret before the UDP port opens.
+// an uplink is slow, and they need to know the other nodes before the UDP port opens.
 func (m *Manager) Opening() bool { return m.ups.waiting() || m.udp.waiting() }
 
 // Apply implements [manager.Manager].

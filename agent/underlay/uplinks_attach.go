@@ -16,8 +16,8 @@ import (
 // This file decides when the XDP program is attached to an uplink: while the node is set to native SRv6, and for
 // nativeLinger afterwards.
 
-// udpGrace is how long the sockets of the UDP transport may be closed before the agent acts on it. They are
-// closed for a moment in a new cluster, until the controller has created the secret.
+// udpGrace is how long the sockets of the UDP transport may be closed before the agent acts on it. Another
+// process may have the port for a moment.
 const udpGrace = 15 * time.Second
 
 // peerSummary describes the other nodes that are not dead.
@@ -48,10 +48,8 @@ func receivesUDP(n *model.Node) bool {
 }
 
 // watchUDP records whether the agent still waits for the UDP port to open. It returns the time at which udpGrace
-// ends, or zero. That period begins only when this node has an SRv6Node, because until then the controller, which
-// creates the secret, may not be running.
+// ends, or zero. That period begins when this node has an SRv6Node, and only if the agent publishes a status.
 func (u *uplinks) watchUDP(now time.Time, self *model.Node) time.Time {
-	// With manifests, no controller creates a missing secret, so waiting is pointless.
 	mayOpen := !u.udp.isOpen() && self != nil && u.config.Learns
 	if !mayOpen {
 		u.udpDeadline = time.Time{}

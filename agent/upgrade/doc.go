@@ -13,7 +13,7 @@
 //	 compares them with the old status,
 //	 takes over the XDP programs
 //	 prepare ─────────────────────────►  pauses its event loop; workers still forward
-//	 ◄────────────────────────── ready   with the sockets and a shared state page
+//	 ◄────────────────────────── ready   with the sockets, the sessions' keys and a shared state page
 //	 maps the rings, starts its threads
 //	 go ──────────────────────────────►  workers stop between two rounds
 //	 ◄───────────────────────────────    and write their state to the page

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"picot.dev/picot/agent/keys"
 	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/agent/node"
 	"picot.dev/picot/fastpath"
@@ -22,7 +23,7 @@ import (
 
 // takeoverFormat is the version of the takeover protocol. Increase it when a message or the state page
 // changes.
-const takeoverFormat = 5
+const takeoverFormat = 6
 
 type hello struct {
 	Format   int
@@ -65,6 +66,7 @@ type ready struct {
 	Handover fastpath.Handover
 	Ports    []manager.OpenPort
 	Uplinks  []manager.OpenUplink
+	Sessions []keys.Offered
 }
 
 const (
@@ -264,7 +266,7 @@ func (a *Server) transfer(conn *net.UnixConn) (err error) {
 	}
 	defer func() { err = errors.Join(err, page.close()) }()
 	inv := a.Node.Inventory()
-	r := ready{Handover: *h, Ports: inv.Ports, Uplinks: inv.Uplinks}
+	r := ready{Handover: *h, Ports: inv.Ports, Uplinks: inv.Uplinks, Sessions: a.Node.Sessions()}
 	if err := sendMessage(conn, r); err != nil {
 		return err
 	}

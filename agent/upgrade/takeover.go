@@ -201,6 +201,7 @@ func (a *successor) takeSockets(t *takeover) (*ready, error) {
 		a.node.Inherit(manager.Inventory{Ports: r.Ports, Uplinks: r.Uplinks, OnUDP: t.offer.OnUDP})
 	}
 	a.node.ResolveNodes()
+	a.node.InheritSessions(r.Sessions)
 	a.engine.Publish(a.node.Compile())
 	runtime.GC() // collect garbage now, so that no collection runs while forwarding is paused
 	pause, err := a.switchOver(t, r, page)

@@ -18,6 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/agent/keys"
 	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/agent/node"
 	"picot.dev/picot/fastpath"
@@ -195,7 +196,7 @@ func TestTakeoverBeginsAgain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := &Server{Owner: &Owner{config: *c}, Engine: engine, Node: node.New(manager.Config{}, nil), InLoop: atOnce}
+	a := &Server{Owner: &Owner{config: *c}, Engine: engine, Node: node.New(manager.Config{}, keys.Identity{}, nil), InLoop: atOnce}
 	if a.pins, err = lockPins(c, 0); err != nil {
 		t.Fatal(err)
 	}
@@ -343,7 +344,7 @@ func FuzzTakeoverSocket(f *testing.F) {
 	}
 	f.Cleanup(func() { _ = engine.Stop() })
 	f.Fuzz(func(t *testing.T, sent []byte) {
-		s := &Server{Owner: &Owner{config: *c}, Engine: engine, Node: node.New(manager.Config{}, nil), InLoop: atOnce}
+		s := &Server{Owner: &Owner{config: *c}, Engine: engine, Node: node.New(manager.Config{}, keys.Identity{}, nil), InLoop: atOnce}
 		ours, theirs := pair(t)
 		_, _ = theirs.Write(sent[:min(len(sent), 4096)])
 		if len(sent) < 4 || int(binary.BigEndian.Uint32(sent)) > min(len(sent), 4096)-4 {
@@ -364,7 +365,7 @@ func TestBusyAgentStillAnswers(t *testing.T) {
 	engine, err := fastpath.New(c.Engine)
 	testnet.Must(t, err)
 	slow := func(_ context.Context, f func()) error { time.Sleep(messageTimeout + time.Second); f(); return nil }
-	a := &Server{Owner: &Owner{config: *c}, Engine: engine, Node: node.New(manager.Config{}, nil), InLoop: slow}
+	a := &Server{Owner: &Owner{config: *c}, Engine: engine, Node: node.New(manager.Config{}, keys.Identity{}, nil), InLoop: slow}
 	stop, err := a.Serve(t.Context())
 	testnet.Must(t, err)
 	a.build()

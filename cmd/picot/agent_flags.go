@@ -94,7 +94,7 @@ func mainFlags(s *settings.Settings) []flagGroup {
 		}),
 		newFlagGroup("Directories", func(f *pflag.FlagSet) {
 			f.StringVar(&s.RunDir, "run-dir", s.RunDir, "`DIR` for the control socket, locks and the checkpoint")
-			f.StringVar(&s.StateDir, "state-dir", s.StateDir, "`DIR` for the settings with which an agent with --keep-settings was last ready; it must outlive a reboot")
+			f.StringVar(&s.StateDir, "state-dir", s.StateDir, "`DIR` for the node's private key, and for the settings with which an agent with --keep-settings was last ready; it must outlive a reboot")
 			f.StringVar(&s.BPFFS, "bpffs", s.BPFFS, "`DIR` for BPF pins; the agent mounts a bpffs there if there is none")
 		}),
 		newFlagGroup("Logs and metrics", func(f *pflag.FlagSet) {
@@ -133,6 +133,7 @@ func tuningFlags(s *settings.Settings) []flagGroup {
 			f.DurationVar(&s.Leases.Election, "election-lease", s.Leases.Election, "time after which a replica of picot controller replaces a silent active one, in whole seconds")
 		}),
 		newFlagGroup("Resync and deletion", func(f *pflag.FlagSet) {
+			f.DurationVar(&s.KeyLifetime, "key-lifetime", s.KeyLifetime, "time after which the UDP transport replaces the keys between two nodes")
 			f.DurationVar(&s.Refresh, "refresh", s.Refresh, "kernel resync interval: how often missing pins, sockets and routes are restored")
 			f.DurationVar(&s.SweepGrace, "sweep-grace", s.SweepGrace, "how long after the API server's first list devices without an endpoint keep their XDP program, as the list may be stale (default with --manifests: 0s)")
 			f.DurationVar(&s.DeletionHold, "deletion-hold", s.DeletionHold, "delay before deletions take effect that look like an accident: a file that is being rewritten, or most objects of a source at once; 0 disables it")

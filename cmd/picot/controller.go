@@ -50,9 +50,9 @@ func controllerCommand() *cobra.Command {
 		Short: "Run a replica of the cluster's controller until SIGTERM",
 		Long: `Run a replica of the controller, until SIGTERM or SIGINT. One replica is active, and the others stand by.
 
-The controller allocates network IDs and locators, writes the status of Networks, fills and rotates the
-secret of the UDP transport, and cleans up after dead nodes. Existing Networks, their new pods and live
-migrations work without it. It needs the service account picot-controller, and no privileges on its node.`,
+The controller allocates network IDs and locators, writes the status of Networks, and cleans up after dead
+nodes. Existing Networks, their new pods and live migrations work without it. It needs the service account
+picot-controller, and no privileges on its node.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return c.run(cmd.Context()) },
 	}

@@ -87,7 +87,7 @@ type archive struct {
 }
 
 // longArgument matches the arguments in a Go stack trace that are too long to be lengths or typical pointers.
-// An agent prints stack traces when it crashes, and such an argument may be the secret of the UDP transport.
+// An agent prints stack traces when it crashes, and such an argument may be a part of a key.
 var longArgument = regexp.MustCompile(`0x[0-9a-f]{13,}`)
 
 func (a *archive) add(name string, body []byte, err error) error {

@@ -8,8 +8,6 @@ import (
 	"runtime/debug"
 	"strings"
 	"testing"
-
-	"picot.dev/picot/internal/model"
 )
 
 func TestDumpKeepsTheEndOfWhatIsTooLong(t *testing.T) {
@@ -24,17 +22,17 @@ func TestDumpKeepsTheEndOfWhatIsTooLong(t *testing.T) {
 	}
 }
 
-// stackWith returns a stack trace in which a function has the secret as its argument. Go passes an array on the
+// stackWith returns a stack trace in which a function has a key as its argument. Go passes an array on the
 // stack, so the trace shows its exact value.
 //
 //go:noinline
-func stackWith([2]model.Secret) []byte { return debug.Stack() }
+func stackWith([2]uint64) []byte { return debug.Stack() }
 
-func TestDumpHidesTheSecretInStackTraces(t *testing.T) {
+func TestDumpHidesKeysInStackTraces(t *testing.T) {
 	const digits = "123456789abcdef"
-	log := stackWith([2]model.Secret{0x0123456789abcdef})
+	log := stackWith([2]uint64{0x0123456789abcdef})
 	if !bytes.Contains(log, []byte(digits)) {
-		t.Fatalf("the stack trace does not contain the secret:\n%s", log)
+		t.Fatalf("the stack trace does not contain the key:\n%s", log)
 	}
 	var out bytes.Buffer
 	err := (&archive{tar: tar.NewWriter(&out)}).add("agent-previous.log", log, nil)

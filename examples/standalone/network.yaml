@@ -1,23 +1,29 @@
-# Two nodes without Kubernetes, and a VM on each: see docs/operations.md, which also shows how to add
-# the Secret. Start each VM with its tap device and its endpoint's MAC. It gets its address by DHCP.
+# Two nodes without Kubernetes, and a VM on each: see docs/operations.md.
+# Start each VM with its tap device and its endpoint's MAC. It gets its address by DHCP.
 apiVersion: picot.dev/v1alpha1
 kind: Network
 metadata: {name: red}
 spec:
   id: 100
   prefixes: [10.0.0.0/24]
-  mtu: 1386 # fits every transport on an underlay of 1500
+  mtu: 1364 # fits every transport on an underlay of 1500
   portSecurity: mac+ip
 ---
 apiVersion: picot.dev/v1alpha1
 kind: SRv6Node
 metadata: {name: node1}
-spec: {locator: "fd70:6963:6f74:1::/64", addresses: [192.0.2.1]} # the node's own address
+spec:
+  locator: fd70:6963:6f74:1::/64
+  addresses: [192.0.2.1] # the node's own address
+  publicKey: "" # the output of picot key on that node
 ---
 apiVersion: picot.dev/v1alpha1
 kind: SRv6Node
 metadata: {name: node2}
-spec: {locator: "fd70:6963:6f74:2::/64", addresses: [192.0.2.2]}
+spec:
+  locator: fd70:6963:6f74:2::/64
+  addresses: [192.0.2.2]
+  publicKey: ""
 ---
 apiVersion: picot.dev/v1alpha1
 kind: NetworkEndpoint

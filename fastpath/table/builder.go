@@ -21,7 +21,6 @@ type Builder struct {
 	function uint16
 	hashKey  packet.HashKey
 	uplinks  []packet.MAC
-	secrets  [2]uint64
 	seed     seed
 	answers  sharedMap[srv6.Question, uint32]
 
@@ -83,9 +82,6 @@ func (b *Builder) SetUplinks(macs []packet.MAC) (changed bool) {
 	return true
 }
 
-// SetSecrets sets [Snapshot.Secrets].
-func (b *Builder) SetSecrets(secrets [2]uint64) { b.secrets = secrets }
-
 // Release declares that no reader uses a snapshot older than version. The Builder may then reuse indexes that
 // only older snapshots refer to.
 func (b *Builder) Release(version uint64) { b.released = max(b.released, version) }
@@ -109,7 +105,7 @@ func (b *Builder) Snapshot() *Snapshot {
 	b.portsDirty, b.nodesDirty, b.sourcesDirty, b.dirtyNetworks = false, false, false, nil
 	return &Snapshot{
 		Version: b.version, Self: b.self, Function: b.function, HashKey: b.hashKey,
-		Secrets: b.secrets, Uplinks: b.uplinks, Ports: b.portView, Networks: b.networkView, Nodes: b.nodeView,
+		Uplinks: b.uplinks, Ports: b.portView, Networks: b.networkView, Nodes: b.nodeView,
 		seed: b.seed, fdb: b.fdb.publish(), neighbor4: b.neighbor4.publish(), neighbor6: b.neighbor6.publish(),
 		ids: b.ids.publish(), sources: b.sources,
 		Answers: b.answers.publish(),

@@ -69,9 +69,6 @@ type Snapshot struct {
 	Self     srv6.Locator
 	Function uint16
 	HashKey  packet.HashKey
-	// Secrets authenticate the packets of the UDP transport. A worker sends the first secret and accepts both.
-	// Zero is never sent or accepted.
-	Secrets  [2]uint64
 	Uplinks  []packet.MAC  // the MAC of each uplink; a zero MAC means that it is unknown
 	Ports    []Port        // the workload ports, indexed by PortID.Index; unused elements have ID 0
 	Networks []NetworkView // the networks, indexed by NetIndex

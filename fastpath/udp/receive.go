@@ -30,7 +30,7 @@ func (r *Receiver) Read(fd int) (more bool) {
 }
 
 // Next returns the payload of the next datagram, and the DSCP and ECN byte of its IP header. The payload is
-// valid until the next Read. Any host can have sent it, so pass it to [Parse].
+// valid until the next Read. Any host can have sent it, so pass it to an esp.Receiver.
 func (r *Receiver) Next() (payload []byte, tos byte, ok bool) {
 	if len(r.rest) == 0 {
 		if r.next == r.count {

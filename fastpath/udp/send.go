@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/fastpath/esp"
 	"picot.dev/picot/xsk"
 )
 
@@ -17,9 +18,11 @@ const (
 	maxPayload  = 1<<16 - 1 - 20 - 8
 )
 
-// Sender collects SRv6 packets and sends them with few system calls. The zero value is ready for use.
+// Sender collects SRv6 packets, seals them, and sends them with few system calls.
 type Sender struct {
-	header  [HeaderLen]byte
+	// Number is the sender in the streams of package esp. No other goroutine of the node may have it.
+	Number int
+
 	packets []outgoing
 	parts   [][]byte
 	results []unix.Errno
@@ -30,54 +33,72 @@ type Sender struct {
 	messages []xsk.Datagram
 	counts   []int // the number of packets in each message
 	pieces   [][]byte
+	sealed   []byte // the datagrams of the source port that is being sent
 }
 
 // outgoing is a packet that waits in a Sender. Its bytes are Sender.parts[first:end].
 type outgoing struct {
 	from       netip.Addr
 	to         netip.AddrPort
+	session    *esp.Session
 	first, end int
-	size       int // the length of the UDP payload in bytes
+	at, size   int // once it is sealed, its datagram is Sender.sealed[at:at+size]
 	tos        byte
 }
 
 // Add queues an SRv6 packet, of which start has at least the IPv6 header. The bytes must not change until
 // Flush has returned. If from is zero, the kernel chooses the source address. All packets for one destination
 // must have the same from.
-func (s *Sender) Add(from netip.Addr, to netip.AddrPort, start []byte) {
+func (s *Sender) Add(from netip.Addr, to netip.AddrPort, session *esp.Session, start []byte) {
 	result := unix.EDESTADDRREQ
-	if to.IsValid() {
+	if to.IsValid() && session == nil {
+		result = unix.ENOKEY
+	} else if to.IsValid() {
 		q := &s.queues[start[flowByte]%SourcePorts]
 		*q, result = append(*q, len(s.packets)), 0
 	}
 	s.results = append(s.results, result)
-	s.packets = append(s.packets, outgoing{from: from, to: to, first: len(s.parts), size: HeaderLen, tos: trafficClass(start)})
+	s.packets = append(s.packets, outgoing{from: from, to: to, session: session, first: len(s.parts), tos: trafficClass(start)})
 	s.Extend(start)
 }
 
 // Extend appends more bytes to the packet that was added last.
 func (s *Sender) Extend(part []byte) {
 	s.parts = append(s.parts, part)
-	p := &s.packets[len(s.packets)-1]
-	p.end, p.size = len(s.parts), p.size+len(part)
+	s.packets[len(s.packets)-1].end = len(s.parts)
 }
 
 // Flush sends the queued packets, and keeps the order within each flow. It returns one result for each packet,
 // which is valid until the next Add. The result is 0 if the kernel accepted the packet. Otherwise it is the
-// kernel's error, such as EMSGSIZE, or EDESTADDRREQ if the packet has no address, or ENOKEY if secret is 0.
-func (s *Sender) Flush(sockets *Sockets, secret uint64) []unix.Errno {
-	s.header = Header(secret)
-	for i, q := range &s.queues {
-		if secret == 0 {
-			s.fail(q, unix.ENOKEY)
-		} else if len(q) > 0 {
-			s.send(sockets.Send[i], q)
+// kernel's error, such as EMSGSIZE, or EDESTADDRREQ if the packet has no address, or ENOKEY if it has no session.
+func (s *Sender) Flush(sockets *Sockets) []unix.Errno {
+	for lane := range s.queues {
+		if q := s.queues[lane]; len(q) > 0 {
+			s.send(sockets.Send[lane], s.seal(lane, q))
+			s.queues[lane] = q[:0]
 		}
-		s.queues[i] = q[:0]
 	}
 	results := s.results
+	clear(s.packets) // an ended session must not stay in memory
 	s.packets, s.parts, s.results = s.packets[:0], s.parts[:0], s.results[:0]
 	return results
+}
+
+// seal writes the datagrams of a lane into s.sealed, one after the other. It returns the queue without the packets
+// that could not be sealed.
+func (s *Sender) seal(lane int, queue []int) []int {
+	s.sealed = s.sealed[:0]
+	kept := queue[:0]
+	for _, i := range queue {
+		p, ok := &s.packets[i], false
+		p.at = len(s.sealed)
+		if s.sealed, ok = p.session.Seal(s.sealed, s.Number, lane, s.parts[p.first:p.end]); ok {
+			p.size, kept = len(s.sealed)-p.at, append(kept, i)
+		} else {
+			s.results[i] = unix.ENOKEY
+		}
+	}
+	return kept
 }
 
 func (s *Sender) fail(queue []int, errno unix.Errno) {
@@ -138,11 +159,8 @@ func (s *Sender) pack(queue []int, limit int) {
 	s.messages, s.counts, s.pieces = s.messages[:0], s.counts[:0], s.pieces[:0]
 	for len(queue) > 0 && len(s.messages) < maxMessages {
 		n, start := s.series(queue[:min(len(queue), limit)]), len(s.pieces)
-		for _, i := range queue[:n] {
-			p := &s.packets[i]
-			s.pieces = append(append(s.pieces, s.header[:]), s.parts[p.first:p.end]...)
-		}
-		first := &s.packets[queue[0]]
+		first, last := &s.packets[queue[0]], &s.packets[queue[n-1]]
+		s.pieces = append(s.pieces, s.sealed[first.at:last.at+last.size])
 		m := xsk.Datagram{From: first.from, To: first.to, TOS: first.tos, Pieces: s.pieces[start:]}
 		if n > 1 {
 			m.Segment = first.size
@@ -166,4 +184,11 @@ func (s *Sender) series(queue []int) int {
 		}
 	}
 	return len(queue)
+}
+
+// SendOne sends one datagram from the source port of lane 0, and returns the kernel's error or 0. Unlike a Sender, it
+// allocates.
+func (s *Sockets) SendOne(from netip.Addr, to netip.AddrPort, payload []byte) unix.Errno {
+	_, errno := new(xsk.DatagramWriter).Send(s.Send[0], []xsk.Datagram{{From: from, To: to, Pieces: [][]byte{payload}}})
+	return errno
 }

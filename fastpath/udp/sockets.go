@@ -8,17 +8,16 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/fastpath/esp"
 	"picot.dev/picot/xsk"
 )
 
 const (
 	// SourcePorts is the number of sockets that send, each from its own port. Routers and network cards hash
-	// the ports, so they spread the flows between two nodes over at most this many paths or queues. It must
-	// be a power of two.
-	SourcePorts = 16
-	// FirstSourcePort begins the range whose first free ports are the source ports. RFC 8086 section 3.2.1 asks
-	// for ports from 49152. The range begins above the ports that Linux gives to clients by default, and ends
-	// before 65330, which Azure drops.
+	// the ports, so they spread the flows between two nodes over at most this many paths or queues.
+	SourcePorts = esp.Lanes
+	// FirstSourcePort begins the range whose first free ports are the source ports. The range begins above
+	// the ports that Linux gives to clients by default, and ends before 65330, which Azure drops.
 	FirstSourcePort, lastSourcePort = 61000, 65329
 
 	// receiveBuffer is the size of each receive buffer in bytes, which the kernel doubles. It holds more than
@@ -47,19 +46,18 @@ type Sockets struct {
 }
 
 // Open opens the sockets in the network namespace of the calling thread. The given number of sockets receive
-// at the port, and get the mark as SO_MARK. The sockets that send have no mark, so their packets follow the
-// host's ordinary routes.
-func Open(port uint16, receivers int, mark uint32) (*Sockets, error) {
-	s, err := open(port, receivers, mark, true)
+// at the port.
+func Open(port uint16, receivers int) (*Sockets, error) {
+	s, err := open(port, receivers, true)
 	if errors.Is(err, unix.EAFNOSUPPORT) {
-		return open(port, receivers, mark, false)
+		return open(port, receivers, false)
 	}
 	return s, err
 }
 
-func open(port uint16, receivers int, mark uint32, ipv6 bool) (*Sockets, error) {
+func open(port uint16, receivers int, ipv6 bool) (*Sockets, error) {
 	s := &Sockets{Port: port, IPv6: ipv6}
-	err := s.openReceivers(receivers, mark)
+	err := s.openReceivers(receivers)
 	if err == nil {
 		err = s.openSenders()
 	}
@@ -106,14 +104,11 @@ func (s *Sockets) bind(fd, port int) error {
 
 // openReceivers binds n sockets to the port. The first is bound without SO_REUSEPORT, so that it fails if any
 // other process has the port, even one that is willing to share it.
-func (s *Sockets) openReceivers(n int, mark uint32) error {
+func (s *Sockets) openReceivers(n int) error {
 	options := []option{
 		{"UDP_GRO", unix.SOL_UDP, unix.UDP_GRO, 1},
 		{"IP_RECVTOS", unix.SOL_IP, unix.IP_RECVTOS, 1},
 		{"IPV6_RECVTCLASS", unix.SOL_IPV6, unix.IPV6_RECVTCLASS, 1},
-	}
-	if mark != 0 {
-		options = append(options, option{"SO_MARK", unix.SOL_SOCKET, unix.SO_MARK, int(mark)})
 	}
 	for i := range n {
 		if i == 1 {
@@ -137,15 +132,13 @@ func (s *Sockets) openReceivers(n int, mark uint32) error {
 	return s.spread()
 }
 
-// spread makes the kernel choose the receiving socket by the same bits of the flow label that chose the
-// source port. The kernel then does not choose a socket with which another process of the same user joins the
-// port later, unless that process replaces this filter.
+// spread makes the kernel choose the receiving socket by the lane in the ESP header, as [esp.Receiver] requires.
 func (s *Sockets) spread() error {
 	if len(s.Receive) < 2 {
 		return nil
 	}
 	return attach(s.Receive[0], unix.SO_ATTACH_REUSEPORT_CBPF,
-		unix.SockFilter{Code: unix.BPF_LD | unix.BPF_B | unix.BPF_ABS, K: HeaderLen + flowByte},
+		unix.SockFilter{Code: unix.BPF_LD | unix.BPF_B | unix.BPF_ABS, K: esp.LaneOffset},
 		unix.SockFilter{Code: unix.BPF_ALU | unix.BPF_AND | unix.BPF_K, K: SourcePorts - 1},
 		unix.SockFilter{Code: unix.BPF_ALU | unix.BPF_MOD | unix.BPF_K, K: uint32(len(s.Receive))},
 		unix.SockFilter{Code: unix.BPF_RET | unix.BPF_A})
@@ -180,16 +173,6 @@ func (s *Sockets) openSenders() error {
 		}
 		if err != nil {
 			return fmt.Errorf("bind a source port from %d to %d: %w", FirstSourcePort, lastSourcePort, err)
-		}
-	}
-	return nil
-}
-
-// Mark sets SO_MARK on the sockets that receive.
-func (s *Sockets) Mark(mark uint32) error {
-	for _, fd := range s.Receive {
-		if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_MARK, int(mark)); err != nil {
-			return fmt.Errorf("set SO_MARK on a UDP socket: %w", err)
 		}
 	}
 	return nil

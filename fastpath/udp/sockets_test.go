@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/fastpath/esp"
 	"picot.dev/picot/fastpath/udp"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
@@ -21,7 +22,7 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 
-const port, mark = model.DefaultUDPPort, 0x1234
+const port = model.DefaultUDPPort
 
 var loopbacks = []netip.AddrPort{netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), port), netip.AddrPortFrom(netip.IPv6Loopback(), port)}
 
@@ -32,13 +33,27 @@ type host struct {
 	udp.Sender
 	t        testing.TB
 	receiver *udp.Receiver
+	session  *esp.Session // it opens what it has sealed
+	keys     *esp.Keyring
+	opener   esp.Receiver
+}
+
+func hostWithoutSockets(t testing.TB) *host {
+	t.Helper()
+	h := &host{NS: testnet.New(t, "udp"), t: t, receiver: udp.NewReceiver()}
+	both := esp.Direction{SPI: 256, Key: &esp.Key{1}, Senders: 1}
+	session, err := esp.NewSession(esp.NewPeer("a", "a", nil, nil), both, both)
+	testnet.Must(t, err)
+	h.session, h.keys, h.opener.Workers = session, esp.NewKeyring(1), 1
+	h.keys.AddSession(session, true)
+	return h
 }
 
 func newHost(t testing.TB, receivers int) *host {
 	t.Helper()
-	h := &host{NS: testnet.New(t, "udp"), t: t, receiver: udp.NewReceiver()}
+	h := hostWithoutSockets(t)
 	h.IP(t, "link set lo mtu 1500")
-	testnet.Must(t, h.Do(func() (err error) { h.Sockets, err = udp.Open(port, receivers, mark); return err }))
+	testnet.Must(t, h.Do(func() (err error) { h.Sockets, err = udp.Open(port, receivers); return err }))
 	t.Cleanup(func() { testnet.Must(t, h.Sockets.Close()) })
 	return h
 }
@@ -47,17 +62,17 @@ func newHost(t testing.TB, receivers int) *host {
 func (h *host) send(to netip.AddrPort, packets ...[]byte) {
 	h.t.Helper()
 	for _, p := range packets {
-		h.Add(netip.Addr{}, to, p[:40])
+		h.Add(netip.Addr{}, to, h.session, p[:40])
 		if len(p) > 40 {
 			h.Extend(p[40:])
 		}
 	}
-	if results := h.Flush(h.Sockets, secret); len(results) != len(packets) || slices.Max(results) != 0 {
+	if results := h.Flush(h.Sockets); len(results) != len(packets) || slices.Max(results) != 0 {
 		h.t.Fatalf("results of %d packets: %v", len(packets), results)
 	}
 }
 
-// receive waits for n packets at one receiving socket. Each must have the secret, and the traffic class of its
+// receive waits for n packets at one receiving socket. Each must be authentic, and have the traffic class of its
 // SRv6 header in its IP header.
 func (h *host) receive(socket, n int) (all [][]byte) {
 	h.t.Helper()
@@ -65,8 +80,8 @@ func (h *host) receive(socket, n int) (all [][]byte) {
 		for more := true; more; {
 			more = h.receiver.Read(h.Receive[socket])
 			for payload, tos, ok := h.receiver.Next(); ok; payload, tos, ok = h.receiver.Next() {
-				srv6, ok := udp.Parse(payload, [2]uint64{secret})
-				if !ok || tos != srv6[0]<<4|srv6[1]>>4 {
+				srv6, _, verdict := h.opener.Open(h.keys, payload, 0)
+				if verdict != esp.Data || tos != srv6[0]<<4|srv6[1]>>4 {
 					h.t.Fatalf("received %x with the traffic class %#x", payload, tos)
 				}
 				all = append(all, bytes.Clone(srv6))
@@ -133,9 +148,9 @@ func TestPacketsArriveUnchangedAndInOrder(t *testing.T) {
 
 func TestIPv4WorksWithoutIPv6(t *testing.T) {
 	for _, kernelHasIPv6 := range []bool{true, false} {
-		h := &host{NS: testnet.New(t, "udp"), t: t, receiver: udp.NewReceiver()}
+		h := hostWithoutSockets(t)
 		h.Sysctl(t, "net.ipv6.conf.all.disable_ipv6", "1")
-		testnet.Must(t, h.Do(func() (err error) { h.Sockets, err = udp.OpenFamily(port, 2, mark, kernelHasIPv6); return err }))
+		testnet.Must(t, h.Do(func() (err error) { h.Sockets, err = udp.OpenFamily(port, 2, kernelHasIPv6); return err }))
 		t.Cleanup(func() { testnet.Must(t, h.Sockets.Close()) })
 		h.send(loopbacks[0], srv6Packet(100, 0xba, 1, 0), srv6Packet(100, 0xba, 1, 0))
 		h.receive(1, 2)
@@ -167,10 +182,10 @@ func TestRefusedPacketCostsOnlyItself(t *testing.T) {
 			{to, longest, 0}, {to, longest + 1, unix.EMSGSIZE}, {to, longest + 1, unix.EMSGSIZE}, {to, 100, 0},
 			{netip.MustParseAddrPort("192.0.2.1:4754"), 100, unix.ENETUNREACH}, {netip.AddrPort{}, 100, unix.EDESTADDRREQ}, {to, 100, 0},
 		} {
-			h.Add(netip.Addr{}, c.to, srv6Packet(c.size, 0, 1, 0))
+			h.Add(netip.Addr{}, c.to, h.session, srv6Packet(c.size, 0, 1, 0))
 			want = append(want, c.want)
 		}
-		if got := h.Flush(h.Sockets, secret); !slices.Equal(got, want) {
+		if got := h.Flush(h.Sockets); !slices.Equal(got, want) {
 			t.Errorf("to %v: %v, want %v", to, got, want)
 		}
 		if got := h.receive(0, 3); len(got) != 3 {
@@ -179,14 +194,20 @@ func TestRefusedPacketCostsOnlyItself(t *testing.T) {
 	}
 }
 
-func TestZeroIsNeverSentAsTheSecret(t *testing.T) {
+func TestNothingIsSentWithoutASession(t *testing.T) {
 	h := newHost(t, 1)
-	h.Add(netip.Addr{}, loopbacks[0], srv6Packet(100, 0, 1, 0))
-	if got := h.Flush(h.Sockets, 0); !slices.Equal(got, []unix.Errno{unix.ENOKEY}) {
+	in, out := h.session.Directions()
+	exhausted, err := esp.InheritSession(esp.NewPeer("a", "a", nil, nil), in, out)
+	testnet.Must(t, err)
+	for _, s := range []*esp.Session{nil, h.session, exhausted, h.session} {
+		h.Add(netip.Addr{}, loopbacks[0], s, srv6Packet(100, 0, 1, 0))
+	}
+	if got := h.Flush(h.Sockets); !slices.Equal(got, []unix.Errno{unix.ENOKEY, 0, unix.ENOKEY, 0}) {
 		t.Errorf("results: %v", got)
 	}
-	h.send(loopbacks[0], srv6Packet(100, 0, 1, 0))
-	h.receive(0, 1)
+	if got := h.receive(0, 2); len(got) != 2 {
+		t.Errorf("%d packets arrived", len(got))
+	}
 }
 
 func TestSilentNeighboursDoNotStopOtherNodes(t *testing.T) {
@@ -223,23 +244,12 @@ func TestEachFlowHasOneSourcePortWhichReceivesNothing(t *testing.T) {
 	})
 }
 
-func TestOnlyReceivingSocketsHaveTheMark(t *testing.T) {
-	h := newHost(t, 2)
-	for want, list := range map[int][]int{mark: h.Receive, 0: h.Send} {
-		for _, fd := range list {
-			if got, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_MARK); err != nil || got != want {
-				t.Errorf("mark %#x, want %#x: %v", got, want, err)
-			}
-		}
-	}
-}
-
 func TestPortOfAnotherProgramIsNotShared(t *testing.T) {
 	ns := testnet.New(t, "udp")
 	_, err := bindShared(t, ns, port)
 	testnet.Must(t, err)
 	for _, receivers := range []int{1, 3} {
-		if err := ns.Do(func() error { _, err := udp.Open(port, receivers, mark); return err }); !errors.Is(err, udp.ErrPortInUse) {
+		if err := ns.Do(func() error { _, err := udp.Open(port, receivers); return err }); !errors.Is(err, udp.ErrPortInUse) {
 			t.Errorf("%d receivers: %v", receivers, err)
 		}
 	}
@@ -282,13 +292,13 @@ func TestBufferHoldsAPauseAndOverflowIsCounted(t *testing.T) {
 // exchange sends n packets of the given number of flows, and receives those that have arrived.
 func (h *host) exchange(flows [][]byte, n int) {
 	for i := range n {
-		h.Add(netip.Addr{}, loopbacks[0], flows[i%len(flows)])
+		h.Add(netip.Addr{}, loopbacks[0], h.session, flows[i%len(flows)])
 	}
-	h.Flush(h.Sockets, secret)
+	h.Flush(h.Sockets)
 	for more := true; more; {
 		more = h.receiver.Read(h.Receive[0])
 		for payload, _, ok := h.receiver.Next(); ok; payload, _, ok = h.receiver.Next() {
-			udp.Parse(payload, [2]uint64{secret})
+			h.opener.Open(h.keys, payload, 0)
 		}
 	}
 }

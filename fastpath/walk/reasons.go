@@ -76,7 +76,11 @@ const (
 	ReasonExternalResolving
 	ReasonExternalRate
 
-	ReasonUDPSecret
+	ReasonUDPForged
+	ReasonUDPReplayed
+	ReasonUDPUnknownSession
+	ReasonUDPUnknownKey
+	ReasonUDPHandshake
 	ReasonOuterMAC
 	ReasonOuter
 	ReasonOuterSID
@@ -102,6 +106,7 @@ const (
 	ReasonHandoffFull
 	ReasonNoSocket
 	ReasonUDPSend
+	ReasonUDPNoSession
 
 	ReasonARPLength
 	ReasonARPHeader
@@ -282,23 +287,27 @@ var reasonTable = [NumReasons]ReasonInfo{
 	ReasonExternalResolving: {"external_resolving", StageLookup, Notable, "picot must first ask the hosts behind the external port for the MAC of an address; the sender repeats the frame", "nothing, unless it continues: then that the outside host exists, and that the API server is reachable"},
 	ReasonExternalRate:      {"external_rate_limit", StageLookup, Notable, "a port sends more than 100 ARP or ND requests per second to the outside, or all ports more than 2000, or the outside broadcasts more than 100 DHCP answers or 2 Router Advertisements per second", "which host scans the network or sends so many frames"},
 
-	ReasonUDPSecret:     {"udp_wrong_secret", StageSocket, Fault, "a packet to the port of the UDP transport lacks the GRE header with the cluster's secret; picot neither answers nor captures it", "that all nodes have the same Secret picot-udp; tcpdump on the node shows the sender, which may be a port scanner or a pod"},
-	ReasonOuterMAC:      {"outer_wrong_mac", StageUplink, Fault, "the destination MAC is not the uplink's: the sender has a wrong or stale MAC for this node, and a switch floods its frames", "the neighbour entry (ip -6 neigh) on the sending node or the last router, and spec.nextHop of this node's SRv6Node"},
-	ReasonOuter:         {"outer_malformed", StageUplink, Fault, "the outer header is malformed", checkNode},
-	ReasonOuterSID:      {"outer_sid_unknown", StageUplink, Fault, "the outer destination is in this node's locator, but is not one of its SIDs", "that all nodes run with the same --sid-function, and the bits between the locator and bit 64"},
-	ReasonOuterSource:   {"outer_source_unknown", StageUplink, Fault, "the outer source is not in the locator of any known node", "picot show nodes, and the locator in the sender's SRv6Node"},
-	ReasonOuterNetwork:  {"outer_network_unknown", StageUplink, Fault, "the SID has the ID of a network that this node does not know", "spec.id of the Network, on both nodes"},
-	ReasonOuterSegments: {"outer_segments_left", StageUplink, Fault, "Segments Left is not 0 in the Routing header", "spec.via of this node's SRv6Node: its SIDs must come before the node's own"},
-	ReasonOuterOption:   {"outer_unknown_option", StageUplink, Fault, "an unknown IPv6 option that must not be skipped (RFC 8200 section 4.2)", checkNode},
-	ReasonOuterUpper:    {"outer_not_ethernet", StageUplink, Fault, "the payload sent to a SID is not Ethernet", checkNode},
-	ReasonOuterICMP:     {"outer_icmp", StageUplink, Expected, "an ICMPv6 message to a SID that needs no answer", "nothing: echo replies and ICMPv6 errors of the underlay are counted here"},
-	ReasonOuterProbe:    {"outer_probe", StageUplink, Expected, "another node's answer to a probe, which ends at the agent", "nothing: this is expected"},
-	ReasonOuterRate:     {"outer_rate_limit", StageUplink, Notable, "a probe or an ICMPv6 message to a SID exceeds the rate at which picot answers", "picot pcap for the host or node that sends so many"},
-	ReasonTooBigRefused: {"invalid_packet_too_big", StageUplink, Fault, "a Packet Too Big about a packet that this node did not send, or beyond the rate limit: the path MTU stays as it is", "the sender: a forged message would shrink this node's packets; a few are expected after the secret key changed"},
-	ReasonOuterECN:      {"ecn_congestion", StageUplink, Fault, "the underlay marked congestion and the inner packet does not support ECN, so it must be dropped (RFC 6040)", "the load of the underlay"},
-	ReasonInner:         {"inner_malformed", StageUplink, Fault, "the inner frame is malformed", checkNode},
-	ReasonInnerGroup:    {"inner_multicast", StageUplink, Fault, "the inner frame is broadcast or multicast", checkNode},
-	ReasonNotLocal:      {"destination_not_local", StageUplink, Fault, "the inner destination MAC is not on this node: the sender's FDB differs from this node's", "picot show fdb on both nodes"},
+	ReasonUDPForged:         {"udp_not_authentic", StageSocket, Fault, "a packet to the port of the UDP transport is malformed, or was changed on its way; picot neither answers nor captures it", "tcpdump on the node for the sender, which may be a port scanner or a pod"},
+	ReasonUDPReplayed:       {"udp_replayed", StageSocket, Fault, "a packet of the UDP transport has arrived before, or so late that picot cannot tell", "whether the underlay duplicates packets, or a host replays them"},
+	ReasonUDPUnknownSession: {"udp_unknown_session", StageSocket, Fault, "a packet to the port of the UDP transport belongs to no session of this node", "tcpdump on the node for the sender, which may be a deleted node or an older agent; a few are normal after this agent has restarted"},
+	ReasonUDPUnknownKey:     {"udp_unknown_key", StageSocket, Expected, "a handshake was not made with the key of a known node, which is normal while a new key spreads; picot does not answer it", "nothing, unless a node stays unreachable: then the public keys in both SRv6Nodes"},
+	ReasonUDPHandshake:      {"udp_handshake", StageSocket, Expected, "a message of another node's handshake, which ends at the agent", "nothing: this is expected"},
+	ReasonOuterMAC:          {"outer_wrong_mac", StageUplink, Fault, "the destination MAC is not the uplink's: the sender has a wrong or stale MAC for this node, and a switch floods its frames", "the neighbour entry (ip -6 neigh) on the sending node or the last router, and spec.nextHop of this node's SRv6Node"},
+	ReasonOuter:             {"outer_malformed", StageUplink, Fault, "the outer header is malformed", checkNode},
+	ReasonOuterSID:          {"outer_sid_unknown", StageUplink, Fault, "the outer destination is in this node's locator, but is not one of its SIDs", "that all nodes run with the same --sid-function, and the bits between the locator and bit 64"},
+	ReasonOuterSource:       {"outer_source_unknown", StageUplink, Fault, "the outer source is not in the locator of any known node, or not of the node that sealed the UDP packet", "picot show nodes, and the locator in the sender's SRv6Node"},
+	ReasonOuterNetwork:      {"outer_network_unknown", StageUplink, Fault, "the SID has the ID of a network that this node does not know", "spec.id of the Network, on both nodes"},
+	ReasonOuterSegments:     {"outer_segments_left", StageUplink, Fault, "Segments Left is not 0 in the Routing header", "spec.via of this node's SRv6Node: its SIDs must come before the node's own"},
+	ReasonOuterOption:       {"outer_unknown_option", StageUplink, Fault, "an unknown IPv6 option that must not be skipped (RFC 8200 section 4.2)", checkNode},
+	ReasonOuterUpper:        {"outer_not_ethernet", StageUplink, Fault, "the payload sent to a SID is not Ethernet", checkNode},
+	ReasonOuterICMP:         {"outer_icmp", StageUplink, Expected, "an ICMPv6 message to a SID that needs no answer", "nothing: echo replies and ICMPv6 errors of the underlay are counted here"},
+	ReasonOuterProbe:        {"outer_probe", StageUplink, Expected, "another node's answer to a probe, which ends at the agent", "nothing: this is expected"},
+	ReasonOuterRate:         {"outer_rate_limit", StageUplink, Notable, "a probe, a handshake or an ICMPv6 message to a SID exceeds the rate at which picot answers", "picot pcap for the host or node that sends so many"},
+	ReasonTooBigRefused:     {"invalid_packet_too_big", StageUplink, Fault, "a Packet Too Big about a packet that this node did not send, or beyond the rate limit: the path MTU stays as it is", "the sender: a forged message would shrink this node's packets; a few are expected after the secret key changed"},
+	ReasonOuterECN:          {"ecn_congestion", StageUplink, Fault, "the underlay marked congestion and the inner packet does not support ECN, so it must be dropped (RFC 6040)", "the load of the underlay"},
+	ReasonInner:             {"inner_malformed", StageUplink, Fault, "the inner frame is malformed", checkNode},
+	ReasonInnerGroup:        {"inner_multicast", StageUplink, Fault, "the inner frame is broadcast or multicast", checkNode},
+	ReasonNotLocal:          {"destination_not_local", StageUplink, Fault, "the inner destination MAC is not on this node: the sender's FDB differs from this node's", "picot show fdb on both nodes"},
 
 	ReasonQueueDelay:      {"queue_delay", StageSend, Fault, "frames kept arriving faster than the worker forwards them, and this one had waited over 1 ms; a packet that supports ECN is marked instead", "picot show workers: add workers or CPU time, or limit the sender's rate; a few drops are normal while TCP sends as fast as it can"},
 	ReasonTXFull:          {"tx_ring_full", StageSend, Fault, "the target's tx ring, or the send buffer of the UDP transport, was full", "picot show ports: whether the target receives its frames"},
@@ -307,6 +316,7 @@ var reasonTable = [NumReasons]ReasonInfo{
 	ReasonNoFreeFrame:     {"no_free_frame", StageSend, Fault, "no frame memory was free", "picot show workers"},
 	ReasonHandoffFull:     {"handoff_ring_full", StageSend, Fault, "too many frames were waiting for the target's worker; the port with the most waiting frames loses first", "picot show workers"},
 	ReasonUDPSend:         {"udp_send_failed", StageSend, Fault, "the kernel refused to send a packet of the UDP transport", "ip route get for the other node's address, and this node's firewall and IPsec policies"},
+	ReasonUDPNoSession:    {"udp_no_session", StageSend, Fault, "the UDP transport has no session with the target's node, because no handshake with it has succeeded yet", "picot show nodes, and picot show status on both nodes"},
 	ReasonNoSocket:        {"no_socket", StageSend, Fault, "the target had no open socket", "picot show ports"},
 
 	ReasonARPLength:          {"malformed_arp_length", StageValidate, Fault, "the ARP packet is shorter than 28 bytes", checkNDSender},

@@ -23,8 +23,6 @@ const (
 	PoolFull Code = "PoolFull"
 	// NoExternalHolder means that no running node holds the external port of a Network, or is selected to hold it.
 	NoExternalHolder Code = "NoExternalHolder"
-	// SecretNotWritten means that the controller cannot fill or rotate the Secret of the UDP transport.
-	SecretNotWritten Code = "SecretNotWritten"
 	// PodWithoutAgent means that a pod asks for picot's networks on a node without picot, and so lacks them.
 	PodWithoutAgent Code = "PodWithoutAgent"
 )

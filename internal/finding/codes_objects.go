@@ -31,12 +31,6 @@ const (
 	// CRDMissing means that one of picot's CRDs is missing or is being deleted. The agent forwards with the last known
 	// state, is unready, and attaches no pod.
 	CRDMissing Code = "CRDMissing"
-	// SecretUnusable means that the Secret of the UDP transport is missing or invalid, or that the agent may not
-	// read it. Its last valid value stays in effect.
-	SecretUnusable Code = "SecretUnusable"
-	// SecretManifestRemoved means that the Secret of the UDP transport is no longer in the manifests. Its last
-	// value stays in effect until the agent restarts.
-	SecretManifestRemoved Code = "SecretManifestRemoved"
 	// DeletionsHeld means that the agent delays deletions for --deletion-hold, because they look like an accident.
 	DeletionsHeld Code = "DeletionsHeld"
 )

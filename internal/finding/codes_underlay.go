@@ -40,9 +40,11 @@ const (
 	UplinkStalled Code = "UplinkStalled"
 	// UDPPortUnavailable means that the agent cannot open the port of the UDP transport.
 	UDPPortUnavailable Code = "UDPPortUnavailable"
-	// UDPSecretMissing means that the agent must reach a node by UDP, but has never had the secret.
-	UDPSecretMissing Code = "UDPSecretMissing"
-	// UDPPortUnguarded means that other processes of the node could read the secret of the UDP transport.
+	// NodeKeyMissing means that another node's SRv6Node has no public key, so the UDP transport cannot reach that node.
+	NodeKeyMissing Code = "NodeKeyMissing"
+	// NodeKeyWrong means that spec.publicKey of this node's SRv6Node is missing or is not this node's key.
+	NodeKeyWrong Code = "NodeKeyWrong"
+	// UDPPortUnguarded means that the node's NAT rules could divert the packets of the UDP transport.
 	UDPPortUnguarded Code = "UDPPortUnguarded"
 	// RoutesFailed means that the agent cannot read the kernel's routes, or cannot write its own.
 	RoutesFailed Code = "RoutesFailed"

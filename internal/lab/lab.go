@@ -26,8 +26,7 @@ type Options struct {
 	Log      io.Writer // if set, Log receives one line for each node and agent that the lab starts
 	Underlay Underlay
 	Families Families
-	// Transport is the agents' --transport. The default is native, unlike the agent's own default. With
-	// another transport, a lab without an API server gets a Secret that holds [Secret].
+	// Transport is the agents' --transport. The default is native, unlike the agent's own default.
 	Transport model.Transport
 	// Discover leaves out the agents' --uplink and the SRv6Nodes' spec.nextHop, so that the agents have to
 	// find both from the nodes' addresses. With an API server, the agents also use the default locator pool.
@@ -99,11 +98,6 @@ func New(ctx context.Context, o Options) (l *Lab, err error) {
 		return l, fmt.Errorf("mount bpffs on %s: %w", l.BPFFS(), err)
 	}
 	l.mounted = true
-	if o.API == nil && o.Transport != model.Native {
-		if err := l.WriteManifest("secret", secretManifest); err != nil {
-			return l, err
-		}
-	}
 	return l, l.makeUnderlay()
 }
 
@@ -118,6 +112,9 @@ func (l *Lab) Tag() string { return l.tag }
 
 // Dir returns the directory that holds the manifests, the agents' run directories and logs, and the bpffs.
 func (l *Lab) Dir() string { return l.dir }
+
+// StateDir returns the directory that holds the private keys of all nodes.
+func (l *Lab) StateDir() string { return filepath.Join(l.dir, "state") }
 
 // BPFFS returns the mount point of the bpffs in which the agents pin their programs.
 func (l *Lab) BPFFS() string { return filepath.Join(l.dir, "bpf") }

@@ -13,12 +13,6 @@ import (
 	"picot.dev/picot/internal/atomicfile"
 )
 
-// Secret is the secret of the UDP transport in a lab without an API server. The manifest "secret" holds it.
-const Secret = "5ec2e7c0ffee1ab5"
-
-const secretManifest = "apiVersion: v1\nkind: Secret\nmetadata: {name: picot-udp, namespace: picot-system}\n" +
-	"stringData: {secret: " + Secret + "}\n"
-
 // Manifests returns the directory from which all agents of the lab read their manifests.
 func (l *Lab) Manifests() string { return filepath.Join(l.dir, "manifests") }
 

@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/netns"
@@ -112,7 +113,8 @@ func (n *Node) agentOptions() AgentOptions {
 	a := AgentOptions{
 		Name: "node " + n.Name, Namespace: n.namespace, RunDir: runDir, LogFile: runDir + ".log", Detach: true, Logf: l.logf,
 		Args: slices.Concat([]string{"agent", "--node-name", n.Name,
-			"--bpffs", l.BPFFS(), "--run-dir", runDir, "--workers", fmt.Sprint(o.Workers), "--max-ports", maxPorts}, underlay, source, o.Args),
+			"--bpffs", l.BPFFS(), "--run-dir", runDir, "--state-dir", l.StateDir(),
+			"--workers", fmt.Sprint(o.Workers), "--max-ports", maxPorts}, underlay, source, o.Args),
 	}
 	if !o.NoAgent {
 		a.Picot, a.PreviousBuild = l.picot, l.options.PreviousBuild
@@ -159,6 +161,13 @@ func (n *Node) WriteSRv6Node() error {
 	if o.Transport != model.Native || o.Discover {
 		spec = append(spec, "addresses: "+flow(n.Addresses))
 	}
+	if n.lab.api == nil && (o.Transport != model.Native || o.Discover) {
+		key, err := n.PublicKey()
+		if err != nil {
+			return err
+		}
+		spec = append(spec, "publicKey: "+key)
+	}
 	if n.transport != "" {
 		spec = append(spec, "transport: "+string(n.transport))
 	}
@@ -166,6 +175,12 @@ func (n *Node) WriteSRv6Node() error {
 		spec = append(spec, fmt.Sprintf("nextHop: %q", n.Address))
 	}
 	return n.lab.WriteManifest("node-"+n.Name, object("SRv6Node", n.Name, "", append(spec, lines(n.options.Spec)...)))
+}
+
+// PublicKey runs picot key for the node.
+func (n *Node) PublicKey() (string, error) {
+	out, err := n.Run(n.lab.life, n.lab.picot, "key", "--node-name", n.Name, "--state-dir", n.lab.StateDir())
+	return strings.TrimSpace(out), err
 }
 
 // SetTransport writes the node's SRv6Node with the given spec.transport.

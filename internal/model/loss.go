@@ -68,7 +68,6 @@ func (s *State) WithoutUnchanged(d Delta) Delta {
 	return Delta{
 		Networks: changing(s.Networks, d.Networks), Endpoints: changing(s.Endpoints, d.Endpoints), Nodes: changing(s.Nodes, d.Nodes),
 		FDB: changingShared(s.FDB, d.FDB), Neighbors: changingShared(s.Neighbors, d.Neighbors),
-		Secrets: diffSecrets(s.Secrets, d.Secrets),
 	}
 }
 

@@ -219,6 +219,8 @@ type Node struct {
 	Via     []netip.Addr // SIDs that a packet visits before it reaches the node, in order
 	// Addresses lists the node's own addresses in the underlay.
 	Addresses []netip.Addr
+	// PublicKey is the key in the node's spec, which is zero if the agent publishes its key. See [Node.Key].
+	PublicKey PublicKey
 	// Uplink overrides the setting --uplink on this node, unless it is empty.
 	Uplink string
 	// Transport overrides the setting --transport on this node, unless it is empty.

@@ -3,7 +3,6 @@
 package model
 
 import (
-	"cmp"
 	"maps"
 	"reflect"
 )
@@ -16,7 +15,6 @@ type State struct {
 	Nodes     map[string]Node
 	FDB       map[Key]*Binding
 	Neighbors map[Key]*Binding
-	Secrets   Secrets
 }
 
 // NewState returns an empty state.
@@ -38,18 +36,11 @@ type Delta struct {
 	Nodes     map[string]*Node
 	FDB       map[Key]*Binding
 	Neighbors map[Key]*Binding
-	// Secrets replaces the secrets unless it is the zero value. No Delta deletes the secrets, because that
-	// would stop the UDP transport.
-	Secrets Secrets
 }
 
-// Len returns the number of keys in d. New secrets count as one key.
+// Len returns the number of keys in d.
 func (d *Delta) Len() int {
-	n := len(d.Networks) + len(d.Endpoints) + len(d.Nodes) + len(d.FDB) + len(d.Neighbors)
-	if d.Secrets != (Secrets{}) {
-		n++
-	}
-	return n
+	return len(d.Networks) + len(d.Endpoints) + len(d.Nodes) + len(d.FDB) + len(d.Neighbors)
 }
 
 // SetBinding records the new value of an FDBEntry or a Neighbor in the Delta. A nil value records a deletion.
@@ -71,7 +62,6 @@ func (d *Delta) Merge(later Delta) {
 	d.Nodes = merge(d.Nodes, later.Nodes)
 	d.FDB = merge(d.FDB, later.FDB)
 	d.Neighbors = merge(d.Neighbors, later.Neighbors)
-	d.Secrets = cmp.Or(later.Secrets, d.Secrets)
 }
 
 func merge[K comparable, V any](into, from map[K]*V) map[K]*V {
@@ -89,7 +79,6 @@ func (s *State) Apply(d Delta) {
 	apply(s.Nodes, d.Nodes)
 	share(s.FDB, d.FDB)
 	share(s.Neighbors, d.Neighbors)
-	s.Secrets = cmp.Or(d.Secrets, s.Secrets)
 }
 
 func share[K comparable, V any](s, d map[K]*V) {
@@ -120,15 +109,7 @@ func Diff(from, to State) Delta {
 		Nodes:     diff(from.Nodes, to.Nodes),
 		FDB:       diffShared(from.FDB, to.FDB),
 		Neighbors: diffShared(from.Neighbors, to.Neighbors),
-		Secrets:   diffSecrets(from.Secrets, to.Secrets),
 	}
-}
-
-func diffSecrets(from, to Secrets) Secrets {
-	if from == to {
-		return Secrets{}
-	}
-	return to
 }
 
 func diffShared[K, V comparable](from, to map[K]*V) map[K]*V {

@@ -13,7 +13,7 @@ type Transport string
 const (
 	// Native sends the SRv6 packet as it is, through the AF_XDP socket of an uplink.
 	Native Transport = "native"
-	// UDP sends the SRv6 packet inside GRE in UDP (RFC 8086) to the other node's own address, through a
+	// UDP sends the SRv6 packet encrypted, as ESP in UDP (RFC 3948), to the other node's own address through a
 	// socket of the kernel.
 	UDP Transport = "udp"
 )
@@ -30,17 +30,18 @@ func ParseTransport(text string) (Transport, error) {
 	return "", fmt.Errorf("unknown transport %.50q: use udp or native", text)
 }
 
-// DefaultUDPPort is the port that IANA assigned to GRE in UDP (RFC 8086 section 3.2.2).
+// DefaultUDPPort is the port of the UDP transport. It is not 4500, the usual port of ESP in UDP, because an IPsec
+// daemon of the node may have that one.
 const DefaultUDPPort = 4754
 
 // These are the lengths in bytes of the headers that picot puts before a workload's IP packet.
 const (
 	// SRv6Overhead is the workload's Ethernet header and the IPv6 header with the SID. Both transports add it.
 	SRv6Overhead = 14 + 40
-	// UDPOverhead4 and UDPOverhead6 are the IP, UDP and GRE headers that the UDP transport adds to the SRv6
-	// packet, between IPv4 nodes and between IPv6 nodes.
-	UDPOverhead4 = 20 + 8 + 12
-	UDPOverhead6 = 40 + 8 + 12
+	// UDPOverhead4 and UDPOverhead6 are the bytes of IP, UDP and ESP that the UDP transport adds to the SRv6
+	// packet, between IPv4 nodes and between IPv6 nodes. ESP also pads the result to a multiple of 4.
+	UDPOverhead4 = 20 + 8 + 34
+	UDPOverhead6 = 40 + 8 + 34
 )
 
 // UDPOverhead returns the number of bytes that the UDP transport adds to an SRv6 packet for the address to.
@@ -50,6 +51,10 @@ func UDPOverhead(to netip.Addr) int {
 	}
 	return UDPOverhead6
 }
+
+// UDPPadding returns how many bytes of an underlay's MTU stay unused, because the length of each UDP packet is a
+// multiple of 4.
+func UDPPadding(mtu int) int { return mtu % 4 }
 
 // Receives lists the transports by which a node can receive packets, as its agent has published them.
 type Receives struct {
@@ -61,8 +66,8 @@ type Receives struct {
 	// LinkLocal is the IPv6 link-local address of the node's uplink, or the zero Addr. Nodes on the same link
 	// use it as the next hop for native SRv6.
 	LinkLocal netip.Addr
-	// RotationStep is the [Secrets.RotationStep] of the secrets that the node uses.
-	RotationStep int
+	// PublicKey is the key that the node's agent has.
+	PublicKey PublicKey
 }
 
 // UDPAddresses returns the addresses that the node's agent has published for the UDP transport. If there are

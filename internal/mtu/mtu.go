@@ -25,12 +25,13 @@ const ethernet = 1500
 //
 // The result can be too small for a network; see [model.Network.MinMTU].
 func Default(nodes iter.Seq[*model.Node]) int {
-	underlay, extra := 0, model.UDPOverhead6
+	underlay, srh := 0, 0
 	for n := range nodes {
 		size := cmp.Or(n.UnderlayMTU, ethernet)
-		underlay, extra = min(cmp.Or(underlay, size), size), max(extra, srhLength(n))
+		underlay, srh = min(cmp.Or(underlay, size), size), max(srh, srhLength(n))
 	}
-	return cmp.Or(underlay, ethernet) - model.SRv6Overhead - extra
+	underlay = cmp.Or(underlay, ethernet)
+	return underlay - model.SRv6Overhead - max(srh, model.UDPOverhead6+model.UDPPadding(underlay))
 }
 
 // srhLength returns the length in bytes of the Segment Routing Header in native packets to a node (RFC 8754
@@ -65,7 +66,7 @@ func Published(nodes iter.Seq[*model.Node]) (narrowest Limit) {
 			extra = srhLength(n)
 		}
 		if usesUDP && n.Receives != nil && len(n.Receives.UDP) > 0 {
-			extra = max(extra, model.UDPOverhead(n.Receives.UDP[0].Addr()))
+			extra = max(extra, model.UDPOverhead(n.Receives.UDP[0].Addr())+model.UDPPadding(n.UnderlayMTU))
 		}
 		narrowest = narrowest.Narrower(Limit{"node " + n.Name, n.UnderlayMTU, model.SRv6Overhead + extra})
 	}

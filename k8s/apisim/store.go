@@ -109,7 +109,6 @@ func New() *Server {
 	add("nodes", "v1", "Node", &corev1.Node{})
 	add("pods", "v1", "Pod", &corev1.Pod{})
 	add("namespaces", "v1", "Namespace", &corev1.Namespace{})
-	add("secrets", "v1", "Secret", &corev1.Secret{})
 	add("events", "v1", "Event", &corev1.Event{})
 	return s
 }

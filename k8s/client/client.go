@@ -144,16 +144,13 @@ func (r Resource) selection(req *rest.Request, opts *metav1.ListOptions) *rest.R
 	return r.address(req).Timeout(limit).VersionedParams(opts, metav1.ParameterCodec)
 }
 
-// These are the only built-in Kubernetes resources that [Client.List] and [Client.Watch] support.
-const (
-	ResourceNamespaces = "namespaces"
-	ResourceSecrets    = "secrets"
-)
+// ResourceNamespaces is the only built-in Kubernetes resource that [Client.List] and [Client.Watch] support.
+const ResourceNamespaces = "namespaces"
 
 // read begins a list or watch request for a collection.
 func (c *Client) read(r Resource, opts *metav1.ListOptions) *rest.Request {
 	group := c.rest
-	if r.Name == ResourceNamespaces || r.Name == ResourceSecrets {
+	if r.Name == ResourceNamespaces {
 		group = c.core.rest
 	}
 	return r.selection(group.Get(), opts)

@@ -69,7 +69,7 @@ type Core struct {
 	parameters runtime.ParameterCodec // encodes the options of a pod's subresources
 }
 
-// Core returns the client for Pods, Nodes, Namespaces, Events and Secrets.
+// Core returns the client for Pods, Nodes, Namespaces and Events.
 func (c *Client) Core() Core { return c.core }
 
 // RESTClient returns the client for requests that have no method, such as those for other projects' kinds.
@@ -88,11 +88,6 @@ func (c Core) Namespaces() Typed[corev1.Namespace, corev1.NamespaceList] {
 // Events returns the typed client for the Events of a namespace.
 func (c Core) Events(namespace string) Typed[corev1.Event, corev1.EventList] {
 	return typed[corev1.Event, corev1.EventList](c.rest, "events", namespace)
-}
-
-// Secrets returns the typed client for the Secrets of a namespace.
-func (c Core) Secrets(namespace string) Typed[corev1.Secret, corev1.SecretList] {
-	return typed[corev1.Secret, corev1.SecretList](c.rest, ResourceSecrets, namespace)
 }
 
 // Pods returns the typed client for the Pods of a namespace.

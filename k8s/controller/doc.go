@@ -25,10 +25,8 @@
 // It keeps a deleted Network until its last member is gone (deletion.go). After a restore from a backup it deletes
 // the endpoints and bindings that belong to no pod (orphans.go), and gives reservations their owners back (adopt.go).
 //
-// It fills the Secret of the UDP transport while that is empty, and rotates the secret on request.
-//
 // Of several [Replica] processes, only the holder of a Lease does this work (k8s/lease). Between its terms a
-// replica keeps nothing but the last valid secret. Its methods are safe for concurrent use.
+// replica keeps nothing. Its methods are safe for concurrent use.
 //
 // An administrator calls [Uninstall] to clean up after all nodes when picot is removed from a cluster.
 package controller

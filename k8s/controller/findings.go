@@ -35,15 +35,14 @@ func (r *Replica) termFindings() finding.List {
 		return nil
 	}
 	return slices.Concat(
-		r.settingsFindings(), t.watchFindings(r.o.Namespace), t.networks.findings(), t.networks.pools.findings(), t.nodes.findings(), t.secret.failure.Get(),
-		t.stranded.findings(),
+		r.settingsFindings(), t.watchFindings(r.o.Namespace), t.networks.findings(), t.networks.pools.findings(), t.nodes.findings(), t.stranded.findings(),
 	).Sorted()
 }
 
 // watchFindings returns one finding if any watch fails, because such failures usually have the same cause.
 func (t *term) watchFindings(namespace string) finding.List {
 	f := finding.Finding{Code: finding.ControllerWatchFailed, Object: active.Deployment(namespace), Severity: finding.Problem}
-	err := cmp.Or(t.nodes.watchError(), t.networks.users.endpoints.Err(), t.secret.cache.Err())
+	err := cmp.Or(t.nodes.watchError(), t.networks.users.endpoints.Err())
 	for _, w := range t.orphans.bindings {
 		err = cmp.Or(err, w.watchError())
 	}

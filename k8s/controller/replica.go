@@ -52,7 +52,6 @@ type Replica struct {
 	identity  string // names the replica as the Lease's holder
 	client    *client.Client
 	elector   *lease.Elector
-	secret    *secretCache
 	events    *events.Recorder
 	publisher *publish.Publisher
 	term      atomic.Pointer[term] // nil while the replica stands by
@@ -72,7 +71,7 @@ func New(o Options) (*Replica, error) {
 	}
 	r := &Replica{
 		o: o, identity: o.Node + "/" + rand.Text(), client: api,
-		secret: newSecretCache(api, o.Namespace, o.Log), events: events.New(api, Name, o.Node, o.Log),
+		events: events.New(api, Name, o.Node, o.Log),
 	}
 	r.publisher = publish.New(publish.Options{Log: o.Log, Event: r.recordEvent})
 	r.elector, err = lease.New(lease.Options{
@@ -89,7 +88,6 @@ func (r *Replica) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	defer group.Wait()
 	defer stop()
-	group.Go(func() { r.secret.Run(ctx) })
 	group.Go(func() { r.events.Run(ctx) })
 	group.Go(func() { r.publisher.Run(ctx, r.Findings) })
 	var err error
@@ -103,7 +101,7 @@ func (r *Replica) Run(ctx context.Context) error {
 
 // lead does the controller's work until ctx ends.
 func (r *Replica) lead(ctx context.Context) error {
-	t, err := newTerm(r.o, r.client, r.secret)
+	t, err := newTerm(r.o, r.client)
 	if err != nil {
 		return err
 	}

@@ -27,11 +27,10 @@ type term struct {
 	nodes        *nodes
 	reservations *reservations
 	orphans      *orphans
-	secret       *secretKeeper
 	stranded     *stranded
 }
 
-func newTerm(o Options, api *client.Client, secret *secretCache) (*term, error) {
+func newTerm(o Options, api *client.Client) (*term, error) {
 	nodes, err := newNodes(o, api)
 	if err != nil {
 		return nil, err
@@ -58,7 +57,6 @@ func newTerm(o Options, api *client.Client, secret *secretCache) (*term, error) 
 		client: api, users: n.users, lacksAgent: nodes.lacksAgent, grace: o.Stale, limit: rate.NewLimiter(clearRate, clearRate), log: o.Log,
 		bindings: []*bindingWatch{{resource: v1alpha1.ResourceFDBEntries}, {resource: v1alpha1.ResourceNeighbors, pools: n.pools}},
 	}
-	t.secret = &secretKeeper{cache: secret, behind: nodes.behind, client: api, log: o.Log}
 	return t, nil
 }
 
@@ -75,7 +73,6 @@ func (t *term) run(ctx context.Context) {
 	var group sync.WaitGroup
 	group.Go(func() { t.nodes.run(ctx) })
 	group.Go(func() { t.stranded.run(ctx) })
-	group.Go(func() { t.secret.run(ctx) })
 	group.Go(func() { t.reservations.run(ctx) })
 	group.Go(func() { n.view.Run(ctx) })
 	group.Go(func() { n.users.endpoints.Run(ctx) })

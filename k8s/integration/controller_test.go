@@ -17,7 +17,6 @@ import (
 	"testing"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -138,10 +137,8 @@ func TestUpgradeTakesRightsAndLeaseFromTheAgents(t *testing.T) {
 	agent := agentClient(t, s, "node-a")
 	// RBAC is checked first, so a request that it allows fails only because its object does not exist.
 	allowed := func() (count int) {
-		_, secret := agent.Core().Secrets(v1alpha1.SystemNamespace).Update(ctx(),
-			&corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: "picot-udp"}}, metav1.UpdateOptions{DryRun: []string{metav1.DryRunAll}})
 		for _, err := range []error{
-			secret, agent.SRv6Nodes().Delete(ctx(), "none", metav1.DeleteOptions{}),
+			agent.SRv6Nodes().Delete(ctx(), "none", metav1.DeleteOptions{}),
 			agent.Leases(v1alpha1.NodesNamespace).Delete(ctx(), "none", metav1.DeleteOptions{}),
 			agent.Patch(ctx(), resource(&v1alpha1.Network{}), "none", "status", []byte("{}"), &v1alpha1.Network{}),
 		} {
@@ -151,7 +148,7 @@ func TestUpgradeTakesRightsAndLeaseFromTheAgents(t *testing.T) {
 		}
 		return count
 	}
-	testnet.Until(t, "the agent to have its former rights", func() bool { return allowed() == 4 })
+	testnet.Until(t, "the agent to have its former rights", func() bool { return allowed() == 3 })
 
 	former, err := lease.New(lease.Options{Config: s.AgentConfig(t, "node-a"), Namespace: "picot-system", Name: "picot-reclaimer",
 		Identity: "node-a", Times: lease.TimesOf(9 * time.Second)})
@@ -188,7 +185,6 @@ func TestMissingRightOfTheControllerIsOneFinding(t *testing.T) {
 		verbs string
 		want  finding.Code
 	}{
-		{"namespaces/picot-system/roles/picot-controller", 2, `["list","watch"]`, finding.SecretNotWritten},
 		{"namespaces/picot-nodes/roles/picot-reclaimer", 0, `["delete"]`, finding.ControllerWatchFailed},
 		{"clusterroles/picot-reclaimer", 0, `["get"]`, finding.ControllerWatchFailed},
 		{"clusterroles/picot-reclaimer", 10, `["get"]`, finding.ControllerWithoutLease},

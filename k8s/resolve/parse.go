@@ -207,7 +207,8 @@ func parseReceives(o *v1alpha1.Receives) *model.Receives {
 	if o == nil {
 		return nil
 	}
-	r := &model.Receives{Native: o.Native, RotationStep: int(o.RotationStep)}
+	r := &model.Receives{Native: o.Native}
+	r.PublicKey, _ = model.ParsePublicKey(o.PublicKey)
 	for _, text := range o.UDP {
 		if a, err := netip.ParseAddrPort(text); err == nil && a.Port() != 0 && a.Addr().IsGlobalUnicast() && !a.Addr().Is4In6() {
 			r.UDP = append(r.UDP, a)
@@ -229,6 +230,12 @@ func ParseNode(o *v1alpha1.SRv6Node) (model.Node, []model.Problem) {
 		Dead:        meta.IsStatusConditionFalse(o.Status.Conditions, v1alpha1.ConditionAlive),
 		Uplink:      o.Spec.Uplink,
 		Receives:    parseReceives(o.Status.Receives),
+	}
+	if text := o.Spec.PublicKey; text != "" {
+		var ok bool
+		if n.PublicKey, ok = model.ParsePublicKey(text); !ok {
+			p.invalid("spec.publicKey", "write the output of picot key on that node", "want 32 bytes in base64")
+		}
 	}
 	for i, text := range o.Spec.Addresses {
 		field := fmt.Sprintf("spec.addresses[%d]", i)

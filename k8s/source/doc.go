@@ -6,8 +6,7 @@
 //	API server --reflectors--> Resolver and binding cache --Take--> model.Delta
 //
 // A Source watches all Networks and SRv6Nodes, and the NetworkEndpoints of its node. It watches Namespaces
-// only once the network of a local endpoint selects them by label. It also watches the Secret of the UDP
-// transport, and keeps its last valid value.
+// only once the network of a local endpoint selects them by label.
 //
 // It watches FDBEntries and Neighbors twice. One watch selects the hosted networks, which have or recently
 // had an endpoint on this node. The other selects the bindings that this node manages, in any network. A

@@ -104,9 +104,6 @@ func (l *connection) check(ctx context.Context, o metav1.ListOptions) error {
 		return nil
 	}
 	out, one := l.list(), metav1.ListOptions{Limit: 1}
-	if l.resource == client.ResourceSecrets {
-		one.FieldSelector = l.selector.field // the agent may read only the Secret with this name
-	}
 	if err := l.source.opts.Client.List(ctx, client.Resource{Name: l.resource, Namespace: l.selector.namespace}, one, out); err != nil {
 		return err
 	}

@@ -14,16 +14,12 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
-	"picot.dev/picot/k8s/resolve"
 )
 
 // Options configures a Source. Client and Node are required.
 type Options struct {
 	Client *client.Client
 	Node   string
-	// SecretNamespace is the namespace of the Secret of the UDP transport. If it is empty, the Source does
-	// not watch that Secret.
-	SecretNamespace string
 	// KeepWatching is how long the Source still watches the bindings of a network after the network's last
 	// endpoint on this node is gone. 0 means five minutes.
 	KeepWatching time.Duration
@@ -59,17 +55,15 @@ type Gates struct {
 	Endpoints bool
 	// Own is true once the Source has listed the bindings whose status.managingNode is this node.
 	Own bool
-	// Secret is true once the Source has listed the Secret of the UDP transport, or has failed to list it.
-	Secret bool
 	// Hosted is the set of networks for which the first list of FDBEntries and Neighbors has been received.
 	Hosted map[string]bool
 	// Held is true if Hosted has every network whose external port this node holds (see [Source.Hold]).
 	Held bool
 }
 
-// Open reports whether the fields Networks, Nodes, Endpoints, Own and Secret are all true. It ignores the
+// Open reports whether the fields Networks, Nodes, Endpoints and Own are all true. It ignores the
 // fields Hosted and Held.
-func (g *Gates) Open() bool { return g.Networks && g.Nodes && g.Endpoints && g.Own && g.Secret }
+func (g *Gates) Open() bool { return g.Networks && g.Nodes && g.Endpoints && g.Own }
 
 // Source watches the API server and caches the objects that concern one node. Create it with New.
 type Source struct {
@@ -92,7 +86,6 @@ type Source struct {
 	watchErrors map[request]failing // the list and watch requests whose last attempt failed
 	// deletedCRDs is true for a resource from the deletion of its CRD until its requests fail or the CRD returns.
 	deletedCRDs map[string]bool
-	secret      secret
 }
 
 // New returns a Source. The Source sends no request until Run is called.
@@ -122,7 +115,6 @@ func (s *Source) Remember(last model.State) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.p.Remember(last)
-	s.secret.valid = cmp.Or(s.secret.valid, last.Secrets)
 	for kind := range s.synced {
 		s.p.ForgetPrevious(kind)
 	}
@@ -136,7 +128,6 @@ func (s *Source) Run(ctx context.Context) {
 	run(s.followNodes)
 	run(s.followEndpoints)
 	run(s.followNamespaces)
-	run(s.followSecret)
 	run(func(ctx context.Context) {
 		s.p.fdb.follow(ctx, s, byNode, s.ownSelector(), s.ownSynced(v1alpha1.KindFDBEntry))
 	})
@@ -160,9 +151,6 @@ func (s *Source) Take() (model.Delta, Gates) {
 	g.Hosted = maps.Clone(g.Hosted)
 	g.Held = !slices.ContainsFunc(s.heldNetworks(), func(name string) bool { return !g.Hosted[name] })
 	d := s.p.Take()
-	if s.secret.taken != s.secret.valid {
-		d.Secrets, s.secret.taken = s.secret.valid, s.secret.valid
-	}
 	return d, g
 }
 
@@ -246,7 +234,6 @@ func (s *Source) markSynced(name string) {
 	s.gates.Networks = s.synced[v1alpha1.KindNetwork]
 	s.gates.Nodes = s.synced[v1alpha1.KindSRv6Node]
 	s.gates.Endpoints = s.synced[v1alpha1.KindNetworkEndpoint]
-	s.gates.Secret = s.synced[resolve.KindSecret] || s.opts.SecretNamespace == ""
 	s.gates.Own = s.synced[v1alpha1.KindFDBEntry+"/own"] && s.synced[v1alpha1.KindNeighbor+"/own"]
 	s.mu.Unlock()
 	signal(s.changed)

@@ -105,10 +105,6 @@ func (s *Source) recordResult(ctx context.Context, r request, err error) {
 	if err != nil && ctx.Err() != nil {
 		return // ignore the error of a list or watch request that the Source itself has cancelled
 	}
-	if r.resource == client.ResourceSecrets {
-		s.recordSecretResult(r, err)
-		return
-	}
 	var asked *url.Error
 	if errors.As(err, &asked) {
 		// Remove the request's URL from the error. The URL's timeout parameter differs in each attempt, so

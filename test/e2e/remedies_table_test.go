@@ -61,12 +61,6 @@ func faultsOverUDP() []plantedFault {
 			remedy: `route`, follow: `ip route del unreachable $ADDRESS2`,
 		},
 		{
-			name: "no Secret", early: true,
-			plant: `remove secret`,
-			code:  finding.UDPSecretMissing, object: "Node node1",
-			remedy: `create the Secret`, follow: `restore secret`,
-		},
-		{
 			name: "port in use", early: true,
 			hold: holdUDPPort,
 			code: finding.UDPPortUnavailable, object: "Node node1",

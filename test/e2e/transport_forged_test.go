@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"strconv"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -110,8 +109,7 @@ func TestForgedPacketsReachNoNetwork(t *testing.T) {
 			p.start(1)
 			p.bothUse(model.UDP, "")
 			victim := watchNetns(t, "pod a", p.a.Netns(), forgedMark, genuineMark)
-			secret, err := strconv.ParseUint(lab.Secret, 16, 64)
-			p.must(err)
+			const secret = 1
 
 			for _, pod := range []*lab.Pod{p.primaryPod(p.n1, 1, false), p.primaryPod(p.n2, 2, false), p.primaryPod(p.n2, 3, true)} {
 				p.forgeUDP(pod.Host, lab.PodDevice, secret)

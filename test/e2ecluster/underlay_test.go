@@ -78,7 +78,7 @@ func (c *cluster) forgeFromAPod(t *testing.T) {
 		s, err := c.agentStatus(node)
 		testnet.Must(t, err)
 		for _, u := range s.AllUplinks() {
-			n += u.Drops[walk.ReasonUDPSecret.String()]
+			n += u.Drops[walk.ReasonUDPUnknownSession.String()]
 		}
 		return n
 	}

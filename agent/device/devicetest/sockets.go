@@ -131,7 +131,7 @@ func (k *Kernel) SendOn(int, string, int) {}
 
 // OpenUDP implements device.Sockets. The operation is named "open udp PORT". If a test makes it fail, the port
 // is in use.
-func (k *Kernel) OpenUDP(port uint16, _ uint32) error {
+func (k *Kernel) OpenUDP(port uint16) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.mutate(fmt.Sprint("open udp ", port), func() { k.udp = append(k.udp, &udp.Sockets{Port: port, IPv6: true}) }) != nil {
@@ -170,7 +170,7 @@ func (k *Kernel) isSocket(fd int) bool {
 }
 
 // GuardPort implements device.Kernel. The operation is named "guard PORT".
-func (k *Kernel) GuardPort(port uint16, _ uint32) ([]string, error) {
+func (k *Kernel) GuardPort(port uint16) ([]string, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if slices.Contains(k.guarded, port) {

@@ -14,7 +14,7 @@ spec:
         summary: picot on {{ $labels.instance }} is not ready.
         description: '"kubectl picot status" has the cause and the remedy.'
     - alert: PicotNodeUnreachable
-      expr: sum by (instance) (picot_findings{severity="problem", code=~"NodeSilent|PathOneWay|PathFiltered|PathUnrouted|PathLoops|NoRouteToNode|RouteAvoidsUplink|UnderlayNextHopSilent|NodeAddressUnusable|UDPSecretMissing"}) > 0
+      expr: sum by (instance) (picot_findings{severity="problem", code=~"NodeSilent|PathOneWay|PathFiltered|PathUnrouted|PathLoops|NoRouteToNode|RouteAvoidsUplink|UnderlayNextHopSilent|NodeAddressUnusable|NodeKeyMissing|NodeKeyWrong"}) > 0
       for: 5m
       labels: {severity: critical}
       annotations:
@@ -22,7 +22,7 @@ spec:
         description: Frames to those nodes are lost. "kubectl picot status" has the cause and the remedy.
     - alert: PicotHasProblems
       # Many nodes may report the same object, so the instance is left out.
-      expr: count by (code) (picot_findings{severity="problem", code!~"NodeSilent|PathOneWay|PathFiltered|PathUnrouted|PathLoops|NoRouteToNode|RouteAvoidsUplink|UnderlayNextHopSilent|NodeAddressUnusable|UDPSecretMissing"})
+      expr: count by (code) (picot_findings{severity="problem", code!~"NodeSilent|PathOneWay|PathFiltered|PathUnrouted|PathLoops|NoRouteToNode|RouteAvoidsUplink|UnderlayNextHopSilent|NodeAddressUnusable|NodeKeyMissing|NodeKeyWrong"})
       for: 5m
       labels: {severity: warning}
       annotations:

@@ -14,7 +14,7 @@ metadata:
   annotations:
     helm.sh/resource-policy: keep
 
-{{- /* An earlier chart owned the namespace picot-system. An upgrade would delete it, with the settings and the Secret. */}}
+{{- /* An earlier chart owned the namespace picot-system. An upgrade would delete it, with the settings. */}}
 {{- $owner := lookup "v1" "Namespace" "" "picot-system" | dig "metadata" "annotations" dict }}
 {{- if and (eq (get $owner "meta.helm.sh/release-name") .Release.Name) (eq (get $owner "meta.helm.sh/release-namespace") .Release.Namespace) }}
 {{- if ne .Release.Namespace "picot-system" }}

@@ -194,6 +194,11 @@ type Node struct {
 	Transport string `json:"transport"`
 	// TransportReason explains why that transport is used and not the other one.
 	TransportReason string `json:"transportReason,omitempty"`
+	// Encrypted is true if packets to the node travel by UDP, and the two nodes have a session. Without one, the
+	// UDP transport sends nothing. Native SRv6 is never encrypted.
+	Encrypted bool `json:"encrypted"`
+	// Sessions counts the sessions with the node that this agent has used. Each change of keys adds one.
+	Sessions uint64 `json:"sessions,omitempty"`
 	// Standby is "udp" if a node that is reached natively also answers by UDP, so that the operator can change
 	// the transport.
 	Standby string `json:"standby,omitempty"`

@@ -41,8 +41,8 @@ const NetworkLabel = Group + "/network"
 
 // The namespaces of an installation.
 const (
-	// SystemNamespace contains picot's pods, the Secret of the UDP transport, and the Leases of the controller
-	// and of the external ports, unless the chart was installed into another namespace.
+	// SystemNamespace contains picot's pods, and the Leases of the controller and of the external ports,
+	// unless the chart was installed into another namespace.
 	SystemNamespace = "picot-system"
 	// NodesNamespace contains only the Leases of the nodes.
 	NodesNamespace = "picot-nodes"
@@ -63,10 +63,6 @@ const (
 	// TransportAnnotation sets spec.transport of the node's SRv6Node: udp or native.
 	TransportAnnotation = Group + "/transport"
 )
-
-// RotationAnnotation on the Secret picot-udp starts a rotation of the secret of
-// the UDP transport. The controller replaces its value with the progress.
-const RotationAnnotation = Group + "/rotation"
 
 // ManagedByLabel with the value ManagedByPicot marks an SRv6Node that the controller
 // created. The controller changes the spec of, and deletes, only

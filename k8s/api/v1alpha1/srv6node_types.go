@@ -50,6 +50,12 @@ type SRv6NodeSpec struct {
 	// +optional
 	Addresses []IPAddress `json:"addresses,omitempty"`
 
+	// publicKey is the output of "picot key" on the node. It is needed only with manifests, where
+	// no agent can publish its key in the status. If it is set, the status's key is ignored.
+	// +kubebuilder:validation:Pattern=`^([A-Za-z0-9+/]{43}=)?$`
+	// +optional
+	PublicKey string `json:"publicKey,omitempty"`
+
 	// uplink overrides the agent's setting --uplink on this node. It is a list of
 	// device names, name patterns or CIDRs, separated by commas.
 	// +kubebuilder:validation:MaxLength=253
@@ -131,12 +137,11 @@ type Receives struct {
 	// +optional
 	LinkLocal string `json:"linkLocal,omitempty"`
 
-	// rotationStep is the step that the node has reached while the secret of the UDP
-	// transport is rotated. In step 1 the node accepts the new secret, and in step 2
-	// it also sends the new secret. The field is absent at other times.
-	// +kubebuilder:validation:Minimum=0
+	// publicKey is the node's X25519 public key in base64, by which the other nodes recognise
+	// it in the handshakes of the UDP transport.
+	// +kubebuilder:validation:MaxLength=44
 	// +optional
-	RotationStep int32 `json:"rotationStep,omitempty"`
+	PublicKey string `json:"publicKey,omitempty"`
 }
 
 // SRv6NodeList is a list of nodes.

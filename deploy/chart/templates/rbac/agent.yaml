@@ -47,10 +47,6 @@ rules:
 - apiGroups: [coordination.k8s.io]
   resources: [leases] # one for each external port
   verbs: [get, list, watch, create, update]
-- apiGroups: [""]
-  resources: [secrets]
-  resourceNames: [picot-udp]
-  verbs: [list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -111,10 +111,6 @@ rules:
 - apiGroups: [""]
   resources: [pods] # the agents' pods show which nodes have picot
   verbs: [watch]
-- apiGroups: [""]
-  resources: [secrets]
-  resourceNames: [picot-udp]
-  verbs: [list, watch, update]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -136,16 +132,6 @@ apiVersion: coordination.k8s.io/v1
 kind: Lease
 metadata:
   name: picot-reclaimer
-  namespace: {{ .Release.Namespace }}
-  annotations:
-    helm.sh/resource-policy: keep
----
-# The secret of the UDP transport. The controller fills it. It has no data here, so
-# applying this file again keeps the value. The controller may not create Secrets.
-apiVersion: v1
-kind: Secret
-metadata:
-  name: picot-udp
   namespace: {{ .Release.Namespace }}
   annotations:
     helm.sh/resource-policy: keep

@@ -1,0 +1,176 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keys
+
+import (
+	"math/rand/v2"
+	"time"
+
+	"picot.dev/picot/fastpath"
+	"picot.dev/picot/fastpath/esp"
+	"picot.dev/picot/internal/retry"
+)
+
+// This file sends and answers the messages of handshakes.
+
+const (
+	// firstRetry and lastRetry are the shortest and the longest wait for an answer.
+	firstRetry, lastRetry = 50 * time.Millisecond, time.Second
+	// attemptFor is how long the initiator repeats the messages of one handshake before it begins another.
+	attemptFor = 10 * time.Second
+)
+
+// initiate sends the next message of this node's handshake with a peer, if one is due. It returns the time at which
+// to call it again.
+func (m *Manager) initiate(now time.Time, p *peer) (next time.Time) {
+	to := m.tables.Path(p.name).UDP
+	if !to.IsValid() || !p.needsSession(now) {
+		p.attempt, p.tries, p.retryAt = nil, 0, time.Time{}
+		return time.Time{}
+	}
+	if to != p.to {
+		p.to, p.tries, p.retryAt = to, 0, time.Time{}
+	}
+	if now.Before(p.retryAt) {
+		return p.retryAt
+	}
+	if p.attempt == nil || now.Sub(p.attempt.began) >= attemptFor {
+		if !m.spend() {
+			return now
+		}
+		p.attempt = m.begin(now, p)
+	}
+	switch a := p.attempt; {
+	case a == nil:
+	case a.result == nil:
+		m.sendMessage(now, p, &a.initiation)
+	default:
+		m.sendDummy(p, a.result)
+	}
+	p.tries++
+	p.retryAt = now.Add(retry.Backoff{Min: firstRetry, Max: lastRetry}.Delay(p.tries))
+	return p.retryAt
+}
+
+func (m *Manager) begin(now time.Time, p *peer) *attempt {
+	h, err := newHandshake(m.identity, m.config.NodeName, p.name, p.public, true)
+	a := &attempt{handshake: h, began: now}
+	if err == nil {
+		a.initiation, err = h.write(m.terms(p))
+	}
+	if err != nil {
+		m.failed(now, p, err)
+		return nil
+	}
+	return a
+}
+
+// terms returns this node's terms for a new session. Its SPI is not one of the reserved (RFC 4303 section 2.1).
+func (m *Manager) terms(p *peer) terms {
+	spi := uint32(0)
+	for spi < 256 || m.spis[spi] {
+		spi = rand.Uint32()
+	}
+	m.spis[spi] = true
+	return terms{spi: spi, senders: m.path.Senders(), rank: p.nextRank(m.config.NodeName)}
+}
+
+// receive handles a message whose envelope a worker has checked.
+func (m *Manager) receive(now time.Time, msg *esp.Message) {
+	p := m.peers[msg.Peer.Name]
+	if p == nil || p.envelope != msg.Peer {
+		return // the node was deleted, or has a new key
+	}
+	var err error
+	switch {
+	case msg.Session != nil:
+		if s := p.find(func(s *session) bool { return s.Session == msg.Session }); s != nil && !s.initiated {
+			m.sendDummy(p, s)
+		}
+	case msg.Body[0] == initiation:
+		err = m.respond(now, p, &msg.Body)
+	case msg.Body[0] == response:
+		err = m.finish(now, p, &msg.Body)
+	}
+	if err != nil {
+		m.failed(now, p, err)
+	}
+}
+
+// respond answers an initiation.
+func (m *Manager) respond(now time.Time, p *peer, msg *message) error {
+	if s := p.find(func(s *session) bool { return s.initiation == *msg }); s != nil {
+		if !s.Heard() {
+			m.sendMessage(now, p, &s.response)
+		}
+		return nil
+	}
+	h, err := newHandshake(m.identity, m.config.NodeName, p.name, p.public, false)
+	if err != nil {
+		return err
+	}
+	if err := h.read(msg); err != nil {
+		return err
+	}
+	p.rank = max(p.rank, h.remote.rank)
+	answer, err := h.write(m.terms(p))
+	if err != nil {
+		return err
+	}
+	s, err := m.install(now, p, h, h.own.rank)
+	if err != nil {
+		return err
+	}
+	s.initiation, s.response = *msg, answer
+	m.sendMessage(now, p, &answer)
+	return nil
+}
+
+// finish reads the response to this node's initiation.
+func (m *Manager) finish(now time.Time, p *peer, msg *message) error {
+	a := p.attempt
+	if a == nil || a.result != nil || initiatorSPI(msg) != a.own.spi {
+		return nil // a late or repeated response
+	}
+	err := a.read(msg)
+	if err == nil {
+		a.result, err = m.install(now, p, a.handshake, a.remote.rank)
+	}
+	if err != nil {
+		p.attempt = nil
+		return err
+	}
+	p.tries, p.retryAt = 0, time.Time{}
+	return nil
+}
+
+func (m *Manager) install(now time.Time, p *peer, h *handshake, rank uint64) (*session, error) {
+	keys, err := h.session(p.envelope)
+	if err != nil {
+		return nil, err
+	}
+	s := newSession(keys, rank, now, m.config.KeyLifetime)
+	s.initiated = h.initiator
+	p.add(s)
+	m.stale = true
+	return s, nil
+}
+
+// failed logs an error of a handshake. Only a node that has the peer's private key can cause one.
+func (m *Manager) failed(now time.Time, p *peer, err error) {
+	if now.Sub(m.loggedAt) >= time.Minute {
+		m.loggedAt = now
+		m.config.Log.Warn("a handshake failed", "node", p.name, "error", err)
+	}
+}
+
+func (m *Manager) sendMessage(now time.Time, p *peer, msg *message) {
+	m.timestamp = max(m.timestamp+1, uint64(now.UnixNano()))
+	m.outgoing = append(m.outgoing, datagram{p.name, p.envelope.Wrap(msg, m.timestamp)})
+}
+
+func (m *Manager) sendDummy(p *peer, s *session) {
+	if b, ok := s.Seal(nil, fastpath.AgentSender, 0, nil); ok {
+		m.outgoing = append(m.outgoing, datagram{p.name, b})
+	}
+}
