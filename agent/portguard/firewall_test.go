@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"picot.dev/picot/fastpath/udp"
 	"picot.dev/picot/internal/lab/testnet"
 )
 
@@ -61,12 +62,12 @@ func TestPicotPassesTheFirewallsThatVXLANPasses(t *testing.T) {
 			addresses := []netip.Addr{u.nodeAt.Addr(), u.peerAt.Addr()}
 			for i, ns := range []*testnet.NS{u.node, u.peer} {
 				u.configure(t, ns, firewall)
-				keep(t, ns, port, mark)
+				keep(t, ns, port)
 				ns.IP(t, fmt.Sprintf("link add vxlan up type vxlan id 1 dstport 4789 local %s remote %s", addresses[i], addresses[1-i]))
 				ns.Addr(t, "vxlan", fmt.Sprintf("10.9.0.%d/24", i+1))
 			}
-			for _, to := range []netip.AddrPort{netip.MustParseAddrPort("10.9.0.1:9"), u.nodeAt} {
-				receiver, sender := setMark(t, open(t, u.node, to, netip.AddrPort{}), mark), open(t, u.peer, netip.AddrPort{}, to)
+			for i, to := range []netip.AddrPort{netip.MustParseAddrPort("10.9.0.1:9"), u.nodeAt} {
+				receiver, sender := open(t, u.node, to, netip.AddrPort{}), open(t, u.peer, netip.AddrPortFrom(netip.Addr{}, udp.FirstSourcePort+uint16(i)), to)
 				t.Log("sending to", to)
 				for range 2 { // only the first packet of a connection passes the NAT chains
 					send(t, sender, ofPicot)
@@ -81,8 +82,8 @@ func TestPicotPassesTheFirewallsThatVXLANPasses(t *testing.T) {
 func TestGuardOpensNoFirewall(t *testing.T) {
 	inBothFamilies(t, "firewalld", func(t *testing.T, u *underlay) {
 		u.configure(t, u.node, `only input "ct state established,related accept; ct status dnat accept; $ports counter"`)
-		keep(t, u.node, port, mark)
-		setMark(t, open(t, u.node, u.nodeAt, netip.AddrPort{}), mark)
+		keep(t, u.node, port)
+		open(t, u.node, u.nodeAt, netip.AddrPort{})
 		sender := open(t, u.peer, u.peerAt, u.nodeAt)
 		send(t, sender, ofPicot)
 		send(t, sender, ofPicot)
@@ -106,15 +107,15 @@ func TestDNATNeitherDivertsNorStopsPicotsPackets(t *testing.T) {
 			for _, ns := range []*testnet.NS{u.node, u.peer} {
 				u.configure(t, ns, service+`; only input "$ports ct state new accept"`)
 			}
-			agent, pod := setMark(t, open(t, u.node, u.nodeAt, netip.AddrPort{}), mark), open(t, u.pod, u.podAt, netip.AddrPort{})
+			agent, pod := open(t, u.node, u.nodeAt, netip.AddrPort{}), open(t, u.pod, u.podAt, netip.AddrPort{})
 			sender := open(t, u.peer, u.peerAt, u.nodeAt)
 			send(t, sender, ofPicot)
 			receive(t, pod)
 
-			keep(t, u.node, port, mark)
-			keep(t, u.peer, port, mark)
+			keep(t, u.node, port)
+			keep(t, u.peer, port)
 			send(t, sender, ofPicot)
-			send(t, sender, ofOthers)
+			send(t, open(t, u.peer, netip.AddrPortFrom(u.peerAt.Addr(), udp.FirstSourcePort-1), u.nodeAt), ofOthers)
 			if got := receive(t, pod); got != ofOthers {
 				t.Fatalf("the Service's pod received %q", got)
 			}
