@@ -196,7 +196,9 @@ func (m *Manager) pathFindings(noNextHop finding.Severity) (list finding.List) {
 		return finding.List{f}
 	}
 	for name, f := range m.nodes.faults {
-		if len(m.nodes.paths[name].NextHops) == 0 {
+		// In a cluster, a node without a key has an older agent, which is upgraded only after this one is ready.
+		awaitsRollout := f.Code == finding.NodeKeyMissing && m.config.Learns
+		if len(m.nodes.paths[name].NextHops) == 0 && !awaitsRollout {
 			f.Severity = noNextHop
 		}
 		if m.tables.Alive(name) {

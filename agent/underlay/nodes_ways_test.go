@@ -16,6 +16,7 @@ import (
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/agent/routes/routestest"
 	"picot.dev/picot/fastpath/walk"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 )
 
@@ -143,6 +144,18 @@ func TestUDPGoesToTheFirstUsableAddress(t *testing.T) {
 				t.Errorf("got MTU %d, uplink %d, overhead %d; want MTU %d", h.MTU, h.Uplink, h.Encap.Overhead(), c.mtu)
 			}
 		})
+	}
+}
+
+// The first agent of a rollout reaches no node, and the next agent starts only when this one is ready.
+func TestOlderAgentsDoNotStallARollout(t *testing.T) {
+	for inCluster, want := range map[bool]finding.Severity{true: finding.Problem, false: finding.Unready} {
+		p := newPair(t, model.UDP)
+		p.config.Learns, p.peer.PublicKey = inCluster, model.PublicKey{}
+		p.lookUp()
+		if got := p.Findings().AtLeast(finding.Problem); len(got) != 1 || got[0].Code != finding.NodeKeyMissing || got[0].Severity != want {
+			t.Errorf("in a cluster %t: got %+v, want only NodeKeyMissing with the severity %v", inCluster, got, want)
+		}
 	}
 }
 
