@@ -303,7 +303,7 @@ var reasonTable = [NumReasons]ReasonInfo{
 	ReasonOuterICMP:         {"outer_icmp", StageUplink, Expected, "an ICMPv6 message to a SID that needs no answer", "nothing: echo replies and ICMPv6 errors of the underlay are counted here"},
 	ReasonOuterProbe:        {"outer_probe", StageUplink, Expected, "another node's answer to a probe, which ends at the agent", "nothing: this is expected"},
 	ReasonOuterRate:         {"outer_rate_limit", StageUplink, Notable, "a probe, a handshake or an ICMPv6 message to a SID exceeds the rate at which picot answers", "picot pcap for the host or node that sends so many"},
-	ReasonTooBigRefused:     {"invalid_packet_too_big", StageUplink, Fault, "a Packet Too Big about a packet that this node did not send, or beyond the rate limit: the path MTU stays as it is", "the sender: a forged message would shrink this node's packets; a few are expected after the secret key changed"},
+	ReasonTooBigRefused:     {"invalid_packet_too_big", StageUplink, Fault, "a Packet Too Big about a packet that this node did not send, or beyond the rate limit: the path MTU stays as it is", "the sender: a forged message would shrink this node's packets; a few are expected after the key of the flow hash changed"},
 	ReasonOuterECN:          {"ecn_congestion", StageUplink, Fault, "the underlay marked congestion and the inner packet does not support ECN, so it must be dropped (RFC 6040)", "the load of the underlay"},
 	ReasonInner:             {"inner_malformed", StageUplink, Fault, "the inner frame is malformed", checkNode},
 	ReasonInnerGroup:        {"inner_multicast", StageUplink, Fault, "the inner frame is broadcast or multicast", checkNode},

@@ -285,8 +285,8 @@ func (c *collection) request(method string, at target, body []byte) (_ *stored, 
 	case method == http.MethodPost:
 	case o.GetResourceVersion() != old.GetResourceVersion():
 		return nil, conflict
-	// A PUT request never increments metadata.generation here, because picot uses PUT only for Leases and
-	// Secrets, which have no generation.
+	// A PUT request never increments metadata.generation here, because picot uses PUT only for Leases,
+	// which have no generation.
 	case method == http.MethodPut:
 	case bytes.Equal(encode(o), old.json):
 		return old, nil
