@@ -1,4 +1,4 @@
-# picot's CRDs, namespaces and Secret. Deleting these deletes all Networks and settings (docs/install.md).
+# picot's CRDs and namespaces. Deleting these deletes all Networks and settings (docs/install.md).
 # Generated from deploy/chart by scripts/render-chart. DO NOT EDIT.
 apiVersion: v1
 kind: Namespace
@@ -15,17 +15,6 @@ apiVersion: v1
 kind: Namespace
 metadata:
   name: picot-nodes
-  annotations:
-    helm.sh/resource-policy: keep
----
-# Source: picot/templates/rbac/controller.yaml
-# The secret of the UDP transport. The controller fills it. It has no data here, so
-# applying this file again keeps the value. The controller may not create Secrets.
-apiVersion: v1
-kind: Secret
-metadata:
-  name: picot-udp
-  namespace: picot-system
   annotations:
     helm.sh/resource-policy: keep
 ---
@@ -1550,7 +1539,7 @@ spec:
                 description: |-
                   mtu is the size in bytes of the largest IP packet that a workload may send: at least 68,
                   or 1280 with an IPv6 prefix. If it is unset, picot chooses one that fits every transport
-                  of every node: 1386 on an underlay with an MTU of 1500. status.mtu shows the result. A
+                  of every node: 1364 on an underlay with an MTU of 1500. status.mtu shows the result. A
                   change applies only to new pods.
                 format: int32
                 maximum: 65535
@@ -2154,6 +2143,12 @@ spec:
                 - message: 'want the address of one host: not unspecified, loopback,
                     multicast or broadcast'
                   rule: '!isIP(self) || ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast()'
+              publicKey:
+                description: |-
+                  publicKey is the output of "picot key" on the node. It is needed only with manifests, where
+                  no agent can publish its key in the status. If it is set, the status's key is ignored.
+                pattern: ^([A-Za-z0-9+/]{43}=)?$
+                type: string
               transport:
                 description: |-
                   transport overrides the agent's setting --transport on this node. Two nodes use
@@ -2278,14 +2273,12 @@ spec:
                     description: native is true if the node is set to native SRv6,
                       and has begun to receive it.
                     type: boolean
-                  rotationStep:
+                  publicKey:
                     description: |-
-                      rotationStep is the step that the node has reached while the secret of the UDP
-                      transport is rotated. In step 1 the node accepts the new secret, and in step 2
-                      it also sends the new secret. The field is absent at other times.
-                    format: int32
-                    minimum: 0
-                    type: integer
+                      publicKey is the node's X25519 public key in base64, by which the other nodes recognise
+                      it in the handshakes of the UDP transport.
+                    maxLength: 44
+                    type: string
                   udp:
                     description: |-
                       udp lists the addresses and ports at which the node receives UDP packets, such

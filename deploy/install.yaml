@@ -243,10 +243,6 @@ rules:
 - apiGroups: [coordination.k8s.io]
   resources: [leases] # one for each external port
   verbs: [get, list, watch, create, update]
-- apiGroups: [""]
-  resources: [secrets]
-  resourceNames: [picot-udp]
-  verbs: [list, watch]
 ---
 # Source: picot/templates/rbac/agent.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -283,10 +279,6 @@ rules:
 - apiGroups: [""]
   resources: [pods] # the agents' pods show which nodes have picot
   verbs: [watch]
-- apiGroups: [""]
-  resources: [secrets]
-  resourceNames: [picot-udp]
-  verbs: [list, watch, update]
 ---
 # Source: picot/templates/rbac/agent.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -823,6 +815,11 @@ spec:
       request.resource.resource != 'srv6nodes' || request.operation != 'UPDATE' ||
       object.?status.?receives == oldObject.?status.?receives
     message: only a node's own agent writes status.receives
+  # Whoever chooses a node's public key can read and forge that node's packets.
+  - expression: >-
+      request.resource.resource != 'srv6nodes' || request.operation == 'DELETE' ||
+      object.spec.?publicKey.orValue('') == (oldObject == null ? '' : oldObject.spec.?publicKey.orValue(''))
+    message: the controller does not write spec.publicKey
 ---
 # Source: picot/templates/rbac/policy.yaml
 # Rules that neither a CRD nor RBAC can express.

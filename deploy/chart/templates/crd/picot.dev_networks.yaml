@@ -466,7 +466,7 @@ spec:
                 description: |-
                   mtu is the size in bytes of the largest IP packet that a workload may send: at least 68,
                   or 1280 with an IPv6 prefix. If it is unset, picot chooses one that fits every transport
-                  of every node: 1386 on an underlay with an MTU of 1500. status.mtu shows the result. A
+                  of every node: 1364 on an underlay with an MTU of 1500. status.mtu shows the result. A
                   change applies only to new pods.
                 format: int32
                 maximum: 65535

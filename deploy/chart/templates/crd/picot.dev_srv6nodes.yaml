@@ -123,6 +123,12 @@ spec:
                 - message: 'want the address of one host: not unspecified, loopback,
                     multicast or broadcast'
                   rule: '!isIP(self) || ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast()'
+              publicKey:
+                description: |-
+                  publicKey is the output of "picot key" on the node. It is needed only with manifests, where
+                  no agent can publish its key in the status. If it is set, the status's key is ignored.
+                pattern: ^([A-Za-z0-9+/]{43}=)?$
+                type: string
               transport:
                 description: |-
                   transport overrides the agent's setting --transport on this node. Two nodes use
@@ -247,14 +253,12 @@ spec:
                     description: native is true if the node is set to native SRv6,
                       and has begun to receive it.
                     type: boolean
-                  rotationStep:
+                  publicKey:
                     description: |-
-                      rotationStep is the step that the node has reached while the secret of the UDP
-                      transport is rotated. In step 1 the node accepts the new secret, and in step 2
-                      it also sends the new secret. The field is absent at other times.
-                    format: int32
-                    minimum: 0
-                    type: integer
+                      publicKey is the node's X25519 public key in base64, by which the other nodes recognise
+                      it in the handshakes of the UDP transport.
+                    maxLength: 44
+                    type: string
                   udp:
                     description: |-
                       udp lists the addresses and ports at which the node receives UDP packets, such
