@@ -20,6 +20,10 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
+// RoomForUDP is the ExtraMTU with which the UDP transport carries the packets that native SRv6 carries without it. It
+// includes the 2 bytes with which ESP pads an SRv6 packet of 1500 bytes.
+const RoomForUDP = model.UDPOverhead6 + 2
+
 // Options configure a lab.
 type Options struct {
 	Picot    string    // the path of the picot binary
@@ -31,8 +35,7 @@ type Options struct {
 	// Discover leaves out the agents' --uplink and the SRv6Nodes' spec.nextHop, so that the agents have to
 	// find both from the nodes' addresses. With an API server, the agents also use the default locator pool.
 	Discover bool
-	// ExtraMTU is added to the MTU of every uplink. If it is the overhead of the UDP transport, that
-	// transport carries packets of the same size as native SRv6 does without it.
+	// ExtraMTU is added to the MTU of every uplink. See [RoomForUDP].
 	ExtraMTU int
 	// Offloads sets spec.offloads in each Network that [Lab.AddNetwork] writes, so that the pods' ports use
 	// the driver af_packet.

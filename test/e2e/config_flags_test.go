@@ -24,7 +24,8 @@ func TestBadSettingsAreRefused(t *testing.T) {
 	testnet.RequireTool(t, "setpriv")
 	s := newSite(t)
 	other := t.TempDir()
-	good := []string{"agent", "--node-name", "node9", "--uplink", lab.UplinkDevice, "--manifests", s.Manifests(), "--bpffs", s.BPFFS(), "--run-dir", other}
+	good := []string{"agent", "--node-name", "node9", "--uplink", lab.UplinkDevice, "--manifests", s.Manifests(), "--bpffs", s.BPFFS(), "--run-dir", other,
+		"--state-dir", s.StateDir()}
 	for _, c := range []struct {
 		name  string
 		run   []string

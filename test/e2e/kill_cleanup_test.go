@@ -15,7 +15,7 @@ import (
 // cleanup runs `picot cleanup` for node 1.
 func (s *site) cleanup(args ...string) (string, error) {
 	return s.n1.Run(s.ctx, picot, append([]string{
-		"cleanup", "--node-name", s.n1.Name, "--bpffs", s.BPFFS(), "--run-dir", s.n1.RunDir()}, args...)...)
+		"cleanup", "--node-name", s.n1.Name, "--bpffs", s.BPFFS(), "--run-dir", s.n1.RunDir(), "--state-dir", s.StateDir()}, args...)...)
 }
 
 // plantForeign attaches an XDP program of no one we know to a new device.
@@ -114,7 +114,7 @@ func TestCleanupRemovesOursAndNothingElse(t *testing.T) {
 	list, err := s.cleanup("--dry-run")
 	s.must(err)
 	for _, want := range []string{"workload device v-p1", "workload device v-p2", "uplink device up0", "route 2001:db8:0:2::/64", "route 2001:db8:0:1::/64",
-		"rule 70", "rule 71", "rule 72", "neighbour 2001:db8:f::2", "control socket"} {
+		"rule 70", "rule 71", "rule 72", "neighbour 2001:db8:f::2", "control socket", "private key"} {
 		if !strings.Contains(list, want) || !strings.Contains(list, "would remove") {
 			t.Errorf("the dry run does not list %q:\n%s", want, list)
 		}
@@ -150,6 +150,7 @@ func TestCleanupRemovesOursAndNothingElse(t *testing.T) {
 	if pins := s.pins(s.n2); len(pins) != 2 {
 		t.Errorf("node 2's pins: %v", pins)
 	}
+	s.must(s.n1.WriteSRv6Node()) // the node gets a new key
 	s.must(s.n1.Start(s.ctx))
 	s.ready()
 	s.reachAll()

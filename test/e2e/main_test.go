@@ -52,7 +52,7 @@ func newLab(t *testing.T, underlay lab.Underlay) *lab.Lab {
 		if nativeOnly.MatchString(t.Name()) {
 			t.Skip("this test is about native SRv6")
 		}
-		o.Transport, o.ExtraMTU = model.UDP, model.UDPOverhead6
+		o.Transport, o.ExtraMTU = model.UDP, lab.RoomForUDP
 	}
 	return newLabWith(t, o)
 }

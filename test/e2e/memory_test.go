@@ -25,7 +25,7 @@ const (
 // given cgroup.
 func newMeteredSite(t *testing.T, in testnet.Cgroup, queues int, offloads bool) *site {
 	t.Helper()
-	l := newLabWith(t, lab.Options{Underlay: lab.Shared, Transport: model.UDP, ExtraMTU: model.UDPOverhead6, Offloads: offloads})
+	l := newLabWith(t, lab.Options{Underlay: lab.Shared, Transport: model.UDP, ExtraMTU: lab.RoomForUDP, Offloads: offloads})
 	s := &site{cluster: cluster{Lab: l, t: t, ctx: testnet.Within(t, wholeTest)}}
 	s.must(s.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, "mtu: 1446"))
 	s.n1 = s.node(lab.NodeOptions{Queues: queues, Args: []string{"--max-ports=256", "--deletion-hold=0"}})

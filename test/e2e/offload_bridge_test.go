@@ -25,9 +25,9 @@ func TestOffloadedPacketsArriveAsThroughABridge(t *testing.T) {
 	t.Parallel()
 	for name, o := range map[string]lab.Options{
 		"af_packet, native":    {Offloads: true},
-		"af_packet, UDP":       {Offloads: true, Transport: model.UDP, ExtraMTU: model.UDPOverhead6},
+		"af_packet, UDP":       {Offloads: true, Transport: model.UDP, ExtraMTU: lab.RoomForUDP},
 		"both drivers, native": {},
-		"both drivers, UDP":    {Transport: model.UDP, ExtraMTU: model.UDPOverhead6},
+		"both drivers, UDP":    {Transport: model.UDP, ExtraMTU: lab.RoomForUDP},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -16,7 +16,7 @@ func faultsOverUDP() []plantedFault {
 			plant: `network_mtu 1500; pod_mtu 1500`,
 			code:  finding.MTUTooLarge, object: "Network red",
 			remedy: `set mtu: (\d+) in the Network and recreate its pods`,
-			follow: `test $1 = 1406; network_mtu $1; pod_mtu $1`,
+			follow: `test $1 = 1384; network_mtu $1; pod_mtu $1`,
 		},
 		{
 			name:  "mtu 1500 that must stay",
@@ -59,6 +59,25 @@ func faultsOverUDP() []plantedFault {
 			plant: `ip route add unreachable $ADDRESS2`,
 			code:  finding.NoRouteToNode, object: "Node node2",
 			remedy: `route`, follow: `ip route del unreachable $ADDRESS2`,
+		},
+		{
+			name: "the other node has no public key", early: true,
+			plant: `edit node-node2 /publicKey/d`,
+			code:  finding.NodeKeyMissing, object: "Node node2",
+			remedy: `set spec.publicKey to the output of picot key on that node`,
+			follow: `edit node-node2 "/addresses/a\\  publicKey: $($PICOT key --node-name node2 --state-dir $STATE)"`,
+		},
+		{
+			name: "this node has no public key", early: true,
+			plant: `edit node-node1 /publicKey/d`,
+			code:  finding.NodeKeyWrong, object: "Node node1",
+			remedy: `set spec.publicKey to (\S+)$`, follow: `edit node-node1 "/addresses/a\\  publicKey: $1"`,
+		},
+		{
+			name: "this node has lost its private key", early: true,
+			plant: `rm $STATE/node1.key`,
+			code:  finding.NodeKeyWrong, object: "Node node1",
+			remedy: `set spec.publicKey to (\S+)$`, follow: `edit node-node1 "s|publicKey: .*|publicKey: $1|"`,
 		},
 		{
 			name: "port in use", early: true,

@@ -152,7 +152,7 @@ func (c *cluster) awaitProbes(n *lab.Node) {
 func (c *cluster) faultScripts() func(script string, args ...string) {
 	saved := c.t.TempDir()
 	c.must(os.CopyFS(saved, os.DirFS(c.Manifests())))
-	variables := fmt.Sprintf("SAVED=%s MANIFESTS=%s ROUTER=%s", saved, c.Manifests(), c.UnderlayNetns())
+	variables := fmt.Sprintf("SAVED=%s MANIFESTS=%s ROUTER=%s PICOT=%s STATE=%s", saved, c.Manifests(), c.UnderlayNetns(), picot, c.StateDir())
 	for i, n := range c.Nodes() {
 		variables += fmt.Sprintf(" NODE%[1]d=%[2]s POD%[1]d=%[3]s ADDRESS%[1]d=%[4]s LOCATOR%[1]d=%[5]s ROUTER%[1]d='%[6]s'",
 			i+1, n.Netns(), c.Pods()[i].Netns(), n.Addresses[0], n.Locator, n.Router)

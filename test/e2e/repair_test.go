@@ -62,7 +62,7 @@ func TestChangesByOtherProgramsAreRepairedAndLogged(t *testing.T) {
 			"nft flush ruleset",
 			`nft 'flush table inet picot-ports; add rule inet picot-ports prerouting accept comment "workloads must not reach the node"'`,
 			"nft add table inet picot-ports '{ flags dormant; }'",
-			"nft insert rule inet picot-udp-4754 input drop",
+			"nft insert rule inet picot-udp-4754 zone-in drop",
 			// The notifications of this transaction overflow the agent's socket before the last one.
 			`(echo add table ip proxy; seq -f 'add chain ip proxy c%g' 10000; echo flush table inet picot-udp-4754) | nft -f -; nft delete table ip proxy`,
 			"ip link set $OWN arp on group 0",

@@ -227,7 +227,7 @@ func (k *dump) tshark(filter string, fields ...string) [][]string {
 	k.c.t.Helper()
 	k.stop()
 	args := []string{"-r", k.File, "-n", "-o", "sctp.checksum:CRC 32c", "-o", "ip.check_checksum:TRUE",
-		"-o", "tcp.check_checksum:TRUE", "-o", "udp.check_checksum:TRUE", "-T", "fields"}
+		"-o", "tcp.check_checksum:TRUE", "-o", "udp.check_checksum:TRUE", "-d", "udp.port==4754,udpencap", "-T", "fields"}
 	if filter != "" {
 		args = append(args, "-Y", filter)
 	}

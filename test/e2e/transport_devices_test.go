@@ -6,7 +6,7 @@
 package e2e
 
 import (
-	"encoding/hex"
+	"encoding/binary"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -59,40 +59,45 @@ func TestBondFailsOverDuringAStream(t *testing.T) {
 	}
 }
 
-// When the nodes' addresses are those of a WireGuard mesh, no byte of a pod is visible on the link beneath the
-// mesh. The agents do not use native SRv6, although it works on that link.
-func TestWireGuardHidesEveryFrame(t *testing.T) {
+// When the nodes' addresses are those of a WireGuard mesh, picot's packets leave the link beneath the mesh.
+func TestUDPTravelsThroughAWireGuardMesh(t *testing.T) {
 	t.Parallel()
 	testnet.RequireDeviceType(t, "wireguard")
 	testnet.RequireTool(t, "wg")
-	const visible, hidden = "before the mesh.", "within the mesh."
 	p := newPair(t, lab.Options{Transport: model.UDP, Underlay: lab.Shared})
-	wire := watchNetns(t, "the underlay", p.UnderlayNetns(), visible)
-	ping := func(mark string) {
-		p.ping(p.a, 20, "-i", "0.01", "-p", hex.EncodeToString([]byte(mark)), p.b.IP4().String())
+	// onTheLink sends traffic, and returns the number of picot's packets that node1's uplink carries meanwhile.
+	onTheLink := func() int {
+		wire := startCapture(t, p.n1.Netns(), lab.UplinkDevice)
+		p.carriesTCP()
+		return len(wire.all(func(f captured) bool {
+			const udpAt = 14 + 40
+			return len(f.data) > udpAt+8 && f.data[14+6] == 17 && binary.BigEndian.Uint16(f.data[udpAt+2:]) == model.DefaultUDPPort
+		}))
 	}
 	p.start(1)
 	p.bothUse(model.UDP, "")
-	ping(visible)
-	testnet.Until(t, "the packets are visible", func() bool { n, _ := wire.count(visible); return n > 0 })
+	testnet.Until(t, "the packets are visible", func() bool { return onTheLink() > 0 })
 
 	keys := t.TempDir()
 	for _, n := range p.Nodes() {
 		p.on(n, fmt.Sprintf("umask 077; wg genkey | tee %s | wg pubkey >%[1]s.pub", filepath.Join(keys, n.Name)))
 	}
 	// WireGuard's default MTU is 1420, and the mesh has IPv4 addresses.
-	p.setMTU(1420 - model.UDPOverhead4 - model.SRv6Overhead)
+	const mtu = 1420 - model.UDPOverhead4 - model.SRv6Overhead
+	p.setMTU(mtu)
 	for i, n := range p.Nodes() {
 		peer, address := p.Nodes()[1-i], fmt.Sprintf("100.64.0.%d", i+1)
 		p.on(n, "ip link add wg0 up type wireguard", "ip addr add "+address+"/24 dev wg0",
 			fmt.Sprintf("cd %s; wg set wg0 listen-port 51820 private-key %s peer $(cat %s.pub) allowed-ips 100.64.0.0/24 endpoint [%s]:51820",
 				keys, n.Name, peer.Name, peer.Address))
+		key, err := n.PublicKey()
+		p.must(err)
 		p.must(p.WriteManifest("node-"+n.Name, fmt.Sprintf("apiVersion: picot.dev/v1alpha1\nkind: SRv6Node\nmetadata: {name: %s}\n"+
-			"spec: {locator: %q, nextHop: %q, addresses: [%s]}\n", n.Name, n.Locator, n.Address, address)))
+			"spec: {locator: %q, nextHop: %q, addresses: [%s], publicKey: %q}\n", n.Name, n.Locator, n.Address, address, key)))
 	}
 	for _, pod := range p.Pods() {
-		p.on(pod, "ip link set eth0 mtu 1326")
-		p.on(pod.Node, "ip link set mtu 1326 dev "+pod.Device)
+		p.on(pod, fmt.Sprint("ip link set eth0 mtu ", mtu))
+		p.on(pod.Node, fmt.Sprintf("ip link set dev %s mtu %d", pod.Device, mtu))
 	}
 	for _, n := range p.Nodes() {
 		testnet.Until(t, n.Name+" sends into the mesh", func() bool {
@@ -101,13 +106,7 @@ func TestWireGuardHidesEveryFrame(t *testing.T) {
 		})
 	}
 	p.bothUse(model.UDP, "")
-	headers := string(macBytes(t, p.a.MAC)) + string(macBytes(t, p.b.MAC))
-	wire = watchNetns(t, "the underlay", p.UnderlayNetns(), hidden, headers)
-	ping(hidden)
-	p.carriesTCP()
-	for _, inner := range []string{hidden, headers} {
-		if n, _ := wire.count(inner); n > 0 {
-			t.Errorf("%d packets on the link contain %q", n, inner)
-		}
+	if n := onTheLink(); n > 0 {
+		t.Errorf("%d packets travel outside the mesh", n)
 	}
 }

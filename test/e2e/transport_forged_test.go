@@ -6,13 +6,16 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"math"
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/fastpath/esp"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
@@ -31,9 +34,46 @@ func (p *pair) srv6Packet(mark string) []byte {
 	return slices.Concat(header, []byte{143, 64}, p.n2.Locator.Addr().Next().AsSlice(), p.sid(p.n1, 7).AsSlice(), frame)
 }
 
-// inGRE returns the UDP payload that carries a packet with a secret.
-func inGRE(secret uint64, packet []byte) []byte {
-	return append(binary.BigEndian.AppendUint64([]byte{0x30, 0, 0x86, 0xdd}, secret), packet...)
+// intercept returns the datagram in which node2 has sealed a frame with genuineMark. The router keeps it from node1.
+func (p *pair) intercept() []byte {
+	frame := ether(p.t, p.b, p.a, 0x88b5, append([]byte(genuineMark), make([]byte, 333)...))
+	length := udpLen(frame)
+	remove := p.forwardRule(fmt.Sprintf("udp length %d counter drop", length))
+	defer remove()
+	wire := startCapture(p.t, p.UnderlayNetns(), p.n2.RouterIf)
+	sendRaw(p.t, p.b.Netns(), lab.PodDevice, frame)
+	var found []captured
+	testnet.Until(p.t, "the router drops the packet", func() bool {
+		found = wire.all(func(f captured) bool { return len(f.data) == 14+20+length || len(f.data) == 14+40+length })
+		rules, err := p.Underlay().Run(p.ctx, "nft", "list table inet test")
+		return len(found) > 0 && err == nil && strings.Contains(rules, "counter packets 1 ")
+	})
+	return found[0].data[len(found[0].data)-length+8:]
+}
+
+// forgeries returns, by the reason for which node1 must drop them, the datagrams that an attacker can make who has
+// intercepted one, and knows its content.
+func (p *pair) forgeries(genuine []byte) map[string][][]byte {
+	packet, spi := p.srv6Packet(forgedMark), binary.BigEndian.Uint32(genuine)
+	// A flipped bit of the ciphertext flips the same bit of the frame.
+	rewritten := slices.Clone(genuine)
+	for i := range len(forgedMark) {
+		rewritten[16+40+14+i] ^= genuineMark[i] ^ forgedMark[i]
+	}
+	node1 := esp.NewPeer(p.n2.Name, p.n1.Name, nil, nil)
+	sealWithZeroKey := func(spi uint32) []byte {
+		d := esp.Direction{SPI: spi, Key: &esp.Key{}, Senders: 1}
+		s, err := esp.NewSession(node1, d, d)
+		p.must(err)
+		b, _ := s.Seal(nil, 0, 1, [][]byte{packet})
+		return b
+	}
+	unencrypted := slices.Concat(genuine[:16], packet, []byte{0, 41}, make([]byte, 16))
+	return map[string][][]byte{
+		"udp_not_authentic":   {rewritten, unencrypted, sealWithZeroKey(spi), genuine[:len(genuine)-4], genuine[:1], packet},
+		"udp_unknown_session": {sealWithZeroKey(^spi)},
+		"udp_unknown_key":     {node1.Wrap(&[esp.BodyLen]byte{}, math.MaxInt64)},
+	}
 }
 
 // sendUDP sends datagrams from a host to the UDP transport's port at an address. It returns the address from
@@ -96,7 +136,7 @@ func (*pair) routerOf(n *lab.Node) netip.Addr {
 	return netip.AddrFrom4(b)
 }
 
-// A sender without the secret gets no frame into a network, from any source address. The node counts
+// A sender without a node's key gets no frame into a network, from any source address. The node counts
 // the sender's UDP packets and does not answer them.
 func TestForgedPacketsReachNoNetwork(t *testing.T) {
 	t.Parallel()
@@ -109,15 +149,16 @@ func TestForgedPacketsReachNoNetwork(t *testing.T) {
 			p.start(1)
 			p.bothUse(model.UDP, "")
 			victim := watchNetns(t, "pod a", p.a.Netns(), forgedMark, genuineMark)
-			const secret = 1
+			intercepted := p.intercept()
+			forged := p.forgeries(intercepted)
 
 			for _, pod := range []*lab.Pod{p.primaryPod(p.n1, 1, false), p.primaryPod(p.n2, 2, false), p.primaryPod(p.n2, 3, true)} {
-				p.forgeUDP(pod.Host, lab.PodDevice, secret)
+				p.forgeUDP(pod.Host, lab.PodDevice, forged)
 				p.sendNative(pod.Host, p.srv6Packet(forgedMark))
 			}
-			p.forgeUDP(p.Underlay(), p.n1.RouterIf, secret)
-			// The same packets do arrive if the sender is trusted, which shows that they are well-formed.
-			// Native SRv6 trusts the underlay.
+			p.forgeUDP(p.Underlay(), p.n1.RouterIf, forged)
+			// The unchanged datagram does arrive, from any sender, so the victim would see a frame. Native SRv6
+			// trusts the underlay.
 			genuine := 1
 			if transport == model.UDP {
 				p.sendNative(p.Underlay(), p.srv6Packet(forgedMark))
@@ -125,7 +166,7 @@ func TestForgedPacketsReachNoNetwork(t *testing.T) {
 				p.sendNative(p.Underlay(), p.srv6Packet(genuineMark))
 				genuine++
 			}
-			p.sendUDP(p.Underlay(), p.n1.Addresses[0], inGRE(secret, p.srv6Packet(genuineMark)))
+			p.sendUDP(p.Underlay(), p.n1.Addresses[0], intercepted)
 			testnet.Until(t, "the genuine frames arrive", func() bool { n, _ := victim.count(genuineMark); return n == genuine })
 			p.carriesTCP()
 			if n, _ := victim.count(forgedMark); n > 0 {
@@ -136,30 +177,24 @@ func TestForgedPacketsReachNoNetwork(t *testing.T) {
 	}
 }
 
-// forgeUDP sends packets with wrong secrets from a host to each address of node1. It checks that node1 counts
-// all of them, and that no answer arrives at the host's device.
-func (p *pair) forgeUDP(from *lab.Host, device string, secret uint64) {
+// forgeUDP sends forged datagrams from a host to each address of node1. It checks that node1 counts all of them, and
+// that no answer arrives at the host's device.
+func (p *pair) forgeUDP(from *lab.Host, device string, forged map[string][][]byte) {
 	p.t.Helper()
-	packet := p.srv6Packet(forgedMark)
-	var guesses [][]byte
-	// Each half of the secret is right in one guess, because the halves are separate fields of the GRE header.
-	for _, guess := range []uint64{0, ^uint64(0), secret ^ 1, secret ^ 1<<63, secret>>32 | secret<<32} {
-		guesses = append(guesses, inGRE(guess, packet))
-	}
-	// These packets have no GRE header, a GRE header without a key, and a truncated one.
-	guesses = append(guesses, packet, append([]byte{0, 0, 0x86, 0xdd}, packet...), []byte{0x30})
-	const reason = "udp_wrong_secret"
 	seen := startCapture(p.t, from.Netns(), device)
 	for _, to := range p.n1.Addresses {
-		before := p.status(p.n1).UDP.Drops[reason]
-		source := p.sendUDP(from, to, guesses...)
-		_, err := p.n1.WaitStatus(testnet.Within(p.t, patience), func(s status.Status) error {
-			if n := s.UDP.Drops[reason] - before; n != uint64(len(guesses)) {
-				return fmt.Errorf("%d of %d packets from %s to %s are counted: %+v", n, len(guesses), source, to, s.UDP)
-			}
-			return nil
-		})
-		p.must(err)
+		var source netip.Addr
+		for reason, datagrams := range forged {
+			before := p.status(p.n1).UDP.Ended(reason)
+			source = p.sendUDP(from, to, datagrams...)
+			_, err := p.n1.WaitStatus(testnet.Within(p.t, patience), func(s status.Status) error {
+				if n := s.UDP.Ended(reason) - before; n != uint64(len(datagrams)) {
+					return fmt.Errorf("%d of %d packets from %s to %s are counted as %s: %+v", n, len(datagrams), source, to, reason, s.UDP)
+				}
+				return nil
+			})
+			p.must(err)
+		}
 		// An answer would have the two addresses side by side in its IP header. The check runs when the test
 		// ends, so that it also sees a late answer.
 		answer := append(to.AsSlice(), source.AsSlice()...)

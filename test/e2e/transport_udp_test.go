@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"picot.dev/picot/fastpath/esp"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
@@ -57,18 +58,20 @@ func TestUDPBehindARouter(t *testing.T) {
 	})
 }
 
-// checkUDPHeaders checks that tshark decodes the packets without any setting, that the outer header has the
-// inner DSCP and ECN, and that each flow keeps one of several source ports.
+// checkUDPHeaders checks that tshark decodes the packets as ESP, that the outer header has the inner DSCP and ECN, and
+// that each flow keeps one of several source ports. It tells the encrypted flows apart by their lengths.
 func (p *pair) checkUDPHeaders() {
 	t := p.t
 	const flows, rounds, class = 64, 2, 46<<2 | 2 // The traffic class is DSCP 46 with ECT(0).
 	wire := p.dump(p.Underlay(), p.n1.RouterIf, "-Q", "in", "udp")
 	delivered := startCapture(t, p.b.Netns(), lab.PodDevice)
+	portsByLength := map[int][]string{}
 	for round := range rounds {
 		for i := range flows {
-			frame := probes(t, p.a, p.b, i)[0]
+			frame := append(probes(t, p.a, p.b, i)[0], make([]byte, 300+4*i)...)
 			binary.BigEndian.PutUint16(frame[14+20:], uint16(20000+i))
 			sendRaw(t, p.a.Netns(), lab.PodDevice, frame)
+			portsByLength[udpLen(frame)] = nil
 		}
 		testnet.Until(t, "the frames arrive", func() bool { return len(arrived(delivered)) == (round+1)*flows })
 	}
@@ -78,30 +81,32 @@ func (p *pair) checkUDPHeaders() {
 	if p.n1.Addresses[0].Is6() {
 		outer, classField = "ipv6", "ipv6.tclass"
 	}
-	portOfFlow, ports, pings := map[string]string{}, map[string]bool{}, 0
-	for _, r := range wire.tshark("udp.dstport == 12345 or icmp.type == 8", "frame.protocols", "udp.srcport", "udp.dstport", classField, "ip.flags.df", "_ws.malformed") {
-		first := func(field int) string { v, _, _ := strings.Cut(r[field], ","); return v }
-		if !strings.HasPrefix(r[0], "eth:ethertype:"+outer+":udp:gre:ipv6:eth:ethertype:ip:") || r[5] != "" ||
-			atoi(t, first(2)) != model.DefaultUDPPort || outer == "ip" && first(4) != "1" {
-			t.Errorf("want GRE in UDP to the default port, with the Don't Fragment bit: %q", r)
+	pings := 0
+	for _, r := range wire.tshark("esp", "frame.protocols", "udp.srcport", "udp.dstport", "udp.length", classField, "ip.flags.df", "_ws.malformed") {
+		if r[0] != "eth:ethertype:"+outer+":udp:udpencap:esp" || r[6] != "" || atoi(t, r[2]) != model.DefaultUDPPort || outer == "ip" && r[5] != "1" {
+			t.Errorf("want ESP in UDP to the default port, with the Don't Fragment bit: %q", r)
 		}
-		port, flow, isUDP := strings.Cut(r[1], ",")
-		if !isUDP {
-			if pings++; atoi(t, first(3)) != class {
-				t.Errorf("the outer traffic class is %s, want %#x", first(3), class)
-			}
-			continue
+		if ports, isFlow := portsByLength[atoi(t, r[3])]; isFlow {
+			portsByLength[atoi(t, r[3])] = append(ports, r[1])
 		}
-		if old, ok := portOfFlow[flow]; ok && old != port {
-			t.Errorf("flow %s has the source ports %s and %s", flow, old, port)
+		if atoi(t, r[4]) == class {
+			pings++
 		}
-		portOfFlow[flow], ports[port] = port, true
 	}
-	t.Logf("%d flows use %d source ports", len(portOfFlow), len(ports))
-	if len(portOfFlow) != flows || len(ports) < 4 || pings < 3 {
-		t.Errorf("captured %d flows with %d source ports and %d pings, want %d flows, 4 ports and 3 pings", len(portOfFlow), len(ports), pings, flows)
+	used := map[string]bool{}
+	for length, ports := range portsByLength {
+		if len(ports) != rounds || ports[0] != ports[1] {
+			t.Fatalf("the flow with %d bytes has the source ports %q, want the same one twice", length, ports)
+		}
+		used[ports[0]] = true
+	}
+	if len(used) < 4 || pings < 3 {
+		t.Errorf("captured %d source ports and %d packets with the traffic class %#x, want 4 and 3", len(used), pings, class)
 	}
 }
+
+// udpLen returns the length in the UDP header of the packet that carries a frame.
+func udpLen(frame []byte) int { return 8 + esp.SealedLen(40+len(frame)) }
 
 // checkTrace checks that picot trace names the transport and the other node's address.
 func (p *pair) checkTrace() {
@@ -188,7 +193,7 @@ func TestUDPLeavesTheNodeAlone(t *testing.T) {
 		t.Errorf("with the agent, the node has\n%s\nbefore, it had\n%s", now, routingBefore)
 	}
 	p.must(p.n1.Stop(p.ctx))
-	_, err := p.n1.Run(p.ctx, picot, "cleanup", "--node-name", p.n1.Name, "--bpffs", p.BPFFS(), "--run-dir", p.n1.RunDir())
+	_, err := p.n1.Run(p.ctx, picot, "cleanup", "--node-name", p.n1.Name, "--bpffs", p.BPFFS(), "--run-dir", p.n1.RunDir(), "--state-dir", p.StateDir())
 	p.must(err)
 	if now := look(routing) + look(rest); now != routingBefore+restBefore {
 		t.Errorf("after the cleanup, the node has\n%s\nbefore, it had\n%s", now, routingBefore+restBefore)

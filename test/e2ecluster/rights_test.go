@@ -38,7 +38,7 @@ func TestRightsOfTheAgent(t *testing.T) {
 	}
 	for namespace, more := range map[string][]string{
 		"kube-system":  nil,
-		"picot-system": {"leases create get list update watch", "secrets list picot-udp watch"},
+		"picot-system": {"leases create get list update watch"},
 		"picot-nodes":  {"leases create get update"},
 	} {
 		got, want := rights("picot-agent", namespace), slices.Concat(rights("default", namespace), everywhere, more)

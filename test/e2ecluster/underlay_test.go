@@ -67,7 +67,7 @@ func TestUnderlays(t *testing.T) {
 	}
 }
 
-// forgeFromAPod sends packets with picot's GRE header and a guessed secret from a pod of the primary network on node1.
+// forgeFromAPod sends ESP packets with a guessed SPI from a pod of the primary network on node1.
 // The receiving agent must drop each of them, also if the packet has node1's address as its source.
 func (c *cluster) forgeFromAPod(t *testing.T) {
 	t.Helper()
@@ -90,11 +90,11 @@ func (c *cluster) forgeFromAPod(t *testing.T) {
 	} {
 		before := dropped(x.node)
 		// The busybox of the pod cannot send UDP, so the node's bash sends in the pod's network namespace.
-		c.on(t, "node1", fmt.Sprintf(`%s; nsenter -n -t $(pgrep -f "^sleep 777") bash -c "printf \"\\x30\\x00\\x86\\xddsecret??%%080d\" 0 >/dev/udp/%s/%d"`,
+		c.on(t, "node1", fmt.Sprintf(`%s; nsenter -n -t $(pgrep -f "^sleep 777") bash -c "printf \"SPI?\\x00\\x00\\x00\\x01\\x00\\x00%%080d\" 0 >/dev/udp/%s/%d"`,
 			x.prepare, x.address, model.DefaultUDPPort))
 		testnet.Eventually(t, time.Minute, "the agent to drop the packet "+x.name, func() error {
 			if n := dropped(x.node) - before; n != 1 {
-				return fmt.Errorf("%s counted %d packets with a wrong secret, want 1", x.node, n)
+				return fmt.Errorf("%s counted %d packets of an unknown session, want 1", x.node, n)
 			}
 			return nil
 		})

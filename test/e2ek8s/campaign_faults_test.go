@@ -21,7 +21,6 @@ import (
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
-	"picot.dev/picot/internal/model"
 )
 
 // A fault breaks something at a pod or its node. undo is what the operator or the runtime does later;
@@ -139,7 +138,7 @@ func (c *campaign) faults(p *witness) []fault {
 			})
 		}},
 		{"uplink down", uplink, atUplink(n).uncounted(1), c.shell(n, "ip link set up0 down", "ip link set up0 up; "+routes)},
-		{"MTU of the uplink lowered", uplink, atUplink(n), c.shell(n, "ip link set up0 mtu 1400", fmt.Sprint("ip link set up0 mtu ", 1500+model.UDPOverhead6))},
+		{"MTU of the uplink lowered", uplink, atUplink(n), c.shell(n, "ip link set up0 mtu 1400", fmt.Sprint("ip link set up0 mtu ", 1500+lab.RoomForUDP))},
 		{"next header 143 blocked", "router", atRouter(), c.blocked("143")},
 		{"UDP blocked", "router", atRouter(), c.blocked("udp")},
 		{"MAC of the uplink changed", uplink, atUplink(n), c.shell(n, "ip link set up0 address 02:ff:00:00:00:01", "ip link set up0 address "+mac+"; "+router+"neigh flush all")},

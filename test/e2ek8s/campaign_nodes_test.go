@@ -74,7 +74,7 @@ func (c *campaign) leave() {
 // uninstall ends the agent of a node and runs picot cleanup. The node then has to be as it was before picot.
 func (c *campaign) uninstall(n *lab.Node) {
 	testnet.Must(c.t, n.Stop(c.t.Context()))
-	c.sh(n, fmt.Sprintf("%s cleanup --node-name %s --bpffs %s --run-dir %s", picot, n.Name, c.BPFFS(), n.RunDir()))
+	c.sh(n, fmt.Sprintf("%s cleanup --node-name %s --bpffs %s --run-dir %s --state-dir %s", picot, n.Name, c.BPFFS(), n.RunDir(), c.StateDir()))
 	c.eventually(20*time.Second, n.Name+" to be as before picot", func() error { return testnet.Changed(c.pristine[n], c.kernelOf(n)) })
 }
 

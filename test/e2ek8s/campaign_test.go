@@ -49,7 +49,7 @@ type campaign struct {
 
 // newCampaign has two networks with the same MACs and addresses, and two segments that may not reach each other.
 func newCampaign(t *testing.T) *campaign {
-	underlay := lab.Options{Transport: model.UDP, ExtraMTU: model.UDPOverhead6}
+	underlay := lab.Options{Transport: model.UDP, ExtraMTU: lab.RoomForUDP}
 	testnet.RequireTool(t, "nft", "ethtool")
 	args := []string{"--workers=2", "--max-ports=8", "--refresh=2s", "--sweep-grace=1s"}
 	c := &campaign{pristine: map[*lab.Node][]string{}, kernel: map[model.Transport]map[*lab.Node][]string{}, count: map[string]int{},

@@ -159,7 +159,7 @@ func TestExternalPortOnAVLANOfABond(t *testing.T) {
 	c.logRecovery(outside, pod, "the active agent was killed", active.Kill)
 
 	c.wantVLANClosed(outside, active)
-	if out := c.sh(active.Host, fmt.Sprintf("%s cleanup --node-name %s --bpffs %s --run-dir %s", picot, active.Name, c.BPFFS(), active.RunDir())); !strings.Contains(out, "VLAN device picot") {
+	if out := c.sh(active.Host, fmt.Sprintf("%s cleanup --node-name %s --bpffs %s --run-dir %s --state-dir %s", picot, active.Name, c.BPFFS(), active.RunDir(), c.StateDir())); !strings.Contains(out, "VLAN device picot") {
 		t.Errorf("picot cleanup prints:\n%s", out)
 	}
 	c.server.Patch(t, redPath, `{"metadata": {"annotations": {"picot.dev/allow-disruption": "true"}}, "spec": {"external": null}}`)

@@ -130,7 +130,7 @@ func newClusterWith(t *testing.T, o apitest.Options, args ...string) *cluster {
 	t.Helper()
 	var underlay lab.Options
 	if os.Getenv("PICOT_TRANSPORT") == string(model.UDP) {
-		underlay.Transport, underlay.ExtraMTU = model.UDP, model.UDPOverhead6
+		underlay.Transport, underlay.ExtraMTU = model.UDP, lab.RoomForUDP
 	}
 	return newClusterOn(t, underlay, o, args...)
 }

@@ -48,7 +48,7 @@ func (c *cluster) register(n *lab.Node) {
 func TestIPv4ClusterNeedsNoSettings(t *testing.T) {
 	t.Parallel()
 	c := newClusterOn(t, lab.Options{Transport: model.UDP, Underlay: lab.Shared, Families: lab.IPv4, Discover: true}, apitest.Options{})
-	const mtu = 1386
+	const mtu = 1364
 	small := func(o *lab.PodOptions) { o.MTU = mtu }
 	wantMTU := func() {
 		t.Helper()

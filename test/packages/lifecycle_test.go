@@ -37,13 +37,12 @@ func (s *shell) want(script, text string) {
 	}
 }
 
-// wantDataKept creates a Network and fills the Secret. No step may then change or delete these, or the settings.
+// wantDataKept creates a Network. No step may then change or delete it, its CRDs or the settings.
 func (s *shell) wantDataKept(steps ...string) {
 	s.t.Helper()
 	s.run(`kubectl wait --for=condition=Established crds --all --timeout=2m
-		kubectl create -f deploy/demo.yaml --namespace default
-		kubectl patch secret picot-udp -p '{"stringData": {"current": "0123456789abcdef"}}'`)
-	const data = `kubectl get networks.picot.dev/red crd/networkendpoints.picot.dev secret/picot-udp configmap/picot \
+		kubectl create -f deploy/demo.yaml --namespace default`)
+	const data = `kubectl get networks.picot.dev/red crd/networkendpoints.picot.dev configmap/picot \
 			-o custom-columns=:metadata.uid,:metadata.deletionTimestamp,:data
 		kubectl get namespaces -o custom-columns=:metadata.name,:status.phase`
 	before := s.run(data)
