@@ -122,13 +122,8 @@ func (m *Manager) uplinkFindings() (list finding.List) {
 // udpFindings returns the faults of this node's end of the UDP transport. A closed port has the given severity.
 func (m *Manager) udpFindings(closed finding.Severity) finding.List {
 	list := m.udp.findings(closed)
-	// With an API server, a node without spec.publicKey publishes its key itself.
-	if self := m.tables.Self(); self != nil && self.PublicKey != m.config.PublicKey &&
-		(!m.config.Learns || !self.PublicKey.IsZero()) && m.udp.wanted && m.hasAddressedNode(model.UDP) {
-		list = append(list, finding.Finding{
-			Code: finding.NodeKeyWrong, Object: finding.Node(self.Name), Severity: closed,
-			Cause: "its SRv6Node does not have this node's public key, so no node accepts its UDP packets", Remedy: "set spec.publicKey to " + m.config.PublicKey.String(),
-		})
+	if f, found := m.wrongKey(); found {
+		list = append(list, f)
 	}
 	// If the agent still publishes an earlier address, the new one is wrong even though UDP works.
 	isLocal := func(a netip.AddrPort) bool { return m.ups.survey.isLocal(a.Addr()) }
@@ -138,14 +133,18 @@ func (m *Manager) udpFindings(closed finding.Severity) finding.List {
 	return list
 }
 
-// hasAddressedNode reports whether a transport is in use to any node that has an address for UDP.
-func (m *Manager) hasAddressedNode(t model.Transport) bool {
-	for name, p := range m.nodes.paths {
-		if node := m.tables.State().Nodes[name]; p.Transport == t && len(node.UDPAddresses(0)) > 0 {
-			return true
-		}
+// wrongKey returns a finding if the other nodes know this node by another key than it has. With an API server, a
+// node without spec.publicKey publishes its key itself.
+func (m *Manager) wrongKey() (_ finding.Finding, found bool) {
+	self := m.tables.Self()
+	if self == nil || self.PublicKey == m.config.PublicKey || m.config.Learns && self.PublicKey.IsZero() || len(m.nodes.onUDP) == 0 {
+		return finding.Finding{}, false
 	}
-	return false
+	return finding.Finding{
+		Code: finding.NodeKeyWrong, Object: finding.Node(self.Name), Severity: finding.Problem,
+		Cause:  "its SRv6Node does not have this node's public key, so no node accepts its UDP packets",
+		Remedy: "set spec.publicKey to " + m.config.PublicKey.String(),
+	}, true
 }
 
 // foreignAddress returns a finding if no device of this node has an address of its SRv6Node. That alone is no
@@ -173,10 +172,13 @@ func (m *Manager) ExplainSilence(t model.Transport) (_ finding.Finding, found bo
 			return f, true
 		}
 	}
-	if t == model.UDP {
-		return m.foreignAddress()
+	if t != model.UDP {
+		return finding.Finding{}, false
 	}
-	return finding.Finding{}, false
+	if f, found := m.wrongKey(); found {
+		return f, true
+	}
+	return m.foreignAddress()
 }
 
 // pathFindings returns the faults of picot's routes and of the paths to living nodes. A node without a next hop
