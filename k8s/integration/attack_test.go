@@ -12,6 +12,8 @@ import (
 	"k8s.io/client-go/rest"
 
 	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/controller"
 	"picot.dev/picot/k8s/controller/active"
 )
@@ -102,7 +104,6 @@ func agentAttacks() []attack {
 	all := []attack{
 		// Act as the controller.
 		{"PATCH", picotAPI + "networks/red/status", `{"status":{"id":7}}`},
-		{"PUT", "/api/v1/namespaces/picot-system/secrets/picot-udp", ""},
 		{"POST", "/api/v1/namespaces/picot-system/serviceaccounts/picot-controller/token", "{}"},
 		{"POST", picotAPI + "srv6nodes", `{"apiVersion":"picot.dev/v1alpha1","kind":"SRv6Node",
 			"metadata":{"name":"new","labels":{"app.kubernetes.io/managed-by":"picot"}},"spec":{"locator":"fd00:c::/64"}}`},
@@ -176,5 +177,37 @@ func TestControllerWritesOnlyItsOwnFields(t *testing.T) {
 		{"GET", "/api/v1/namespaces/picot-system/secrets", ""},
 	} {
 		a.wantRefused(t, s.Config(), token)
+	}
+}
+
+// Whoever chooses a node's public key can read and forge that node's packets.
+func TestOnlyItsAgentPublishesTheKeyOfANode(t *testing.T) {
+	t.Parallel()
+	s := server(t)
+	s.Apply(t, victim)
+	key := model.PublicKey{1}.String()
+	publish := attack{"PATCH", picotAPI + "srv6nodes/node-b/status", `{"status":{"receives":{"publicKey":"` + key + `"}}}`}
+	inSpec := []attack{
+		{"PATCH", picotAPI + "srv6nodes/node-b", `{"spec":{"publicKey":"` + key + `"}}`},
+		{"POST", picotAPI + "srv6nodes", `{"apiVersion":"picot.dev/v1alpha1","kind":"SRv6Node",
+			"metadata":{"name":"new","labels":{"app.kubernetes.io/managed-by":"picot"}},"spec":{"locator":"fd00:c::/64","publicKey":"` + key + `"}}`},
+	}
+	own, kubelet := s.AgentConfig(t, "node-b"), s.Config()
+	kubelet.Impersonate = rest.ImpersonationConfig{UserName: "system:node:node-b", Groups: []string{"system:nodes"}}
+	if code, answer := publish.send(t, own); code != http.StatusOK || !strings.Contains(answer, key) {
+		t.Fatalf("the node's agent cannot publish its key: %s", answer)
+	}
+	for _, attacker := range []*rest.Config{s.AgentConfig(t, "node-a"), kubelet, s.TokenConfig(t, controller.Name, "")} {
+		for _, a := range append(inSpec, publish) {
+			a.wantRefused(t, s.Config(), attacker)
+		}
+	}
+
+	// A kubelet may annotate its Node, and the controller copies some annotations into the SRv6Node.
+	nodeObject(t, s, "annotated", fmt.Sprintf("picot.dev/public-key: %[1]q, picot.dev/publicKey: %[1]q", key), "2001:db8:ff::1")
+	startController(t, s, controller.Options{Settings: controller.Settings{LocatorPool: "2001:db8:2::/48"}})
+	untilPlaced(t, s.Client(t), "annotated", func(o *v1alpha1.SRv6Node) bool { return o != nil && o.Status.Locator != "" })
+	if _, stored := (attack{"GET", picotAPI + "srv6nodes/annotated", ""}).send(t, s.Config()); strings.Contains(stored, key) {
+		t.Errorf("the SRv6Node has the key of an annotation: %s", stored)
 	}
 }

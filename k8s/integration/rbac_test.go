@@ -105,8 +105,8 @@ func rarelyUsed(program string) []string {
 			"get fdbentries", "get neighbors",
 			"get customresourcedefinitions", // when an object in use is deleted
 			"watch leases", "watch nodes",   // for external ports
-			"patch srv6nodes/status", "watch secrets", // for the underlay, which this test lacks
-			"get networkendpoints", // for the CNI plugin
+			"patch srv6nodes/status", // for the underlay, which this test lacks
+			"get networkendpoints",   // for the CNI plugin
 		},
 		"controller": {
 			"create fdbentries", "create neighbors", "patch fdbentries", "patch neighbors", "get networkendpoints", // for reservations
@@ -116,7 +116,7 @@ func rarelyUsed(program string) []string {
 			"delete networkendpoints", "get statefulsets", "get ipamclaims", "get virtualmachines", "get virtualmachineinstances", // after a restore
 		},
 	}[program]
-	for _, r := range []string{"networks", "srv6nodes", "networkendpoints", "fdbentries", "neighbors", "nodes", "leases", "namespaces", "secrets"} {
+	for _, r := range []string{"networks", "srv6nodes", "networkendpoints", "fdbentries", "neighbors", "nodes", "leases", "namespaces"} {
 		list = append(list, "list "+r)
 	}
 	return list
