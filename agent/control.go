@@ -15,6 +15,7 @@ import (
 	captureserver "picot.dev/picot/agent/capture/server"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding/publish"
 	"picot.dev/picot/learning/learner"
 )
 
@@ -55,7 +56,7 @@ func (a *Agent) handler(ctx context.Context) http.Handler {
 	a.handleCNI(mux)
 	mux.HandleFunc("GET /debug/pprof/", pprof.Index)
 	mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
-	a.health(mux)
+	a.health(mux, publish.Readiness)
 	return mux
 }
 

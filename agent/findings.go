@@ -135,9 +135,9 @@ func (a *Agent) publishFindings(ctx context.Context) {
 // health registers the handlers of the health probes. They answer without the event loop.
 //
 //	/livez            503 if the event loop or a worker hangs
-//	/readyz /healthz  503 if the agent is not ready; the answer lists all its findings
-func (a *Agent) health(mux *http.ServeMux) {
-	mux.Handle("GET /livez", publish.Readiness(a.hung))
-	mux.Handle("GET /readyz", publish.Readiness(a.findings))
-	mux.Handle("GET /healthz", publish.Readiness(a.findings))
+//	/readyz /healthz  503 if the agent is not ready
+func (a *Agent) health(mux *http.ServeMux, answer func(read func() finding.List) http.HandlerFunc) {
+	mux.Handle("GET /livez", answer(a.hung))
+	mux.Handle("GET /readyz", answer(a.findings))
+	mux.Handle("GET /healthz", answer(a.findings))
 }

@@ -16,6 +16,7 @@ import (
 	"picot.dev/picot/agent/device/devicetest"
 	"picot.dev/picot/agent/health"
 	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/finding/publish"
 	"picot.dev/picot/xsk/xdp"
 )
 
@@ -23,7 +24,7 @@ import (
 func (w *world) probe(path string) (code int, body string) {
 	w.t.Helper()
 	mux := http.NewServeMux()
-	w.agent.health(mux)
+	w.agent.health(mux, publish.Readiness)
 	r := httptest.NewRecorder()
 	mux.ServeHTTP(r, httptest.NewRequest(http.MethodGet, path, nil))
 	return r.Code, r.Body.String()

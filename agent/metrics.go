@@ -11,6 +11,7 @@ import (
 
 	"picot.dev/picot/agent/metrics"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding/publish"
 	"picot.dev/picot/internal/metricshttp"
 )
 
@@ -26,8 +27,8 @@ func (a *Agent) collector() prometheus.Collector {
 	}, a.timings)
 }
 
-// serveMetrics serves /metrics, the health probes and the status page on --metrics-addr until the caller
-// calls stop.
+// serveMetrics serves /metrics and the health probes on --metrics-addr until the caller calls stop. Every pod can
+// reach that port, so no answer may name a workload or its address.
 func (a *Agent) serveMetrics(ctx context.Context) (stop func(), err error) {
 	if a.config.MetricsAddr == "" {
 		return func() {}, nil
@@ -42,10 +43,8 @@ func (a *Agent) serveMetrics(ctx context.Context) (stop func(), err error) {
 	}
 	costly := http.NewServeMux()
 	costly.Handle("GET /metrics", scrape)
-	a.handleState(costly)
-	handlePage(costly)
 	cheap := http.NewServeMux()
-	a.health(cheap)
+	a.health(cheap, publish.Verdict)
 	server := metricshttp.NewServer(cheap, costly)
 	go func() { _ = server.Serve(l) }()
 	return func() { _ = server.Close() }, nil

@@ -57,7 +57,7 @@ func (w *world) toNode2(hops ...routes.Hop) {
 	w.agent.routes <- struct{}{}
 }
 
-// told are the problems that one of the places has: the status, /readyz, the metrics.
+// told are the problems that one of the places has: the status and /readyz. The metrics must count as many.
 func (w *world) told() map[string][]string {
 	w.t.Helper()
 	all := map[string][]string{}
@@ -77,13 +77,16 @@ func (w *world) told() map[string][]string {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	all["metrics"] = nil
+	counted := 0
 	for _, f := range families {
 		for _, m := range f.GetMetric() {
-			if f.GetName() == "picot_finding" && m.GetLabel()[1].GetValue() != string(finding.Note) {
-				all["metrics"] = append(all["metrics"], m.GetLabel()[2].GetValue())
+			if f.GetName() == "picot_findings" && m.GetLabel()[1].GetValue() != string(finding.Note) {
+				counted += int(m.GetGauge().GetValue())
 			}
 		}
+	}
+	if counted != len(all["status"]) {
+		w.t.Errorf("the metrics count %d problems, want those of the status: %q", counted, all["status"])
 	}
 	return all
 }

@@ -35,7 +35,7 @@ type collector struct {
 	frames, bytes, drops, consumed, kernel, xdp, icmp, marked *prometheus.Desc
 	up, ready, snapshot, rounds, handed                       *prometheus.Desc
 	fdb, neighbors, nextHops, rtt, probes                     *prometheus.Desc
-	fill, udp, routerAlive                                    *prometheus.Desc
+	fill, udp, routeHops                                      *prometheus.Desc
 	portsUsed, portsMax                                       *prometheus.Desc
 	learning                                                  learningMetrics
 	api                                                       apiMetrics
@@ -75,9 +75,9 @@ func newCollector(desc describe) *collector {
 		rtt:       desc("node_rtt_seconds", "Round-trip time of the last answered probe of a node.", "node"),
 		probes:    desc("node_probes_total", "Probes of a node on the transport in use, by result: answered or lost.", "node", "result"),
 
-		portsUsed:   desc("ports_used", "Workload ports that the node's endpoints ask for."),
-		portsMax:    desc("ports_max", "Workload ports that the node can have: --max-ports."),
-		routerAlive: desc("route_next_hop_alive", "1 if a next hop of a Network's routes is alive, 0 if it is down or absent. picot show routes gives the reason.", "network", "address"),
+		portsUsed: desc("ports_used", "Workload ports that the node's endpoints ask for."),
+		portsMax:  desc("ports_max", "Workload ports that the node can have: --max-ports."),
+		routeHops: desc("route_next_hops", "Next hops of a Network's routes by state: alive, down or absent. picot show routes names them.", "network", "state"),
 	}
 }
 
@@ -174,8 +174,13 @@ func (m *collector) Collect(ch chan<- prometheus.Metric) {
 		counter(m.probes, n.Answered, n.Node, "answered")
 		counter(m.probes, n.Lost, n.Node, "lost")
 	}
+	hops := map[[2]string]float64{}
 	for _, h := range s.NextHops {
-		gauge(m.routerAlive, number(h.State == "alive"), h.Network, h.Address)
+		hops[[2]string{h.Network, "alive"}] += 0 // an alert needs this series when no next hop is alive
+		hops[[2]string{h.Network, h.State}]++
+	}
+	for labels, n := range hops {
+		gauge(m.routeHops, n, labels[:]...)
 	}
 	gauge(m.ready, number(s.Ready))
 	gauge(m.snapshot, float64(s.Snapshot))

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,8 +14,10 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"picot.dev/picot/diag/page"
 	"picot.dev/picot/diag/show"
 	"picot.dev/picot/gateway/report"
+	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
 )
@@ -95,5 +98,24 @@ func topCommand() *cobra.Command {
 	addRunDirFlag(f, &runDir)
 	f.DurationVar(&interval, "interval", interval, "time between updates")
 	f.IntVar(&rows, "rows", rows, "maximum number of ports, and of drops")
+	return cmd
+}
+
+// pageCommand returns "picot page", for a node without Kubernetes.
+func pageCommand() *cobra.Command {
+	var runDir string
+	var port uint16
+	read := func(ctx context.Context, name string) ([]byte, error) {
+		views := show.Views()
+		return control.Get(ctx, runDir, views[slices.IndexFunc(views, func(v show.View) bool { return v.Name == name })].Path)
+	}
+	cmd := &cobra.Command{
+		Use: "page", Short: "Serve the status page on the loopback address, and print its address", Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return page.Serve(cmd.Context(), port, read, func(url string) { fmt.Fprintln(cmd.OutOrStdout(), url) })
+		},
+	}
+	addRunDirFlag(cmd.Flags(), &runDir)
+	cmd.Flags().Uint16Var(&port, "port", 0, "local `port` of the page (default: any free one)")
 	return cmd
 }

@@ -15,8 +15,10 @@ import (
 	"testing"
 	"time"
 
+	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
 )
 
 // The kernel skips generic XDP for packets that tc has redirected. So a veth without native XDP
@@ -120,5 +122,48 @@ func TestMetricsClientsCostBoundedMemory(t *testing.T) {
 	t.Logf("the agent's peak memory went from %d to %d MiB", before, after)
 	if after-before > 40 {
 		t.Errorf("the clients cost %d MiB, want at most 40", after-before)
+	}
+}
+
+// Every pod can reach the metrics port. It has only metrics and health, and names no workload and no address, also
+// while the agent has findings about them.
+func TestMetricsPortNamesNoTenant(t *testing.T) {
+	t.Parallel()
+	const address, nextHop = "127.0.0.1:9415", "10.77.0.9"
+	s := newSite(t, lab.NodeOptions{Args: []string{"--metrics-addr", address}})
+	s.must(s.AddNetwork("routed", 777, []string{"10.77.0.0/24"},
+		"gateway: {addresses: [10.77.0.1], mac: '02:00:00:00:77:01'}\nroutes: [{to: 192.168.77.0/24, via: ["+nextHop+"]}]"))
+	pod, err := s.AddPod(lab.PodOptions{Name: "payroll", Node: s.n1, Network: "routed", MAC: "02:00:00:00:77:0a", Addresses: []string{"10.77.0.10"}})
+	s.must(err)
+	testnet.Eventually(t, 0, "findings that name the pod and the next hop", func() error {
+		now, err := control.Status(s.ctx, s.n1.RunDir())
+		for _, p := range now.Ports {
+			if p.Network == "routed" && p.Up {
+				_, err = s.n1.Run(s.ctx, "ip", "link", "set", p.Device, "down")
+			}
+		}
+		if text := strings.Join(now.Findings.Strings(), "\n"); !strings.Contains(text, pod.Name) || len(now.NextHops) == 0 {
+			return fmt.Errorf("findings %q, next hops %v, error %v", text, now.NextHops, err)
+		}
+		return nil
+	})
+	get := func(path string) string {
+		out, _ := s.n1.Run(s.ctx, "busybox", "wget", "-Y", "off", "-qO-", "http://"+address+path)
+		return out
+	}
+	for _, path := range []string{"/", "/status", "/fdb", "/neighbors", "/routes"} {
+		if out := get(path); !strings.Contains(out, "404 Not Found") {
+			t.Errorf("%s is served: %.200s", path, out)
+		}
+	}
+	// The lab names a device after its pod. The CNI plugin uses a hash.
+	private := regexp.MustCompile(`.*(default/payroll|10\.77\.|192\.168\.77\.|02:00:00:).*`)
+	for path, want := range map[string]string{
+		"/metrics": `picot_route_next_hops{network="routed",state="absent"} 1`, "/livez": `"ready"`, "/readyz": `"ready"`, "/healthz": `"ready"`,
+	} {
+		out := get(path)
+		if found := private.FindAllString(out, -1); found != nil || !strings.Contains(out, want) {
+			t.Errorf("%s names a tenant in %q, or lacks %s", path, found, want)
+		}
 	}
 }

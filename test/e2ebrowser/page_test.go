@@ -7,12 +7,8 @@ package e2ebrowser
 import (
 	"context"
 	"fmt"
-	"net"
-	"net/http"
-	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"os"
+	"os/exec"
 	"testing"
 	"time"
 
@@ -33,6 +29,7 @@ func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 // duo is a lab with two nodes, and a pod on each.
 type duo struct {
 	*lab.Lab
+	picot  string // the path of the program
 	n1, n2 *lab.Node
 	a, b   *lab.Pod
 }
@@ -41,7 +38,8 @@ type duo struct {
 func newDuo(t *testing.T) *duo {
 	t.Helper()
 	testnet.RequireRoot(t)
-	l, err := lab.New(context.Background(), lab.Options{Picot: testnet.Program(t, "picot"), Underlay: lab.Routed})
+	picot := testnet.Program(t, "picot")
+	l, err := lab.New(context.Background(), lab.Options{Picot: picot, Underlay: lab.Routed})
 	testnet.Must(t, err)
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -51,7 +49,7 @@ func newDuo(t *testing.T) *duo {
 		}
 		testnet.Must(t, l.Close())
 	})
-	return &duo{Lab: l}
+	return &duo{Lab: l, picot: picot}
 }
 
 // A browser shows the state of a real agent on the status page, with live rates and a search that
@@ -61,10 +59,9 @@ func TestStatusPage(t *testing.T) {
 	testnet.RequireTool(t, "chromium")
 	d := newDuo(t)
 	testnet.Must(t, d.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, ""))
-	const metrics = "127.0.0.1:9415"
 	for i, n := range []**lab.Node{&d.n1, &d.n2} {
 		var err error
-		*n, err = d.AddNode(lab.NodeOptions{Args: []string{"--metrics-addr", metrics}})
+		*n, err = d.AddNode(lab.NodeOptions{})
 		testnet.Must(t, err)
 		*[]**lab.Pod{&d.a, &d.b}[i], err = d.AddPod(lab.PodOptions{
 			Name: []string{"web", "db"}[i], Node: *n, Network: "red",
@@ -85,7 +82,7 @@ func TestStatusPage(t *testing.T) {
 	testnet.Must(t, unknown.Start())
 	defer func() { _ = unknown.Process.Kill(); _ = unknown.Wait() }()
 
-	ctx, page := browse(t, d.n1, metrics)
+	ctx, page := browse(t, d.picot, d.n1)
 	until := func(expression string) chromedp.Action[chromedp.Void] {
 		return func(ctx context.Context, target *chromedp.Target) (chromedp.Void, error) {
 			_, err := chromedp.Poll[bool](expression, chromedp.WithPollingTimeout(time.Minute))(ctx, target)
@@ -125,16 +122,18 @@ func TestStatusPage(t *testing.T) {
 	}
 }
 
-// browse starts a browser, and returns the URL by which it reaches an address of a node.
-func browse(t *testing.T, n *lab.Node, address string) (context.Context, string) {
+// browse starts a browser and picot page for a node, and returns the URL of the page.
+func browse(t *testing.T, picot string, n *lab.Node) (context.Context, string) {
 	t.Helper()
-	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: address})
-	proxy.Transport = &http.Transport{DialContext: func(ctx context.Context, network, address string) (conn net.Conn, err error) {
-		err = n.Do(func() (err error) { conn, err = new(net.Dialer).DialContext(ctx, network, address); return err })
-		return conn, err
-	}, DisableKeepAlives: true}
-	server := httptest.NewServer(proxy)
-	t.Cleanup(server.Close)
+	server := exec.CommandContext(t.Context(), picot, "page", "--run-dir", n.RunDir())
+	server.Stderr = t.Output()
+	out, err := server.StdoutPipe()
+	testnet.Must(t, err)
+	testnet.Must(t, server.Start())
+	t.Cleanup(func() { _ = server.Wait() })
+	var page string
+	_, err = fmt.Fscanln(out, &page)
+	testnet.Must(t, err)
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath("chromium"), chromedp.UserDataDir(t.TempDir()))
 	if os.Getuid() == 0 {
 		options = append(options, chromedp.NoSandbox)
@@ -143,5 +142,5 @@ func browse(t *testing.T, n *lab.Node, address string) (context.Context, string)
 	t.Cleanup(end)
 	ctx, end = chromedp.NewContext(ctx)
 	t.Cleanup(end)
-	return ctx, server.URL + "/"
+	return ctx, page
 }

@@ -173,14 +173,21 @@ func levelOf(s finding.Severity) slog.Level {
 // Readiness returns the handler of a probe. It answers with a [finding.Report], and with the status 503 if a
 // finding has the severity Unready.
 func Readiness(read func() finding.List) http.HandlerFunc {
-	return func(w http.ResponseWriter, _ *http.Request) {
-		report := read().Report()
-		w.Header().Set("Content-Type", "application/json")
-		if !report.Ready {
-			w.WriteHeader(http.StatusServiceUnavailable)
-		}
-		e := json.NewEncoder(w)
-		e.SetIndent("", "  ")
-		_ = e.Encode(report) // it fails only if the client has disconnected
+	return func(w http.ResponseWriter, _ *http.Request) { answer(w, read().Report()) }
+}
+
+// Verdict is like [Readiness], for clients that are not trusted. It leaves out the findings, because they name
+// workloads and their addresses.
+func Verdict(read func() finding.List) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) { answer(w, finding.Report{Ready: read().Ready()}) }
+}
+
+func answer(w http.ResponseWriter, report finding.Report) {
+	w.Header().Set("Content-Type", "application/json")
+	if !report.Ready {
+		w.WriteHeader(http.StatusServiceUnavailable)
 	}
+	e := json.NewEncoder(w)
+	e.SetIndent("", "  ")
+	_ = e.Encode(report) // it fails only if the client has disconnected
 }
