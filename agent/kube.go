@@ -33,6 +33,7 @@ import (
 // node's bindings.
 type kube struct {
 	loopFindings *finding.Latest // the findings of the agent's event loop
+	summary      func() string   // returns the status for the node's Lease
 
 	api      *client.Client
 	node     *lease.Node
@@ -77,7 +78,7 @@ func connect(config *rest.Config, c *Config, took metrics.Timings, wall func() t
 	}
 	if k.node, err = lease.NewNode(lease.NodeOptions{
 		Config: config, Namespace: v1alpha1.NodesNamespace, Node: c.NodeName, Instance: rand.Text(),
-		Every: c.Leases.Interval, Duration: c.Leases.Stale, Log: c.Log,
+		Every: c.Leases.Interval, Duration: c.Leases.Stale, Summary: func() string { return k.summary() }, Log: c.Log,
 	}); err != nil {
 		return nil, err
 	}

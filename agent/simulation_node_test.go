@@ -120,6 +120,7 @@ func (n *simNode) start() {
 	c.NodeName, c.CNI, c.Log = n.name, false, slog.New(slog.DiscardHandler)
 	k, err := connect(n.link.Config(), &c, metrics.NewTimings(), func() time.Time { return time.Now().Add(time.Duration(n.skew.Load())) })
 	testnet.Must(n.t, err)
+	k.summary = func() string { return healthySummary }
 	k.mayWrite <- true
 	n.mu.Lock()
 	n.state, n.seen, n.ring = model.NewState(), map[packet.MAC]int64{}, nil
@@ -214,3 +215,6 @@ func (n *simNode) Send(_ int, probe []byte) error {
 	}
 	return nil
 }
+
+// healthySummary stands for the status in a node's Lease, which the event loop would supply.
+const healthySummary = `{"ports":100,"peers":499,"peersReached":499,"peersEncrypted":499,"transports":{"udp":499},"droppedLastMinute":0,"ready":true}`

@@ -101,6 +101,7 @@ func (a *Agent) watch(ctx context.Context) (wait func(), err error) {
 // follow sends changes of the desired state to the event loop until ctx ends.
 func (a *Agent) follow(ctx context.Context) error {
 	if a.kube != nil {
+		a.kube.summary = a.summarizer(ctx)
 		a.kube.run(ctx, func(u update) { send(ctx, a.desired, u) })
 		return nil
 	}

@@ -5,7 +5,9 @@ package agent
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"slices"
+	"time"
 
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/control/status"
@@ -28,6 +30,31 @@ func (a *Agent) completeStatus(ctx context.Context, s *status.Status) {
 	s.Learning = a.learner.Status(ctx)
 	others, gatewayReady := a.otherPrograms(ctx)
 	s.Findings, s.GatewayReady = append(s.Findings, others...).Sorted(), gatewayReady
+}
+
+// summaryWithin limits how long a renewal of the node's Lease waits for the event loop.
+const summaryWithin = time.Second
+
+// summarizer returns a function that returns the JSON of a [status.Summary]. If the event loop is busy, the summary
+// has the current findings and the previous numbers. Only one goroutine may call the function.
+func (a *Agent) summarizer(ctx context.Context) func() string {
+	s := status.Status{Node: a.config.NodeName}
+	return func() string {
+		wait, cancel := context.WithTimeout(ctx, min(summaryWithin, a.config.Leases.Interval))
+		defer cancel()
+		answer := make(chan status.Status, 1)
+		go func() { _ = a.ask(wait, func() { answer <- a.status() }) }()
+		select {
+		case s = <-answer:
+		case <-wait.Done():
+			s.Findings = a.findings()
+			s.Ready = s.Findings.Ready()
+		}
+		others, _ := a.otherPrograms(ctx)
+		s.Findings = append(s.Findings, others...)
+		text, _ := json.Marshal(s.Summary()) // it has no type that can fail
+		return string(text)
+	}
 }
 
 func fdbStatus(s *table.Snapshot) []status.FDBEntry {

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package cluster implements the commands of "kubectl picot", which inspect picot on a whole cluster. The
-// commands run picot in the agents' pods through the API server's exec subresource, so they need no
-// additional port. If a node does not answer, the commands report that node and still show the others.
+// Package cluster implements the commands of "kubectl picot", which inspect picot on a whole cluster. "status"
+// only reads objects. The other commands run picot in the agents' pods through the API server's exec
+// subresource, so they need no additional port. If a node does not answer, the commands report that node and
+// still show the others.
 package cluster
 
 import (

@@ -29,7 +29,8 @@ func (f *facts) silentAgent(a agent, err error) finding.Finding {
 	case a.problem != "":
 		x.Code, x.Remedy = finding.AgentNotRunning, fmt.Sprintf("remove this cause; kubectl -n %s describe pod %s has details", a.namespace, a.pod)
 	default:
-		x.Code, x.Remedy = finding.AgentNotAnswering, fmt.Sprintf("check that you may exec in pod %s/%s, and read its log", a.namespace, a.pod)
+		x.Code = finding.AgentNotAnswering
+		x.Remedy = fmt.Sprintf("check that the node runs and reaches the API server; kubectl picot show status --nodes %s asks the agent itself", a.node)
 	}
 	return x
 }

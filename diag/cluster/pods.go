@@ -72,20 +72,25 @@ func fromPlugin(message string) string {
 	return message
 }
 
-// lastLogs returns the last log line of agent pods that are not ready, by pod name. It reads only a few pods,
-// because a bad rollout fails in the same way on all nodes.
-func (c *cluster) lastLogs(ctx context.Context) map[string]string {
+// lastLogs returns the last log line of agent pods that are not ready or gave no answer, by pod name. It reads only
+// a few pods, because a bad rollout fails in the same way on all nodes.
+func (c *cluster) lastLogs(ctx context.Context, answers []answer) map[string]string {
 	const maxPods = 5
 	ctx, cancel := context.WithTimeout(ctx, c.timeout/10)
 	defer cancel()
 	logs := map[string]string{}
 	for _, p := range c.pods {
 		all := slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses)
-		i := slices.IndexFunc(all, func(s corev1.ContainerStatus) bool { return !s.Ready })
-		if i < 0 || len(logs) == maxPods {
+		container := ""
+		if i := slices.IndexFunc(all, func(s corev1.ContainerStatus) bool { return !s.Ready }); i >= 0 {
+			container = all[i].Name
+		} else if slices.ContainsFunc(answers, func(a answer) bool { return a.pod == p.Name && a.err != nil }) {
+			container = "agent"
+		}
+		if container == "" || len(logs) == maxPods {
 			continue
 		}
-		text, err := c.core.PodLog(ctx, p.Namespace, p.Name, &corev1.PodLogOptions{Container: all[i].Name, TailLines: new(int64(1))})
+		text, err := c.core.PodLog(ctx, p.Namespace, p.Name, &corev1.PodLogOptions{Container: container, TailLines: new(int64(1))})
 		if logs[p.Name] = ""; err == nil {
 			logs[p.Name] = strings.TrimSpace(string(text))
 		}

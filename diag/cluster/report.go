@@ -31,16 +31,11 @@ type report struct {
 }
 
 type nodeReport struct {
-	Node         string `json:"node"`
-	Image        string `json:"image,omitempty"`
-	Error        string `json:"error,omitempty"` // the reason why the node's agent does not answer
-	Ready        bool   `json:"ready"`
-	Ports        int    `json:"ports"`
-	Peers        int    `json:"peers"`
-	PeersReached int    `json:"peersReached"`
-	// Transports counts the other nodes by the transport that the agent uses for them: "native" or "udp".
-	Transports        map[string]int `json:"transports,omitempty"`
-	DroppedLastMinute uint64         `json:"droppedLastMinute"`
+	Node  string `json:"node"`
+	Image string `json:"image,omitempty"`
+	Error string `json:"error,omitempty"` // the reason why the node's agent does not answer
+	Ready bool   `json:"ready"`
+	status.Counts
 }
 
 // count holds the total and the ready number of objects of one kind.
@@ -58,9 +53,9 @@ type drop struct {
 // facts holds the data from the API server and the agents from which "kubectl picot status" builds its
 // report. A field is empty if the user may not read its objects.
 type facts struct {
-	answers    []answer // each node's output of "picot show status"
+	answers    []answer // each node's status.Summary
 	agentPods  []corev1.Pod
-	lastLog    map[string]string // maps the name of each agent pod that is not ready to its last log line
+	lastLog    map[string]string // maps the name of each agent pod that is not ready or silent to its last log line
 	nodes      []corev1.Node
 	pending    []corev1.Pod
 	failures   map[string]string // maps a pod's UID to the error that prevented the creation of its sandbox
@@ -76,7 +71,11 @@ func readReport(ctx context.Context, o *options) (*report, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &facts{answers: c.everywhere(ctx, "show", "status", "-o", "json"), agentPods: c.pods, lastLog: c.lastLogs(ctx)}
+	answers, err := c.summaries(ctx)
+	if err != nil {
+		return nil, err
+	}
+	f := &facts{answers: answers, agentPods: c.pods, lastLog: c.lastLogs(ctx, answers)}
 	nodes, err := c.core.Nodes().List(ctx, metav1.ListOptions{ResourceVersion: "0"})
 	if err != nil && !apierrors.IsForbidden(err) {
 		return nil, fmt.Errorf("list Nodes: %w", err)
@@ -114,7 +113,7 @@ func (f *facts) report() *report {
 	}
 	var all collected
 	for _, a := range f.answers {
-		var s status.Status
+		var s status.Summary
 		if err := a.decode(&s); err != nil {
 			silent := f.silentAgent(a.agent, err)
 			all.add("", silent)
@@ -138,19 +137,9 @@ func (f *facts) report() *report {
 }
 
 // addAgent adds a node and its drops to the report. owners maps each endpoint to a description of its pod.
-func (r *report) addAgent(a agent, s *status.Status, owners map[string]string) {
-	n := nodeReport{Node: a.node, Image: a.image, Ready: s.Ready, Ports: len(s.Ports), Peers: len(s.Nodes), DroppedLastMinute: s.DroppedLastMinute}
-	n.Transports = map[string]int{}
-	for _, p := range s.Nodes {
-		if p.Alive && p.Error == "" {
-			n.PeersReached++
-		}
-		if p.Transport != "" {
-			n.Transports[p.Transport]++
-		}
-	}
-	r.Nodes = append(r.Nodes, n)
-	for _, c := range s.LastMinute {
+func (r *report) addAgent(a agent, s *status.Summary, owners map[string]string) {
+	r.Nodes = append(r.Nodes, nodeReport{Node: a.node, Image: a.image, Ready: s.Ready, Counts: s.Counts})
+	for _, c := range s.Drops {
 		from := "uplink " + c.Device
 		if c.Endpoint != "" {
 			from = cmp.Or(owners[c.Endpoint], "NetworkEndpoint "+c.Endpoint)

@@ -60,8 +60,8 @@ func TestStatusNamesTheCause(t *testing.T) {
 			s.Ready, s.Findings = false, finding.List{{Object: finding.Node("node1"), Severity: finding.Unready, Cause: "no uplink is up"}}
 		}, false, "node1: no uplink is up"},
 		{"transports", func(_ *facts, s *status.Status) {
-			s.Nodes = []status.Node{{Node: "node2", Alive: true, Transport: "udp", TransportReason: "bond0 is a bond"}, {Node: "node3", Alive: true, Transport: "native"}}
-		}, true, `2/2 +0 +1 native, 1 udp\n.*1 ready\n$`},
+			s.Nodes = []status.Node{{Alive: true, Transport: "udp", Encrypted: true}, {Alive: true, Transport: "native"}, {Transport: "udp"}}
+		}, true, `2/3 +0 +1 native \(not encrypted\), 1 udp \(encrypted\), 1 udp \(no session\)\n.*1 ready\n$`},
 		{"the controller and an agent agree", func(f *facts, s *status.Status) {
 			s.Findings = finding.List{{Code: finding.MTUTooLarge, Object: model.Ref{Kind: "Network", Name: "red"}, Severity: finding.Problem, Cause: "the MTU is 9000"}}
 			f.controller = s.Findings
@@ -121,7 +121,7 @@ func TestStatusNamesTheCause(t *testing.T) {
 			statuses := map[string]*status.Status{"node1": {Ready: true}, "node2": {Ready: true}}
 			x.fault(f, statuses["node1"])
 			for _, a := range agentsOf(f.agentPods) {
-				body, err := json.Marshal(statuses[a.node])
+				body, err := json.Marshal(statuses[a.node].Summary())
 				if a.problem != "" {
 					body, err = nil, errors.New(a.problem)
 				}

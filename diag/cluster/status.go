@@ -7,14 +7,13 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"maps"
-	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
 )
 
@@ -39,7 +38,10 @@ func statusCommand(o *options) *cobra.Command {
 		Short: "Show nodes, networks and endpoints, and what is wrong with them",
 		Long: `Show the agent of every node, count Networks and NetworkEndpoints, name each problem with its
 cause, and list the frames that were dropped in the last minute by pod and reason. The exit status
-is 0 if everything is ready and there is no problem, 1 otherwise. Notes and drops do not change it.`,
+is 0 if everything is ready and there is no problem, 1 otherwise. Notes and drops do not change it.
+
+The command needs only the ClusterRole picot-status. It waits for each agent's next report, which
+takes up to 10 s (the agents' --lease-interval).`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			end := time.Now().Add(wait)
@@ -76,12 +78,8 @@ func (r *report) print(out io.Writer) error {
 			fmt.Fprintf(w, "%s\tunknown\t%s\t-\t-\t-\t-\n", n.Node, cmp.Or(n.Image, "-"))
 			continue
 		}
-		var transports []string
-		for _, name := range slices.Sorted(maps.Keys(n.Transports)) {
-			transports = append(transports, fmt.Sprintf("%d %s", n.Transports[name], name))
-		}
 		fmt.Fprintf(w, "%s\t%t\t%s\t%d\t%d/%d\t%d\t%s\n", n.Node, n.Ready, n.Image, n.Ports, n.PeersReached, n.Peers, n.DroppedLastMinute,
-			cmp.Or(strings.Join(transports, ", "), "-"))
+			transports(&n.Counts))
 	}
 	if err := w.Flush(); err != nil {
 		return err
@@ -111,4 +109,18 @@ func (r *report) print(out io.Writer) error {
 	section("notes", lines(notes))
 	section("dropped in the last minute", drops)
 	return nil
+}
+
+// transports counts a node's paths to other nodes by their transport, and says which are encrypted.
+func transports(c *status.Counts) string {
+	var parts []string
+	add := func(paths int, kind string) {
+		if paths > 0 {
+			parts = append(parts, fmt.Sprintf("%d %s", paths, kind))
+		}
+	}
+	add(c.Transports["native"], "native (not encrypted)")
+	add(c.PeersEncrypted, "udp (encrypted)")
+	add(c.Transports["udp"]-c.PeersEncrypted, "udp (no session)")
+	return cmp.Or(strings.Join(parts, ", "), "-")
 }

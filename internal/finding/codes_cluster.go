@@ -2,14 +2,18 @@
 
 package finding
 
-// Only "kubectl picot status" reports these codes, because no single node knows their facts.
+// Only "kubectl picot status" reports these codes.
 const (
 	// NodeNotReady means that an agent does not answer, and that Kubernetes reports its Node as not ready.
 	NodeNotReady Code = "NodeNotReady"
 	// AgentNotRunning means that the agent's pod on a node cannot start, or has crashed.
 	AgentNotRunning Code = "AgentNotRunning"
-	// AgentNotAnswering means that an agent's pod runs, but does not return its status.
+	// AgentNotAnswering means that an agent's pod runs, but the agent does not renew its Lease, which carries its
+	// status.
 	AgentNotAnswering Code = "AgentNotAnswering"
+	// FindingsOmitted means that a node has more findings than fit into its Lease. It has the severity of the most
+	// severe one that is left out.
+	FindingsOmitted Code = "FindingsOmitted"
 	// NoAgent means that a node has no agent's pod. It is only a note unless pods of that node ask for picot's
 	// networks.
 	NoAgent Code = "NoAgent"

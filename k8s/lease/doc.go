@@ -9,5 +9,5 @@
 // A node's own Lease shows that its agent is running and can reach the API server. If a node has several
 // agent processes, as during an upgrade, only the holder of this Lease writes bindings, and the newer process
 // waits until the older one releases it. Renewals are sent directly to the API server and do not wait in any
-// queue. They also carry the agent's [Notes] about other nodes.
+// queue. They also carry the agent's [Notes] about other nodes, and a summary of its status.
 package lease

@@ -10,11 +10,15 @@ import (
 	"log/slog"
 	"time"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
 	"picot.dev/picot/internal/retry"
 	"picot.dev/picot/k8s/client"
 )
+
+// SummaryAnnotation holds a summary of the agent's status on its node's Lease, for "kubectl picot status".
+const SummaryAnnotation = "picot.dev/status"
 
 // NodeOptions configures a [Node].
 type NodeOptions struct {
@@ -27,8 +31,10 @@ type NodeOptions struct {
 	// Duration is how long this process waits before it takes the Lease from another agent process of this
 	// node that has stopped renewing it.
 	Duration time.Duration
-	Now      func() time.Time // clock for the timestamps in the Lease; nil means time.Now
-	Log      *slog.Logger     // if Log is nil, nothing is logged
+	// Summary, if set, returns the value of [SummaryAnnotation] before each renewal. It must return promptly.
+	Summary func() string
+	Now     func() time.Time // clock for the timestamps in the Lease; nil means time.Now
+	Log     *slog.Logger     // if Log is nil, nothing is logged
 }
 
 // A Node renews the Lease of the Kubernetes node on which the agent runs. The Lease shows that the agent is
@@ -56,10 +62,18 @@ func NewNode(o NodeOptions) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	notes := newNotebook()
-	return &Node{o: o, notes: notes, lock: lock{
-		api: api, namespace: o.Namespace, name: o.Node, id: o.Node + "/" + o.Instance, duration: o.Duration, now: o.Now, annotate: notes.annotate,
-	}}, nil
+	n := &Node{o: o, notes: newNotebook()}
+	n.lock = lock{api: api, namespace: o.Namespace, name: o.Node, id: o.Node + "/" + o.Instance, duration: o.Duration, now: o.Now, annotate: n.annotate}
+	return n, nil
+}
+
+// annotate writes the notes and the summary into the Lease, or removes them if the Lease is being released.
+func (n *Node) annotate(m *metav1.ObjectMeta, held bool) {
+	n.notes.annotate(m, held)
+	delete(m.Annotations, SummaryAnnotation)
+	if held && n.o.Summary != nil {
+		metav1.SetMetaDataAnnotation(m, SummaryAnnotation, n.o.Summary())
+	}
 }
 
 // Run acquires this node's Lease, holds it until ctx ends, and then releases it. While it holds the Lease, it

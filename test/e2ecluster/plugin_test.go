@@ -183,3 +183,27 @@ func TestConfigMapIsFollowed(t *testing.T) {
 		kubectl -n picot-system annotate pods --all --overwrite changed=$RANDOM # the kubelet updates volumes at once
 		timeout 150 bash -c 'until kubectl -n picot-system logs daemonset/picot-agent -c agent | grep "configuration reloaded"; do sleep 1; done'`)
 }
+
+// The role picot-status is enough for the status, but not for the page. An administrator gets the page without any
+// setting.
+func TestStatusWithoutExecAndPage(t *testing.T) {
+	c := start(t)
+	c.install(t)
+	c.scale(t, 2, 0)
+	defer c.run(t, "kubectl delete clusterrolebinding watcher; kubectl -n peers delete rolebinding tenant")
+	c.run(t, `kubectl create clusterrolebinding watcher --clusterrole picot-status --user watcher
+		kubectl -n peers create rolebinding tenant --clusterrole view --user tenant`)
+	for _, x := range [][2]string{
+		{"kubectl picot --as watcher status --wait 2m && echo succeeded", `node1 +true[^\n]*encrypted.*node2 +true[^\n]*encrypted.*succeeded`},
+		{"kubectl picot --as tenant -n peers status", `^[^\n]*forbidden[^\n]*\n$`},
+		{"timeout 60 kubectl-picot --as watcher page node1 --open=false", `forbidden`},
+		{"cd " + c.files + `; : >page.url; kubectl-picot page node1 --open=false >page.url & trap "kill $!" EXIT
+			timeout 60 sh -c 'until [ -s page.url ]; do sleep 0.2; done'
+			for view in "" status neigh fdb; do busybox wget -Y off -qO- "$(cat page.url)$view"; done`,
+			`<html.*"node": "node1".*"ip": "10\.102\..*"where": "node2"`},
+	} {
+		if out := c.try(x[0]); !regexp.MustCompile("(?s)" + x[1]).MatchString(out) {
+			t.Errorf("%s: no %q in\n%s", x[0], x[1], out)
+		}
+	}
+}

@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package status
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"picot.dev/picot/internal/finding"
+)
+
+// These limit the JSON of a [Summary], in bytes, because every agent writes it every few seconds.
+const (
+	maxFindingBytes = 6 << 10
+	maxDropBytes    = 2 << 10
+)
+
+// Summary is the part of a [Status] that "kubectl picot status" prints. An agent writes it into its node's Lease
+// with each renewal.
+type Summary struct {
+	Counts
+	Ready    bool         `json:"ready"`
+	Findings finding.List `json:"findings,omitempty"`
+	// Drops has the ports and uplinks that dropped the most frames in the last minute.
+	Drops []Recent `json:"drops,omitempty"`
+}
+
+// Counts has the numbers of a [Summary].
+type Counts struct {
+	Ports        int `json:"ports"`
+	Peers        int `json:"peers"`
+	PeersReached int `json:"peersReached"`
+	// PeersEncrypted counts the other nodes that have [Node.Encrypted].
+	PeersEncrypted int `json:"peersEncrypted"`
+	// Transports counts the other nodes by the transport that the agent uses for them: "native" or "udp".
+	Transports        map[string]int `json:"transports,omitempty"`
+	DroppedLastMinute uint64         `json:"droppedLastMinute"`
+}
+
+// Summary returns the summary of the status.
+func (s *Status) Summary() Summary {
+	c := Counts{Ports: len(s.Ports), Peers: len(s.Nodes), Transports: map[string]int{}, DroppedLastMinute: s.DroppedLastMinute}
+	for _, n := range s.Nodes {
+		if n.Alive && n.Error == "" {
+			c.PeersReached++
+		}
+		if n.Encrypted {
+			c.PeersEncrypted++
+		}
+		if n.Transport != "" {
+			c.Transports[n.Transport]++
+		}
+	}
+	drops := slices.DeleteFunc(slices.Clone(s.LastMinute), func(r Recent) bool { return r.dropped() == 0 })
+	slices.SortStableFunc(drops, func(a, b Recent) int { return cmp.Compare(b.dropped(), a.dropped()) })
+	drops, _ = fit(drops, maxDropBytes)
+	return Summary{Counts: c, Ready: s.Ready, Findings: s.someFindings(), Drops: drops}
+}
+
+func (r *Recent) dropped() (frames uint64) {
+	for _, n := range r.Dropped {
+		frames += n
+	}
+	return frames
+}
+
+// someFindings returns the findings that fit into a summary, and one that counts the others. The codes take turns,
+// so that many findings with one code do not hide another code.
+func (s *Status) someFindings() finding.List {
+	var turns []finding.List
+	seen := map[finding.Code]int{}
+	for _, f := range s.Findings.Sorted() {
+		turn := seen[f.Code]
+		seen[f.Code]++
+		if turn == len(turns) {
+			turns = append(turns, nil)
+		}
+		turns[turn] = append(turns[turn], f)
+	}
+	kept, omitted := fit(slices.Concat(turns...), maxFindingBytes)
+	if len(omitted) == 0 {
+		return kept
+	}
+	return append(kept, finding.Finding{
+		Code: finding.FindingsOmitted, Object: finding.Node(s.Node), Severity: slices.MinFunc(omitted, finding.Compare).Severity,
+		Cause:  fmt.Sprintf("the agent has %d more findings", len(omitted)),
+		Remedy: "kubectl picot show status --nodes " + s.Node + " lists all",
+	})
+}
+
+// fit splits a list into its longest beginning whose JSON has at most the given size, and the rest.
+func fit[S ~[]T, T any](list S, bytes int) (kept, rest S) {
+	for i, x := range list {
+		text, err := json.Marshal(x)
+		if bytes -= len(text) + 1; err != nil || bytes < 0 {
+			return list[:i:i], list[i:]
+		}
+	}
+	return list, nil
+}

@@ -1,0 +1,35 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package status
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
+)
+
+// However many findings and drops tenants cause, the summary stays small and hides no other code.
+func TestSummaryIsBounded(t *testing.T) {
+	s := Status{Node: "node1", Findings: finding.List{{Code: finding.NodeSilent, Object: finding.Node("node2"), Severity: finding.Problem}}}
+	for i := range 1000 {
+		object := model.Ref{Kind: "NetworkEndpoint", Namespace: "tenant", Name: fmt.Sprint(i)}
+		s.Findings = append(s.Findings, finding.Finding{Code: finding.ObjectInvalid, Object: object, Severity: finding.Problem, Cause: strings.Repeat("<", 100)})
+		s.LastMinute = append(s.LastMinute, Recent{Device: fmt.Sprint(i), Dropped: map[string]uint64{"spoofed_ip": uint64(i)}})
+	}
+	got := s.Summary()
+	if text, err := json.Marshal(got); err != nil || len(text) > 9<<10 {
+		t.Errorf("the summary has %d bytes (%v), want at most 9 KiB", len(text), err)
+	}
+	omitted := got.Findings.WithCode(finding.FindingsOmitted).Only(finding.Problem)
+	if len(got.Findings.WithCode(finding.NodeSilent)) != 1 || len(omitted) != 1 ||
+		!strings.Contains(omitted[0].Cause, fmt.Sprintf(" %d more", len(s.Findings)-len(got.Findings)+1)) {
+		t.Errorf("want NodeSilent and the number of omitted findings in %q", got.Findings.Strings())
+	}
+	if got.Drops[0].Device != "999" {
+		t.Errorf("the first drops are %+v, want the most", got.Drops[0])
+	}
+}

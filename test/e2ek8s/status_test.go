@@ -1,0 +1,84 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"bytes"
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"testing"
+	"time"
+
+	plugin "picot.dev/picot/diag/cluster"
+	"picot.dev/picot/internal/control"
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/apitest"
+)
+
+// statusUsers has an account with the role picot-status, and a tenant who has that role in its own namespace only.
+const statusUsers = `
+{apiVersion: v1, kind: ServiceAccount, metadata: {name: watcher, namespace: picot-system}}
+---
+{apiVersion: v1, kind: ServiceAccount, metadata: {name: tenant, namespace: picot-system}}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: watcher}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: picot-status}
+subjects: [{kind: ServiceAccount, name: watcher, namespace: picot-system}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: tenant, namespace: default}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: picot-status}
+subjects: [{kind: ServiceAccount, name: tenant, namespace: picot-system}]
+`
+
+// With a role that only reads, kubectl picot status shows the agents' findings and drops, and an agent that has just
+// fallen silent. A tenant sees nothing.
+func TestStatusNeedsOnlyToRead(t *testing.T) {
+	t.Parallel()
+	c := newClusterOn(t, lab.Options{Transport: model.UDP, ExtraMTU: lab.RoomForUDP}, apitest.Options{}, "--lease-interval=1s")
+	c.server.Apply(t, apitest.Rendered(t, "users.yaml"))
+	c.server.Apply(t, statusUsers)
+	for _, n := range c.Nodes() {
+		pod := "/api/v1/namespaces/picot-system/pods/picot-agent-" + n.Name
+		c.server.Patch(t, pod, `{"metadata": {"labels": {"app.kubernetes.io/name": "picot-agent"}}}`)
+		c.server.Patch(t, pod+"/status", `{"status": {"phase": "Running"}}`)
+	}
+	pods := c.fourReadyPods()
+	shows := func(account, pattern string) error {
+		kubeconfig := filepath.Join(c.dir, account)
+		writeKubeconfig(t, kubeconfig, c.server.TokenConfig(t, account, ""))
+		var out bytes.Buffer
+		cmd := plugin.Command()
+		cmd.SetArgs([]string{"status", "--kubeconfig", kubeconfig})
+		cmd.SetOut(&out)
+		err := cmd.ExecuteContext(t.Context())
+		if fmt.Fprintf(&out, "error: %v", err); !regexp.MustCompile("(?s)" + pattern).Match(out.Bytes()) {
+			return fmt.Errorf("no %q in\n%s", pattern, &out)
+		}
+		t.Log(&out)
+		return nil
+	}
+	const healthy = ` +true +\S+ +2 +1/1 +\d+ +1 udp \(encrypted\)\n`
+	c.eventually(time.Minute, "a healthy cluster", func() error { return shows("watcher", "node1"+healthy+"node2"+healthy+".*error: <nil>") })
+	if err := shows("watcher", "UpgradeRoomUnknown"); err == nil {
+		t.Error("the role lacks a right to check the room for an upgrade")
+	}
+	testnet.Must(t, shows("tenant", `^error: [^\n]*forbidden[^\n]*$`))
+
+	c.sh(pods[0], "ip neigh replace 10.0.0.99 lladdr 02:00:00:00:00:99 dev eth0", "ping -c 1 -W 0.1 10.0.0.99 || true")
+	s, err := control.Status(t.Context(), c.n2.RunDir())
+	testnet.Must(t, err)
+	c.sh(c.n2, "ip link set "+s.Ports[0].Device+" down")
+	c.eventually(time.Minute, "a finding and a drop", func() error {
+		return shows("watcher", `node2: NetworkEndpoint default/.*is set down.*node1: from [^\n]*default/a[^\n]*unknown_unicast.*error: the output names`)
+	})
+
+	defer testnet.Pause(t, c.n2.PID())()
+	testnet.Must(t, shows("watcher", `node2 +unknown.*\[AgentNotAnswering\].*error: the output names`))
+}
