@@ -191,6 +191,30 @@ rules:
   resources: [networkendpoints]
   verbs: [create, update, patch, delete, deletecollection]
 ---
+# Source: picot/templates/users.yaml
+# All that "kubectl picot status" needs. It shows every tenant, so it is not part of the role view.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: picot-status
+rules:
+- apiGroups: [picot.dev]
+  resources: [networks, networkendpoints]
+  verbs: [list]
+- apiGroups: [coordination.k8s.io]
+  resources: [leases] # the agents and the controller write their findings there
+  verbs: [get, list]
+- apiGroups: [""]
+  resources: [nodes, pods, events]
+  verbs: [list]
+- apiGroups: [apps]
+  resources: [daemonsets]
+  verbs: [list]
+- apiGroups: [rbac.authorization.k8s.io]
+  resources: [clusterrolebindings] # it names picot's namespace
+  resourceNames: [picot-agent]
+  verbs: [get]
+---
 # Source: picot/templates/rbac/agent.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
