@@ -22,7 +22,7 @@ func sources(t testing.TB, src packet.MAC) map[string][]byte {
 	unicast := func(b []byte) []byte { copy(b, MACVM[:]); return b }
 	return map[string][]byte{
 		"IPv4": unicast(UDPFrom(t, src, IPD, IPVM)), "IPv6": unicast(UDPFrom(t, src, IP6D, IP6VM)),
-		"ARP": unicast(ARPFrame(t, packet.Broadcast, src, 1, IPD, IPVM)), "NS": unicast(NSFrame(t, mc, src, IP6D, sol, IP6VM)),
+		"ARP": unicast(ARPFrame(t, packet.Broadcast, src, 1, Addr("10.0.0.88"), IPVM)), "NS": unicast(NSFrame(t, mc, src, Addr("fd00:10::88"), sol, IP6VM)),
 	}
 }
 

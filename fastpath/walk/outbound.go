@@ -60,6 +60,10 @@ func (w *Walk) askOutside(s *table.Snapshot, p *table.Port, f *Frame, in *ingres
 	if !mayAskOutside(p, in.network) || in.message.Unicast || in.layout.Tags != 0 || w.retrying {
 		return false
 	}
+	if claimsStatic(s, p, &in.message) {
+		f.Drop(ReasonSpoofedIP)
+		return true
+	}
 	if !w.limitsOf(p).outbound.asks.Take(w.Now) {
 		f.Drop(ReasonExternalRate)
 		return true

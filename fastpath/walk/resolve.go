@@ -87,10 +87,12 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 		w.answer(&w.limitsOf(p).answer, f, l, m, v)
 	case arpnd.Forward, arpnd.NotARequest:
 		switch {
-		case !m.Unicast:
-			w.group(s, p, f, in)
 		case answersPicot(in.network, m):
 			f.Drop(ReasonProbeAnswer)
+		case claimsStatic(s, p, m):
+			f.Drop(ReasonSpoofedIP)
+		case !m.Unicast:
+			w.group(s, p, f, in)
 		default:
 			w.deliver(s, p, f, b, in, target)
 		}

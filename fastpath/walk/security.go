@@ -17,6 +17,8 @@ import (
 // allows the link-local address derived from the endpoint's MAC, and a few others that no other host has
 // (linklocal.go). It also allows 0.0.0.0 and ::, which DHCP, ARP probes and duplicate address detection need.
 // A next hop may also send IP packets from the prefixes that are routed to it (route.go).
+//
+// In every mode, no ARP or ND message that claims the gateway's or another host's static address is forwarded.
 
 // foreignMACReason returns the drop reason for a frame whose source MAC is not the endpoint's.
 //
@@ -135,6 +137,19 @@ func (w *Walk) checkMessage(s *table.Snapshot, p *table.Port, m *arpnd.Message) 
 		return ReasonSpoofedIP
 	}
 	return ReasonNone
+}
+
+// claimsStatic reports whether the ARP or ND message m would make its receiver send the traffic for the gateway, for
+// picot or for another host's static address to the wrong MAC. No level of port security lets such a message reach a
+// host. With mac+ip, checkMessage has already dropped it.
+func claimsStatic(s *table.Snapshot, p *table.Port, m *arpnd.Message) bool {
+	ip := claimed(m)
+	if p.Security == model.SecurityMACIP || checkAddress(p, ip) == ReasonNone {
+		return false
+	}
+	n, _ := s.Neighbor(p.Net, ip)
+	// A Neighbor that was written by hand can name a host behind this port.
+	return n.Gateway() || s.Networks[p.Net].IsServerIP(ip) || n.Static() && (m.ShaMismatch || m.SenderMAC != n.MAC())
 }
 
 // asksFromRoutedPrefix reports whether m is an ARP request or a Neighbor Solicitation from an address that is routed
