@@ -52,6 +52,7 @@ their namespaces and the CRD from being deleted.`,
 	cmd.Flags().BoolVar(&cluster, "cluster", false, "remove what the agents left in the API server, nothing of this node")
 	cmd.Flags().StringVar(&c.Kubeconfig, "kubeconfig", "", "with --cluster: an administrator's kubeconfig `FILE`")
 	cmd.Flags().BoolVar(&c.InCluster, "in-cluster", false, "with --cluster: the API server of the cluster this pod runs in")
+	cmd.Flags().StringVar(&c.Namespace, "namespace", v1alpha1.SystemNamespace, "with --cluster: the `NAMESPACE` in which picot was installed")
 	addLocationFlags(cmd, c, "state-dir")
 	return cmd
 }
@@ -64,7 +65,7 @@ func cleanCluster(cmd *cobra.Command, c *agent.Config, cluster, dryRun bool, rep
 	}
 	var useless error
 	cmd.Flags().Visit(func(f *pflag.Flag) {
-		if !slices.Contains([]string{"cluster", "kubeconfig", "in-cluster", "dry-run"}, f.Name) {
+		if !slices.Contains([]string{"cluster", "kubeconfig", "in-cluster", "namespace", "dry-run"}, f.Name) {
 			useless = errors.Join(useless, fmt.Errorf("--%s applies only to a node: leave it out with --cluster, and run picot cleanup on the node", f.Name))
 		}
 	})
@@ -76,7 +77,7 @@ func cleanCluster(cmd *cobra.Command, c *agent.Config, cluster, dryRun bool, rep
 		return err
 	}
 	stays := false
-	err = controller.Uninstall(cmd.Context(), config, v1alpha1.NodesNamespace, dryRun, report, func(what string) {
+	err = controller.Uninstall(cmd.Context(), config, c.Namespace, dryRun, report, func(what string) {
 		stays = true
 		fmt.Fprintln(cmd.OutOrStdout(), "left", what)
 	})

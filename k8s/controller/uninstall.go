@@ -29,7 +29,7 @@ var ErrAgentsRun = errors.New("agents still run")
 var ErrControllerRuns = errors.New("the controller still runs")
 
 // Uninstall deletes what the agents wrote to the API server: bindings, picot's finalizers, and the nodes'
-// Leases in the given namespace. Objects that users created stay. It reports its work through two callbacks,
+// Leases. picot must have been installed in the given namespace. Objects that users created stay. It reports its work through two callbacks,
 // with texts such as "3 Neighbors": "removed" gets the objects that were deleted, and "left" gets those that
 // remain. With dryRun it only counts.
 //
@@ -56,7 +56,7 @@ func Uninstall(ctx context.Context, config *rest.Config, namespace string, dryRu
 		{v1alpha1.ResourceNeighbors, "Neighbors", u.bindings},
 		{v1alpha1.ResourceNetworkEndpoints, "finalizers of NetworkEndpoints", u.finalizers},
 		{v1alpha1.ResourceNetworks, "finalizers of Networks", u.networkFinalizers},
-		{"leases", "Leases in the namespace " + namespace, u.deleteLeases},
+		{"leases", "Leases in the namespace " + v1alpha1.NodesNamespace, u.deleteLeases},
 	} {
 		n, err := step.do(ctx, step.resource)
 		if n > 0 {
@@ -122,8 +122,8 @@ func (u *uninstall) checkAgentsStopped(ctx context.Context) error {
 // checkControllerStopped returns an error while a replica is active, because it would recreate the bindings of
 // reservations.
 func (u *uninstall) checkControllerStopped(ctx context.Context) error {
-	// The cleanup does not know in which namespace picot was installed.
-	list, err := u.client.Leases(metav1.NamespaceAll).List(ctx, metav1.ListOptions{FieldSelector: "metadata.name=" + active.LeaseName})
+	// A Lease of this name in another namespace may be a tenant's.
+	list, err := u.client.Leases(u.namespace).List(ctx, metav1.ListOptions{FieldSelector: "metadata.name=" + active.LeaseName})
 	if err != nil {
 		return fmt.Errorf("read the controller's Lease: %w", err)
 	}
@@ -144,9 +144,9 @@ func isRenewed(l coordinationv1.Lease) bool {
 }
 
 func (u *uninstall) listLeases(ctx context.Context) ([]coordinationv1.Lease, error) {
-	l, err := u.client.Leases(u.namespace).List(ctx, metav1.ListOptions{})
+	l, err := u.client.Leases(v1alpha1.NodesNamespace).List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return nil, fmt.Errorf("list Leases in the namespace %s: %w", u.namespace, err)
+		return nil, fmt.Errorf("list Leases in the namespace %s: %w", v1alpha1.NodesNamespace, err)
 	}
 	return l.Items, nil
 }
@@ -155,7 +155,7 @@ func (u *uninstall) deleteLeases(ctx context.Context, _ string) (n int, err erro
 	list, err := u.listLeases(ctx)
 	for _, l := range list {
 		if err := u.remove(&n, "Lease "+l.Name, func() error {
-			return u.client.Leases(u.namespace).Delete(ctx, l.Name, metav1.DeleteOptions{})
+			return u.client.Leases(v1alpha1.NodesNamespace).Delete(ctx, l.Name, metav1.DeleteOptions{})
 		}); err != nil {
 			return n, err
 		}

@@ -53,7 +53,7 @@ func TestUninstall(t *testing.T) {
 	s.Apply(t, agentLease("node-b", 0))
 
 	uninstall := func(dryRun bool) (removed, left []string, err error) {
-		err = controller.Uninstall(ctx(), s.Config(), "picot-nodes", dryRun,
+		err = controller.Uninstall(ctx(), s.Config(), v1alpha1.SystemNamespace, dryRun,
 			func(what string) { removed = append(removed, what) }, func(what string) { left = append(left, what) })
 		return removed, left, err
 	}
@@ -75,6 +75,8 @@ func TestUninstall(t *testing.T) {
 		t.Fatalf("while the controller runs: removed %q, error %v", removed, err)
 	}
 	s.Delete(t, systemLeases+"/"+active.LeaseName)
+	// A tenant's Lease of that name blocks nothing.
+	s.Apply(t, strings.Replace(agentLease(active.LeaseName, 0), v1alpha1.NodesNamespace, "default", 1))
 
 	all := []string{"1 FDBEntries", "2 finalizers of NetworkEndpoints", "2 finalizers of Networks", "1 Leases in the namespace picot-nodes"}
 	check("dry run", true, all, []string{"2 Networks", "2 NetworkEndpoints", "1 FDBEntries that no agent made"})

@@ -86,7 +86,7 @@ spec:
       containers:
       - name: cleanup
         {{- include "picot.image" . | nindent 8 }}
-        args: [cleanup, --cluster, --in-cluster]
+        args: [cleanup, --cluster, --in-cluster, --namespace={{ .Release.Namespace }}]
 ---
 # On each node: the CNI plugin, then XDP programs, pins, routes, rules and sockets.
 apiVersion: apps/v1
