@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"picot.dev/picot/k8s/client"
+	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
 const (
@@ -29,6 +30,7 @@ const (
 // Definitions returns the NetworkAttachmentDefinitions that a pod's annotation names, as
 // "ns/name@interface, ..." or as a JSON list. It skips invalid names: Multus reports them.
 func Definitions(namespace, text string) (names []types.NamespacedName) {
+	text = text[:min(len(text), cniapi.MaxAnnotation)] // parsing a longer list takes too much memory
 	var list []types.NamespacedName
 	if json.Unmarshal([]byte(text), &list) != nil {
 		list = nil
@@ -53,7 +55,7 @@ func HasDefaultRoute(text, ifname string) bool {
 		Interface string   `json:"interface"`
 		Gateways  []string `json:"default-route"`
 	}
-	_ = json.Unmarshal([]byte(text), &list) // only the JSON form can ask for a route
+	_ = json.Unmarshal([]byte(text[:min(len(text), cniapi.MaxAnnotation)]), &list) // only the JSON form can ask for a route
 	for i, x := range list {
 		if cmp.Or(x.Interface, fmt.Sprintf("net%d", i+1)) == ifname {
 			return x.Gateways != nil
@@ -80,7 +82,7 @@ func ReadNetwork(ctx context.Context, api *client.Client, name types.NamespacedN
 	}
 	if json.Unmarshal(body, &object) == nil && json.Unmarshal([]byte(object.Spec.Config), &config) == nil {
 		for _, p := range append(config.Plugins, config.plugin) {
-			if p.Type == "picot" {
+			if p.Type == "picot" && cniapi.IsNetworkName(p.Network) {
 				network = p.Network
 			}
 		}

@@ -89,7 +89,9 @@ type checker struct {
 func (s *Server) Run(ctx context.Context) {
 	c := &checker{
 		Server: s, pods: client.NewInformer(s.o.Client.Core().Pods(""), client.InformerOptions[*corev1.Pod]{
-			FieldSelector: "spec.nodeName=" + s.o.Node, Trim: stripPod, Changed: func(*corev1.Pod, bool) { s.scheduleCheck() }, Synced: s.scheduleCheck, Log: s.o.Log,
+			// A tenant can bind any number of pods to a node, but the kubelet fails those for which it has no room.
+			FieldSelector: "spec.nodeName=" + s.o.Node + ",status.phase!=Failed,status.phase!=Succeeded",
+			Trim:          stripPod, Changed: func(*corev1.Pod, bool) { s.scheduleCheck() }, Synced: s.scheduleCheck, Log: s.o.Log,
 		}),
 		evictions: map[types.UID]*eviction{}, definitions: map[types.NamespacedName]definition{},
 	}
@@ -167,29 +169,36 @@ type attached struct {
 	err error
 }
 
-// stripPod returns a copy of a Pod with only the fields that the checker reads.
+// stripPod returns a copy of a Pod with only the fields that the checker reads. Its size is bounded, whatever a
+// tenant writes into the Pod or its status.
 func stripPod(pod *corev1.Pod) *corev1.Pod {
 	out := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{
-			DeletionTimestamp: pod.DeletionTimestamp, OwnerReferences: pod.OwnerReferences, Annotations: map[string]string{},
+			DeletionTimestamp: pod.DeletionTimestamp, Annotations: map[string]string{},
 		},
 		Spec:   corev1.PodSpec{HostNetwork: pod.Spec.HostNetwork},
-		Status: corev1.PodStatus{Phase: pod.Status.Phase},
+		Status: corev1.PodStatus{Phase: cut(pod.Status.Phase, cniapi.MaxName)},
+	}
+	if o := metav1.GetControllerOf(pod); o != nil {
+		const n = cniapi.MaxName
+		out.OwnerReferences = []metav1.OwnerReference{{APIVersion: cut(o.APIVersion, n), Kind: cut(o.Kind, n), Name: cut(o.Name, n), UID: cut(o.UID, n), Controller: o.Controller}}
 	}
 	for _, key := range []string{cniapi.NetworksAnnotation, multusNetworksKey, statusKey, mirrorAnnotation} {
 		if value, ok := pod.Annotations[key]; ok {
-			// Truncate a long annotation to one byte more than the limit, so that the parser still rejects it
-			// as too long. Clone the result, so that the memory of the full value can be freed.
-			out.Annotations[key] = strings.Clone(value[:min(len(value), cniapi.MaxAnnotation+1)])
+			// Keep one byte more than the limit, so that the parser still rejects a long annotation.
+			out.Annotations[key] = cut(value, cniapi.MaxAnnotation+1)
 		}
 	}
-	for _, c := range pod.Status.Conditions {
-		if c.Type == corev1.PodReadyToStartContainers || c.Type == corev1.ContainersReady {
-			out.Status.Conditions = append(out.Status.Conditions, corev1.PodCondition{Type: c.Type, Status: c.Status})
+	for _, kind := range []corev1.PodConditionType{corev1.PodReadyToStartContainers, corev1.ContainersReady} {
+		if i := slices.IndexFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool { return c.Type == kind }); i >= 0 {
+			out.Status.Conditions = append(out.Status.Conditions, corev1.PodCondition{Type: kind, Status: cut(pod.Status.Conditions[i].Status, cniapi.MaxName)})
 		}
 	}
 	return out
 }
+
+// cut returns a copy of the first n bytes of s, so that the memory of the whole string can be freed.
+func cut[S ~string](s S, n int) S { return S(strings.Clone(string(s[:min(len(s), n)]))) }
 
 // hasSandbox reports whether the container runtime has finished setting up a pod's network. It relies on the
 // condition PodReadyToStartContainers. The pod's phase is only a fallback, because the phase is still Pending

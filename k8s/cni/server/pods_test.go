@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	cniapi "picot.dev/picot/k8s/cni/api"
 )
@@ -23,5 +24,17 @@ func TestHugeAnnotationsAreCutAndReported(t *testing.T) {
 		if found := absent(pod, nil); key == cniapi.NetworksAnnotation && (len(found) != 1 || !strings.Contains(found[0].cause, "longer than")) {
 			t.Errorf("findings %v, want that the annotation is too long", found)
 		}
+	}
+}
+
+func TestCachedPodIsSmallWhateverATenantWrites(t *testing.T) {
+	long := strings.Repeat("x", 100_000)
+	whole := &corev1.Pod{Status: corev1.PodStatus{Phase: corev1.PodPhase(long)}}
+	for i := range 10 {
+		whole.OwnerReferences = append(whole.OwnerReferences, metav1.OwnerReference{APIVersion: long, Kind: long, Name: long, UID: "1", Controller: new(i == 5)})
+		whole.Status.Conditions = append(whole.Status.Conditions, corev1.PodCondition{Type: corev1.ContainersReady, Status: corev1.ConditionStatus(long)})
+	}
+	if pod := stripPod(whole); pod.Size() > 2000 || metav1.GetControllerOf(pod) == nil {
+		t.Errorf("the cache has %d bytes and %d owners", pod.Size(), len(pod.OwnerReferences))
 	}
 }
