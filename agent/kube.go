@@ -147,7 +147,7 @@ func (k *kube) run(ctx context.Context, send func(update)) {
 		u.findings = k.source.WatchFindings(opened)
 		for _, list := range k.source.Problems() {
 			for _, p := range list {
-				u.findings, u.rejected = append(u.findings, finding.Of(p)), true
+				u.findings, u.rejected = append(u.findings, k.findingOf(p)), true
 			}
 		}
 		u.findings = u.findings.Sorted()
@@ -273,4 +273,15 @@ func (b *portStates) closed(k model.EndpointKey) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return !b.states[k].Open
+}
+
+// findingOf converts the problem of an object. A pod that asks for a MAC or address that it cannot have harms only itself.
+func (k *kube) findingOf(p model.Problem) finding.Finding {
+	f := finding.Of(p)
+	if f.Code == finding.ObjectConflict || f.Code == finding.AddressOutsideNetwork {
+		if e, _ := k.source.Endpoint(model.EndpointKey{Namespace: p.Object.Namespace, Name: p.Object.Name}); e.Attachment != "" && !e.Kept {
+			f.Severity = finding.Workload
+		}
+	}
+	return f
 }

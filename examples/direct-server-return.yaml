@@ -8,6 +8,7 @@ spec:
   namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: default}}
   prefixes: [10.18.0.0/24]
   portSecurity: mac+ip
+  grants: [{namespaces: [default], podLabels: {app: server}, portSecurity: mac}]
 ---
 apiVersion: picot.dev/v1alpha1
 kind: NetworkEndpoint
@@ -28,4 +29,4 @@ spec:
   interface: tap-server-1
   mac: "02:00:00:00:18:02"
   addresses: [10.18.0.11]
-  portSecurity: mac
+  podLabels: {app: server}

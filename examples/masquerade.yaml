@@ -13,7 +13,7 @@ spec:
   namespaceSelector:
     matchExpressions:
     - {key: kubernetes.io/metadata.name, operator: In, values: [default, picot-routers]}
-  routerNamespaces: [picot-routers]
+  grants: [{namespaces: [picot-routers], roles: [router]}]
   prefixes: [10.30.0.0/24, "fd00:300::/64"]
   gateway: {addresses: [10.30.0.1, "fd00:300::1"]}
   routes: # one next hop of each family for each replica

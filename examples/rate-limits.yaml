@@ -6,6 +6,8 @@ spec:
   namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: default}}
   prefixes: [10.21.0.0/24]
   bandwidth: {ingress: 1G, egress: 200M}
+  grants: # file servers may send 5 Gbit/s
+  - {namespaces: [default], podLabels: {app: files}, bandwidth: {egress: 5G}}
 ---
 # A pod can ask for less, but not for more.
 apiVersion: v1
@@ -17,14 +19,11 @@ metadata:
 spec:
   containers: [{name: sleep, image: "busybox:1.35", command: [sleep, infinity]}]
 ---
-# An administrator can replace a limit for one endpoint. This server may send 5 Gbit/s.
-apiVersion: picot.dev/v1alpha1
-kind: NetworkEndpoint
-metadata: {name: file-server, namespace: default}
+apiVersion: v1
+kind: Pod
+metadata:
+  name: file-server
+  labels: {app: files}
+  annotations: {picot.dev/networks: shared}
 spec:
-  network: shared
-  nodeName: node1
-  interface: tap-files
-  mac: "02:00:00:00:00:19"
-  addresses: [10.21.0.5]
-  bandwidth: {egress: 5G}
+  containers: [{name: sleep, image: "busybox:1.35", command: [sleep, infinity]}]

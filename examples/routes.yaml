@@ -10,6 +10,7 @@ spec:
   prefixes: [10.31.0.0/24, 10.31.1.0/24, "fd00:31::/64"]
   portSecurity: mac+ip
   gateway: {addresses: [10.31.0.1, 10.31.1.1, "fd00:31::1"]}
+  grants: [{namespaces: [default], podLabels: {app: vpn}, roles: [router]}]
   routes:
   - {to: 172.20.0.0/14, via: [10.31.0.2, 10.31.0.3]}
   - {to: 172.20.7.0/24, via: [10.31.0.3]} # the longest prefix wins
@@ -24,7 +25,7 @@ spec:
   interface: tap-vpn-1
   mac: "02:00:00:00:31:02"
   addresses: [10.31.0.2, "fd00:31::2"]
-  roles: [router]
+  podLabels: {app: vpn}
 ---
 apiVersion: picot.dev/v1alpha1
 kind: NetworkEndpoint
@@ -35,4 +36,4 @@ spec:
   interface: tap-vpn-2
   mac: "02:00:00:00:31:03"
   addresses: [10.31.0.3, "fd00:31::3"]
-  roles: [router]
+  podLabels: {app: vpn}

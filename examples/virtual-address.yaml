@@ -11,6 +11,7 @@ spec:
   prefixes: [10.17.0.0/24]
   allocation:
     exclude: [10.17.0.100/32]
+  grants: [{namespaces: [default], podLabels: {app: keepalived}, chooseAddress: any}]
 ---
 apiVersion: apps/v1
 kind: StatefulSet

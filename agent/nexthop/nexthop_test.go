@@ -59,7 +59,7 @@ func hopKey(i int) model.EndpointKey {
 }
 
 func hopBindings(d *model.Delta, i int) {
-	b := model.Binding{Static: true, Node: hopName(i), Endpoint: model.EndpointRef{EndpointKey: hopKey(i)}}
+	b := model.Binding{Static: true, Node: hopName(i), Endpoint: model.EndpointRef{EndpointKey: hopKey(i)}, Roles: model.RoleRouter}
 	d.SetBinding(model.MACKey("red", hopMAC(i)), new(b))
 	b.MAC = hopMAC(i)
 	d.SetBinding(model.AddrKey("red", hopAddress(i)), &b)
@@ -67,7 +67,8 @@ func hopBindings(d *model.Delta, i int) {
 
 func newHopSite(t *testing.T) *hopSite {
 	red := &model.Network{
-		Name: "red", ID: 100, Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}, RouterNamespaces: []string{"routers"},
+		Name: "red", ID: 100, Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")},
+		Grants:  []model.Grant{{Namespaces: []string{"routers"}, Rights: model.Rights{Roles: model.RoleRouter}}},
 		Gateway: model.Gateway{Addresses: []netip.Addr{walktest.GatewayIP}, MAC: walktest.GatewayMAC},
 	}
 	red.SetRoutes([]model.NetworkRoute{walktest.Route("0.0.0.0/0", hopAddress(1), hopAddress(2))})
@@ -374,6 +375,7 @@ func TestWhoCountsAsANextHop(t *testing.T) {
 		"tenant with a static entry's MAC":  {neighbor: model.Binding{Static: true}, fdb: tenant},
 		"tenant that names a router's MAC":  {neighbor: model.Binding{Endpoint: of("other")}, fdb: withRole},
 		"DHCP server":                       {neighbor: tenant, fdb: model.Binding{Static: true, Endpoint: of("tenant"), Roles: model.RoleDHCPServer}},
+		"no role in a router's namespace":   {neighbor: model.Binding{Static: true, Endpoint: of("routers")}, fdb: model.Binding{Static: true, Endpoint: of("routers")}},
 		"manifests":                         {neighbor: tenant, fdb: tenant, manifests: true, counts: true},
 		"role router":                       {neighbor: tenant, fdb: withRole, counts: true},
 		"learned from the role router":      {neighbor: model.Binding{Endpoint: of("tenant")}, fdb: withRole, counts: true},

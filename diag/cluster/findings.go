@@ -16,6 +16,7 @@ import (
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
 // This file has the rules that neither an agent nor the controller can check.
@@ -134,9 +135,9 @@ func (f *facts) waitingPods() (all finding.List) {
 // countObjects counts the Networks and NetworkEndpoints. It reports one that is not ready only if no finding
 // explains that: neither one about the object, nor one about the program that writes its status.
 func (f *facts) countObjects(r *report, all *collected) {
-	check := func(n *count, object model.Ref, conditions []metav1.Condition, explained bool) {
+	check := func(n *count, object model.Ref, conditions []metav1.Condition, severity finding.Severity, explained bool) {
 		n.All++
-		x := finding.Finding{Code: finding.ObjectNotReady, Object: object, Severity: finding.Problem}
+		x := finding.Finding{Code: finding.ObjectNotReady, Object: object, Severity: severity}
 		switch c := meta.FindStatusCondition(conditions, v1alpha1.ConditionReady); {
 		case c == nil:
 			x.Cause, x.Remedy = "it has no status yet", "if this lasts, check that the controller runs, and the agent of an endpoint's spec.nodeName"
@@ -146,17 +147,21 @@ func (f *facts) countObjects(r *report, all *collected) {
 			n.Ready++
 			return
 		}
-		if !explained && len(all.about(object).AtLeast(finding.Problem)) == 0 {
+		if !explained && len(all.about(object).AtLeast(severity)) == 0 {
 			all.add("", x)
 		}
 	}
 	for _, x := range f.networks {
-		check(&r.Networks, model.Ref{Kind: v1alpha1.KindNetwork, Name: x.Name}, x.Status.Conditions, len(x.Status.Conditions) == 0 && len(f.controller.AtLeast(finding.Problem)) > 0)
+		check(&r.Networks, model.Ref{Kind: v1alpha1.KindNetwork, Name: x.Name}, x.Status.Conditions, finding.Problem, len(x.Status.Conditions) == 0 && len(f.controller.AtLeast(finding.Problem)) > 0)
 	}
 	for _, x := range f.endpoints {
 		if x.Spec.ReservedFor == "" { // a reservation has no node that could make it ready
 			object := model.Ref{Kind: v1alpha1.KindNetworkEndpoint, Namespace: x.Namespace, Name: x.Name}
-			check(&r.Endpoints, object, x.Status.Conditions, all.lacksAgent(finding.Node(x.Spec.NodeName)))
+			severity := finding.Problem
+			if x.Labels[cniapi.Label] != "" { // it is not ready while its pod starts, or asks for a MAC that is taken
+				severity = finding.Workload
+			}
+			check(&r.Endpoints, object, x.Status.Conditions, severity, all.lacksAgent(finding.Node(x.Spec.NodeName)))
 		}
 	}
 }

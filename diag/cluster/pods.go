@@ -39,7 +39,7 @@ func waitingPod(p *corev1.Pod, failure string) finding.List {
 		return nil
 	}
 	return finding.List{{
-		Code: finding.PodNotAttached, Object: podRef(p), Severity: finding.Problem,
+		Code: finding.PodNotAttached, Object: podRef(p), Severity: finding.Workload,
 		Cause:  strings.TrimSuffix(fmt.Sprintf("it is not attached to %q yet: %s", networks, failure), ": "),
 		Remedy: fmt.Sprintf("remove the cause that kubectl -n %s describe pod %s shows", p.Namespace, p.Name),
 	}}
@@ -59,7 +59,9 @@ func (c *cluster) sandboxFailures(ctx context.Context, namespace string) map[str
 	slices.SortStableFunc(events.Items, func(a, b corev1.Event) int { return a.LastTimestamp.Compare(b.LastTimestamp.Time) })
 	last := map[string]string{}
 	for _, e := range events.Items {
-		last[string(e.InvolvedObject.UID)] = fromPlugin(e.Message)
+		if e.Namespace == e.InvolvedObject.Namespace { // a tenant can write an Event about any object
+			last[string(e.InvolvedObject.UID)] = fromPlugin(e.Message)
+		}
 	}
 	return last
 }

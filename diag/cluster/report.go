@@ -128,10 +128,10 @@ func (f *facts) report() *report {
 	for _, x := range unserved.AtLeast(finding.Problem) {
 		r.Nodes = append(r.Nodes, nodeReport{Node: x.Object.Name, Error: "no agent"})
 	}
-	all.add("", slices.Concat(unserved, f.rollout(), f.versions(), f.waitingPods(), f.upgradeRoom())...)
+	all.add("", slices.Concat(unserved, f.rollout(), f.versions(), f.waitingPods(), f.openPorts(), f.upgradeRoom())...)
 	f.countObjects(r, &all)
 	r.Findings = all.sorted()
-	r.Ready = !slices.ContainsFunc(r.Findings, func(x reported) bool { return x.Severity != finding.Note })
+	r.Ready = !slices.ContainsFunc(r.Findings, func(x reported) bool { return x.Severity.AtLeast(finding.Problem) })
 	slices.SortStableFunc(r.Drops, func(a, b drop) int { return cmp.Compare(b.Frames, a.Frames) })
 	return r
 }

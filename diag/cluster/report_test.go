@@ -101,8 +101,14 @@ func TestStatusNamesTheCause(t *testing.T) {
 				corev1.PodCondition{Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Message: "Insufficient cpu"}))
 		}, false, "the rollout waits.*pod new cannot be scheduled: Insufficient cpu"},
 		{"version skew", func(f *facts, _ *status.Status) { f.agentPods[1].Spec.Containers[0].Image = "picot:v2" }, true, `versions differ \(picot:v1 on node1; picot:v2 on node2\)`},
-		{"pod without a sandbox", stuck("picot.dev/networks"), false, `Pod shop/db: it is not attached to .*wset.* yet: plugin type=.*no Network wset`},
-		{"the same with Multus", stuck("k8s.v1.cni.cncf.io/networks"), false, `Pod shop/db: it is not attached to .*no Network wset`},
+		{"pod without a sandbox", stuck("picot.dev/networks"), true, `Pod shop/db: it is not attached to .*wset.* yet: plugin type=.*no Network wset`},
+		{"a port without security beside pods", func(f *facts, _ *status.Status) {
+			pod := webEndpoint("node1")
+			pod.Name, pod.Labels = "other.net1", map[string]string{"picot.dev/attachment": "x"}
+			f.endpoints = append(f.endpoints, pod)
+			f.networks = []v1alpha1.Network{{ObjectMeta: metav1.ObjectMeta{Name: string(pod.Spec.Network)}, Status: v1alpha1.NetworkStatus{Conditions: pod.Status.Conditions}}}
+		}, true, `written by hand and has no port security`},
+		{"pod of Multus without a sandbox", stuck("k8s.v1.cni.cncf.io/networks"), true, `Pod shop/db: it is not attached to .*no Network wset`},
 		{"object not ready", func(f *facts, _ *status.Status) {
 			f.endpoints[0].Status.Conditions[0] = metav1.Condition{Type: v1alpha1.ConditionReady, Status: metav1.ConditionFalse, Reason: "Conflict"}
 		}, false, "NetworkEndpoint shop/web.net1: Conflict"},

@@ -97,15 +97,19 @@ func (r *report) print(out io.Writer) error {
 			fmt.Fprintf(out, "\n%s:\n  %s\n", title, strings.Join(lines, "\n  "))
 		}
 	}
-	var problems, notes []reported
+	var problems, workloads, notes []reported
 	for _, x := range r.Findings {
-		if x.Severity == finding.Note {
+		switch x.Severity {
+		case finding.Note:
 			notes = append(notes, x)
-		} else {
+		case finding.Workload:
+			workloads = append(workloads, x)
+		default:
 			problems = append(problems, x)
 		}
 	}
 	section("problems", lines(problems))
+	section("workloads that lack a network", lines(workloads))
 	section("notes", lines(notes))
 	section("dropped in the last minute", drops)
 	return nil

@@ -29,6 +29,6 @@ func shaperChecks(a subject, d *Device) []Check {
 	if d.Shaper == "" {
 		return nil
 	}
-	return []Check{a.note(finding.QdiscBypassed, "set spec.bandwidth of the Network or the NetworkEndpoint, and run: tc qdisc del dev "+d.Name+" root",
+	return []Check{a.note(finding.QdiscBypassed, "set spec.bandwidth or spec.grants of the Network, and run: tc qdisc del dev "+d.Name+" root",
 		"its qdisc %s does not limit what the workload sends, and limits what it receives only with the driver af_packet", d.Shaper)}
 }

@@ -209,7 +209,7 @@ func ParseReason(name string) (DropReason, bool) {
 const (
 	checkMTU      = "the MTU of the pods' devices and of the underlay: SRv6 adds 54 bytes (40 and the inner Ethernet header), the UDP transport another 40 (IPv4) or 60 (IPv6), 4 more per VLAN tag, 24 or more with spec.via"
 	checkBindings = "picot show fdb and picot show neigh; with an API server: kubectl get fdb,neigh"
-	checkSecurity = "the pod's device; portSecurity of the NetworkEndpoint and the Network"
+	checkSecurity = "the pod's device; spec.portSecurity and spec.grants of the Network"
 	checkDown     = "that the interface in the target pod is up, and picot show ports"
 	checkLimit    = "the limits in picot show ports; spec.bandwidth of the Network and of the NetworkEndpoint, and the bandwidth that the pod asks for"
 	checkNothing  = "nothing: this is expected, picot does not forward broadcast and multicast"
@@ -229,9 +229,9 @@ var reasonTable = [NumReasons]ReasonInfo{
 	ReasonMalformed:         {"malformed", StageValidate, Fault, "a VLAN tag, IP header or extension header is truncated, or its length fields contradict each other", checkSender},
 	ReasonSourceMAC:         {"invalid_source_mac", StageValidate, Fault, "the source MAC is a multicast address or zero", checkSender},
 	ReasonSpoofedMAC:        {"spoofed_mac", StageValidate, Fault, "port security: the source MAC, or a MAC in the ARP, ND or DHCP message, is not the endpoint's", "spec.mac of the NetworkEndpoint against " + checkSecurity},
-	ReasonSpoofedIP:         {"spoofed_ip", StageValidate, Fault, "port security mac+ip: the source address, or an address in the ARP or ND message, is not the endpoint's; in any mode: the message claims an outside host's address", "spec.addresses of the NetworkEndpoint against " + checkSecurity + "; for a router, picot show routes"},
-	ReasonRogueRouter:       {"rogue_router", StageValidate, Fault, "port security: the endpoint sends Router Advertisements or Redirects without the role router", "spec.roles of the NetworkEndpoint: add router if it is one"},
-	ReasonRogueDHCP:         {"rogue_dhcp", StageValidate, Fault, "port security: the endpoint sends to DHCP clients without the role dhcpServer", "spec.roles of the NetworkEndpoint: add dhcpServer if it is a DHCP server or relay"},
+	ReasonSpoofedIP:         {"spoofed_ip", StageValidate, Fault, "port security mac+ip: the source address, or an address in the ARP or ND message, is not the endpoint's; in any mode: the message claims the address of the gateway or an outside host, or another's static address", "spec.addresses of the NetworkEndpoint against " + checkSecurity + "; for a router, picot show routes"},
+	ReasonRogueRouter:       {"rogue_router", StageValidate, Fault, "port security: the endpoint sends Router Advertisements or Redirects without the role router", "spec.grants of the Network: give it the role router if it is one"},
+	ReasonRogueDHCP:         {"rogue_dhcp", StageValidate, Fault, "port security: the endpoint sends to DHCP clients without the role dhcpServer", "spec.grants of the Network: give it the role dhcpServer if it is a DHCP server or relay"},
 	ReasonUnsupportedEncap:  {"unsupported_encapsulation", StageValidate, Fault, "port security cannot inspect this encapsulation: mac+ip allows IPv4, IPv6 and ARP behind at most two VLAN tags; mac allows no third tag and no 802.2 SNAP header", "what the pod sends; set portSecurity to off on the NetworkEndpoint and the Network if it must send this"},
 	ReasonNetwork:           {"network_unknown", StageValidate, Fault, "the port's network is not programmed", "picot show status, and the Network that the endpoint names"},
 	ReasonStaticMACConflict: {"static_mac_conflict", StageLookup, Fault, "the source MAC is statically bound to another port or node, or is the gateway's or an outside host's, and port security is off", "whether a guest bridges two of its ports (a loop), or another endpoint uses this MAC"},
@@ -239,7 +239,7 @@ var reasonTable = [NumReasons]ReasonInfo{
 
 	ReasonGroupDHCP:    {"not_flooded_dhcp", StageGroup, Notable, "DHCP broadcast or multicast that picot neither answers nor relays", "if a client gets no lease: that its NetworkEndpoint has an address of that family and, for DHCPv6, spec.autoconfigureIPv6; and spec.dhcp of the Network"},
 	ReasonGroupND:      {"not_flooded_nd", StageGroup, Expected, "a multicast Neighbor Advertisement or Redirect, a Router Solicitation that picot neither answers nor relays, or a Router Advertisement that no endpoint asks for; picot may learn from it", "nothing, unless a host needs Router Advertisements: then spec.autoconfigureIPv6 of its NetworkEndpoint"},
-	ReasonGroupRA:      {"not_flooded_ra", StageGroup, Notable, "a multicast Router Advertisement that picot does not relay", "spec.dhcp of the Network, and that the sender's NetworkEndpoint has the role router"},
+	ReasonGroupRA:      {"not_flooded_ra", StageGroup, Notable, "a multicast Router Advertisement that picot does not relay", "spec.dhcp of the Network, and that its spec.grants give the sender the role router"},
 	ReasonGroupPodDHCP: {"not_flooded_pod_dhcp", StageGroup, Expected, "the DHCP server in a KubeVirt pod broadcasts to its guest, which has the frame already", checkNothing},
 	ReasonGroupMLD:     {"not_flooded_mld", StageGroup, Expected, "Multicast Listener Discovery: picot forwards no multicast, so needs no list of listeners", checkNothing},
 	ReasonGroupIGMP:    {"not_flooded_igmp", StageGroup, Expected, "IGMP: picot forwards no multicast, so needs no list of listeners", checkNothing},
@@ -260,7 +260,7 @@ var reasonTable = [NumReasons]ReasonInfo{
 	ReasonUnansweredNodeDown:   {"unanswered_node_down", StageLookup, Notable, "ARP or ND request for an address on a node that neither renews its Lease nor answers probes", "picot show nodes, and the Alive condition of the SRv6Node"},
 	ReasonAnswerRate:           {"unanswered_rate_limit", StageLookup, Notable, "ARP or ND request beyond the port's answer rate", "--answer-rate of picot agent, and which host sends so many requests"},
 	ReasonRequestRate:          {"unanswered_dhcp_rate_limit", StageLookup, Notable, "the port sends more than 20 DHCP requests, Router Solicitations or multicast Router Advertisements per second, or the agent is overloaded and has not yet read the port's previous request", "which host sends so many requests, and the agent's CPU time"},
-	ReasonNoServer:             {"unanswered_no_server", StageGroup, Notable, "the Network leaves DHCP or Router Advertisements to its endpoints, but the sender can reach none with the role dhcpServer or router", "spec.roles and spec.mac of the server's NetworkEndpoint, and spec.isolation of the Network"},
+	ReasonNoServer:             {"unanswered_no_server", StageGroup, Notable, "the Network leaves DHCP or Router Advertisements to its endpoints, but the sender can reach none with the role dhcpServer or router", "spec.mac of the server's NetworkEndpoint, and spec.grants and spec.isolation of the Network"},
 
 	ReasonUnknownUnicast: {"unknown_unicast", StageLookup, Fault, "the destination MAC has no FDB entry in this network, and picot does not flood", checkBindings},
 	ReasonSegment:        {"segment_denied", StageLookup, Fault, "the network's isolation rules do not allow the sender's segment to send to the target's", "spec.isolation of the Network, spec.segment of both endpoints"},

@@ -28,6 +28,9 @@ type Severity string
 const (
 	// Note is a fact that the operator should know. Nothing is broken.
 	Note Severity = "note"
+	// Workload means that one pod does not get what it asks for. A tenant can cause that at will, so it raises no
+	// alert and fails no check of the cluster.
+	Workload Severity = "workload"
 	// Problem means that something does not work. The program that reports it stays ready.
 	Problem Severity = "problem"
 	// Unready means that the program that reports it cannot do its job, and fails its readiness probe.
@@ -37,7 +40,7 @@ const (
 // AtLeast reports whether s is as severe as other, or more severe.
 func (s Severity) AtLeast(other Severity) bool { return s.rank() >= other.rank() }
 
-func (s Severity) rank() int { return slices.Index([]Severity{Note, Problem, Unready}, s) }
+func (s Severity) rank() int { return slices.Index([]Severity{Note, Workload, Problem, Unready}, s) }
 
 // Finding describes one fault of one object. Code and Object together identify it.
 type Finding struct {

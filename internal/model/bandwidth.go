@@ -68,11 +68,12 @@ type Bandwidth struct {
 	Egress  Rate // limits the frames that the workload sends
 }
 
-// BandwidthIn returns the limits that apply to the endpoint in the network n. The endpoint's own limits
-// replace the network's, and the workload's request can only lower the result.
-func (e *Endpoint) BandwidthIn(n *Network) Bandwidth {
-	return Bandwidth{
-		Ingress: cmp.Or(e.Bandwidth.Ingress, n.Bandwidth.Ingress).lower(e.RequestedBandwidth.Ingress),
-		Egress:  cmp.Or(e.Bandwidth.Egress, n.Bandwidth.Egress).lower(e.RequestedBandwidth.Egress),
-	}
+// or returns b with the limits of other in the directions for which b has none.
+func (b Bandwidth) or(other Bandwidth) Bandwidth {
+	return Bandwidth{Ingress: cmp.Or(b.Ingress, other.Ingress), Egress: cmp.Or(b.Egress, other.Egress)}
+}
+
+// Lower returns the stricter limit of each direction.
+func (b Bandwidth) Lower(other Bandwidth) Bandwidth {
+	return Bandwidth{Ingress: b.Ingress.lower(other.Ingress), Egress: b.Egress.lower(other.Egress)}
 }

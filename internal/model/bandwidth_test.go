@@ -29,7 +29,7 @@ func FuzzParseRate(f *testing.F) {
 }
 
 func TestAPodCanOnlyLowerItsLimit(t *testing.T) {
-	for _, c := range []struct{ network, own, requested, want Rate }{
+	for _, c := range []struct{ network, granted, requested, want Rate }{
 		{0, 0, 0, 0}, {5, 0, 0, 5}, {0, 0, 3, 3},
 		{5, 0, 3, 3}, {5, 0, 9, 5},
 		{5, 2, 0, 2}, {5, 8, 0, 8}, {5, 8, 7, 7}, {5, 8, 9, 8},
@@ -38,8 +38,8 @@ func TestAPodCanOnlyLowerItsLimit(t *testing.T) {
 			func(r Rate) Bandwidth { return Bandwidth{Ingress: r} },
 			func(r Rate) Bandwidth { return Bandwidth{Egress: r} },
 		} {
-			e := Endpoint{Bandwidth: in(c.own), RequestedBandwidth: in(c.requested)}
-			if got := e.BandwidthIn(&Network{Bandwidth: in(c.network)}); got != in(c.want) {
+			n := &Network{Bandwidth: in(c.network), Grants: []Grant{{Namespaces: []string{"a"}, Rights: Rights{Bandwidth: in(c.granted)}}}}
+			if got := n.RightsOf("a", nil).Bandwidth.Lower(in(c.requested)); got != in(c.want) {
 				t.Errorf("%+v: got %+v", c, got)
 			}
 		}

@@ -14,7 +14,7 @@ import (
 type PortSecurity uint8
 
 // These are the levels of port security. In a [State], only a network can have SecurityUnset. An endpoint
-// without a level of its own has already been given its network's level, or a default.
+// has already been given the level of its grant or network, or a default.
 const (
 	SecurityUnset PortSecurity = iota
 	SecurityOff
@@ -43,8 +43,8 @@ func (p PortSecurity) String() string {
 // Roles is the set of services that an endpoint may offer to other hosts although port security is on.
 type Roles uint8
 
-// These are the roles of an endpoint. An endpoint with RoleRouter may send Router Advertisements and
-// Redirects, and one with RoleDHCPServer may send to DHCP clients.
+// These are the roles of an endpoint. An endpoint with RoleRouter may be a next hop and send Router
+// Advertisements and Redirects, and one with RoleDHCPServer may send to DHCP clients.
 const (
 	RoleRouter Roles = 1 << iota
 	RoleDHCPServer
@@ -75,8 +75,9 @@ type Network struct {
 	// not be modified.
 	Routes   []NetworkRoute
 	NextHops []netip.Addr
-	// RouterNamespaces are the namespaces whose endpoints may be next hops.
-	RouterNamespaces []string
+	// Grants decide the rights of each member; see [Network.RightsOf].
+	Grants     []Grant
+	Allocation Allocation
 }
 
 // Contains reports whether ip belongs to the network: it lies in a prefix, or
@@ -176,15 +177,17 @@ type Endpoint struct {
 	VirtualAddresses []netip.Addr
 	// Reservation is the name of the object in the endpoint's namespace that keeps the MAC and addresses
 	// after the endpoint is deleted. It is empty if they end with the endpoint.
-	Reservation  string
-	Segment      uint32
-	Interface    string // name of the endpoint's device on its node; empty if the name is not known yet
-	MTU          int    // MTU of the workload's interface; 0 if it is that of the device on the node
+	Reservation string
+	Segment     uint32
+	Interface   string // name of the endpoint's device on its node; empty if the name is not known yet
+	MTU         int    // MTU of the workload's interface; 0 if it is that of the device on the node
+	Guest       Guest
+	// PodLabels are the labels by which the network's grants select the endpoint.
+	PodLabels map[string]string
+	// PortSecurity, Roles and Bandwidth follow from the network. They are set only in a [State].
 	PortSecurity PortSecurity
 	Roles        Roles
-	Guest        Guest
-	// Bandwidth holds the endpoint's rate limits. In a [State] it is the result of [Endpoint.BandwidthIn].
-	Bandwidth Bandwidth
+	Bandwidth    Bandwidth
 	// RequestedBandwidth holds the rate limits that the workload asked for.
 	RequestedBandwidth Bandwidth
 	NoGRO              bool // true if the workload must not receive a packet that is longer than its MTU

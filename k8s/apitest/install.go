@@ -21,6 +21,7 @@ import (
 
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/client"
 )
 
 // install creates picot's CRDs, roles and policies, and waits until the server serves picot's kinds.
@@ -242,21 +243,31 @@ func (s *Server) TokenConfig(t testing.TB, account, node string) *rest.Config {
 	return c
 }
 
-// CreatorAccount is the manifest of the service account "creator", whose only right is to create
-// NetworkEndpoints in the default namespace.
-const CreatorAccount = `
+// TenantAccount is the manifest of the service account "tenant", which has every right in the default namespace.
+const TenantAccount = `
 apiVersion: v1
 kind: ServiceAccount
-metadata: {name: creator, namespace: picot-system}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: Role
-metadata: {name: creator, namespace: default}
-rules: [{apiGroups: [picot.dev], resources: [networkendpoints], verbs: [create]}]
+metadata: {name: tenant, namespace: picot-system}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
-metadata: {name: creator, namespace: default}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: creator}
-subjects: [{kind: ServiceAccount, name: creator, namespace: picot-system}]
+metadata: {name: tenant, namespace: default}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: cluster-admin}
+subjects: [{kind: ServiceAccount, name: tenant, namespace: picot-system}]
 `
+
+// TenantRefusal is part of the error with which the server refuses a tenant's write of a NetworkEndpoint.
+const TenantRefusal = "NetworkEndpoints in all namespaces"
+
+// TenantClient creates the [TenantAccount], and returns its client once its rights are in force.
+func (s *Server) TenantClient(t testing.TB) *client.Client {
+	t.Helper()
+	s.Apply(t, TenantAccount)
+	c, err := client.New(s.TokenConfig(t, "tenant", ""))
+	testnet.Must(t, err)
+	testnet.Eventually(t, 0, "the tenant's role to be in force", func() error {
+		_, err := c.Endpoints(metav1.NamespaceDefault).List(context.Background(), metav1.ListOptions{})
+		return err
+	})
+	return c
+}

@@ -52,13 +52,18 @@ func TestFDBEntryRepeatsRolesAndAutoconfiguration(t *testing.T) {
 	inRig(t, nil, func(r *rig) {
 		r.Put(pod("a", 1))
 		r.want(3, "a:Programmed mac1=a")
-		for _, c := range []struct{ spec, want string }{
-			{`"roles":["dhcpServer","router"]`, "[router dhcpServer] false"},
-			{`"autoconfigureIPv6":true`, "[router dhcpServer] true"},
-			{`"roles":null,"autoconfigureIPv6":null`, "[] false"},
+		for _, c := range []struct {
+			resource, name, spec string
+			writes               int
+			want                 string
+		}{
+			{v1alpha1.ResourceNetworks, "red", `"grants":[{"namespaces":["default"],"roles":["dhcpServer","router"]}]`, 1, "[router dhcpServer] false"},
+			{endpoints, "a", `"autoconfigureIPv6":true`, 2, "[router dhcpServer] true"},
+			{v1alpha1.ResourceNetworks, "red", `"grants":null`, 1, "[] true"},
+			{endpoints, "a", `"autoconfigureIPv6":null`, 2, "[] false"},
 		} {
-			r.patch(endpoints, "a", `{"spec":{`+c.spec+`}}`)
-			r.want(2, "a:Programmed mac1=a")
+			r.patch(c.resource, c.name, `{"spec":{`+c.spec+`}}`)
+			r.want(c.writes, "a:Programmed mac1=a")
 			st := apisim.All[*v1alpha1.FDBEntry](r.Server)[0].Status
 			if got := fmt.Sprint(st.Roles, st.AutoconfigureIPv6); got != c.want {
 				r.t.Errorf("after %s: got %s, want %s", c.spec, got, c.want)

@@ -120,7 +120,7 @@ func (s *stranded) findings() (list finding.List) {
 	defer s.mu.Unlock()
 	for pod, p := range s.pods {
 		list = append(list, finding.Finding{
-			Code: finding.PodWithoutAgent, Object: pod, Severity: finding.Problem,
+			Code: finding.PodWithoutAgent, Object: pod, Severity: finding.Workload,
 			Cause:  fmt.Sprintf("it asks for picot's networks, but its node %s has no agent", p.node),
 			Remedy: "give the pod the nodeSelector and affinity of the DaemonSet picot-agent, or let that DaemonSet run on the node",
 		})

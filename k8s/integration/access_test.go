@@ -159,7 +159,7 @@ func testAccess(t *testing.T, s *apitest.Server) {
 		}, ""},
 		{"its endpoint's segment", func() error { return patch(a, resource(epA), epA.Name, "", `{"spec":{"segment":2}}`) }, onlyStatus},
 		{"its endpoint's addresses", func() error { return patch(a, resource(epA), epA.Name, "", `{"spec":{"addresses":["10.0.0.9"]}}`) }, onlyStatus},
-		{"its endpoint's portSecurity", func() error { return patch(a, resource(epA), epA.Name, "", `{"spec":{"portSecurity":"off"}}`) }, onlyStatus},
+		{"its endpoint's podLabels", func() error { return patch(a, resource(epA), epA.Name, "", `{"spec":{"podLabels":{"app":"router"}}}`) }, onlyStatus},
 		{"its endpoint's interface", func() error { return patch(a, resource(epA), epA.Name, "", `{"spec":{"interface":"eth9"}}`) }, "denied request"},
 		{"its endpoint's labels", func() error { return patch(a, resource(epA), epA.Name, "", `{"metadata":{"labels":{"x":"y"}}}`) }, onlyStatus},
 		{"its endpoint's other finalizers", func() error {

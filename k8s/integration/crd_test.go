@@ -32,7 +32,7 @@ func TestAPI(t *testing.T) {
 	t.Run("selectors", func(t *testing.T) { testSelectors(t, s) })
 	t.Run("reservation's row", func(t *testing.T) { testReservationRow(t, s) })
 	t.Run("access", func(t *testing.T) { testAccess(t, s) })
-	t.Run("interface", func(t *testing.T) { testInterface(t, s) })
+	t.Run("tenant", func(t *testing.T) { testTenant(t, s) })
 	t.Run("reservations", func(t *testing.T) { testReservationAccess(t, s) })
 	t.Run("priority", func(t *testing.T) { testPriority(t, s) })
 	t.Run("examples", func(t *testing.T) { testExamples(t, s) })
@@ -106,9 +106,9 @@ func testCreation(t *testing.T, s *apitest.Server) {
 		{"external with exclusions only", "", net + "{namespaceSelector: {}, prefixes: [10.0.0.0/24], allocation: {exclude: [10.0.0.1/32]}, external: {device: eth1}}", "physical hosts"},
 		{"external with ranges", "", net + "{namespaceSelector: {}, prefixes: [10.0.0.0/24], allocation: {ranges: [10.0.0.128/25]}, external: {device: eth1}}", ""},
 		{"external with the physical router as gateway", "", net + "{namespaceSelector: {}, prefixes: [10.0.0.0/24], allocation: {ranges: [10.0.0.128/25]}, gateway: {addresses: [10.0.0.1]}, external: {device: eth1}}", "routes[].via"},
-		{"external with DHCP outside and a gateway", "", net + "{namespaceSelector: {}, prefixes: [10.0.0.0/24], dhcp: {server: network}, gateway: {addresses: [10.0.0.1]}, external: {device: eth1}}", "routes[].via"},
+		{"external with DHCP outside and a gateway", "", net + "{namespaceSelector: {}, prefixes: [10.0.0.0/24], portSecurity: mac, dhcp: {server: network}, gateway: {addresses: [10.0.0.1]}, external: {device: eth1}}", "routes[].via"},
 		{"external with a gateway of its own", "", net + "{namespaceSelector: {}, prefixes: [10.0.0.0/24], allocation: {ranges: [10.0.0.128/25]}, gateway: {addresses: [10.0.0.129]}, external: {device: eth1}}", ""},
-		{"external with DHCP outside", "", net + "{namespaceSelector: {}, prefixes: [10.0.0.0/24], dhcp: {server: network}, external: {device: eth1}}", ""},
+		{"external with DHCP outside", "", net + "{namespaceSelector: {}, prefixes: [10.0.0.0/24], portSecurity: mac, dhcp: {server: network}, external: {device: eth1}}", ""},
 		{"external without prefixes", "", net + "{namespaceSelector: {}, external: {device: eth1}}", ""},
 		{"isolation", "", net + "{namespaceSelector: {}, id: 1, isolation: {default: maybe}}", "default"},
 		{"empty rule", "", net + "{namespaceSelector: {}, id: 1, isolation: {default: deny, rules: [{from: [], to: [1]}]}}", "from"},
@@ -127,9 +127,6 @@ func testCreation(t *testing.T, s *apitest.Server) {
 		{"mapped address", "", ep + `{network: red, nodeName: n1, mac: "02:00:00:00:00:0a", addresses: ["::ffff:10.0.0.1"]}`, "IPv4-mapped"},
 		{"zone", "", ep + `{network: red, nodeName: n1, mac: "02:00:00:00:00:0a", addresses: ["fe80::1%eth0"]}`, "zone"},
 		{"long interface", "", ep + "{network: red, nodeName: n1, interface: abcdefghijklmnop}", "interface"},
-		{"roles", "", ep + "{network: red, nodeName: n1, roles: [router, dhcpServer]}", ""},
-		{"unknown role", "", ep + "{network: red, nodeName: n1, roles: [dhcp]}", "roles"},
-		{"role twice", "", ep + "{network: red, nodeName: n1, roles: [router, router]}", "Duplicate"},
 		{"segment", "", ep + "{network: red, nodeName: n1, segment: 16777216}", "segment"},
 
 		{"node", "", srn + `{locator: "2001:db8:0:1::/64", nextHop: "fe80::1", via: ["2001:db8:ff::1"]}`, ""},

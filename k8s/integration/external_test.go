@@ -23,8 +23,8 @@ import (
 func TestAgentsHoldExternalPortsOnlyInTheirOwnName(t *testing.T) {
 	t.Parallel()
 	s := server(t)
-	s.Apply(t, apitest.CreatorAccount)
-	a, b, tenant := s.AgentConfig(t, "node-a"), s.AgentConfig(t, "node-b"), s.TokenConfig(t, "creator", "")
+	s.Apply(t, apitest.TenantAccount)
+	a, b, tenant := s.AgentConfig(t, "node-a"), s.AgentConfig(t, "node-b"), s.TokenConfig(t, "tenant", "")
 	var version string // the version of the stored Lease
 	const ownName = "only in its own node's name"
 	for _, x := range []struct {

@@ -15,24 +15,19 @@ import (
 	"picot.dev/picot/k8s/ipam"
 )
 
-// testReservationAccess shows who may write reservations and their bindings. It needs the accounts of
-// testInterface.
+// testReservationAccess shows who may write reservations and their bindings.
 func testReservationAccess(t *testing.T, s *apitest.Server) {
 	clientOf := func(account, node string) *client.Client {
 		c, err := client.New(s.TokenConfig(t, account, node))
 		testnet.Must(t, err)
 		return c
 	}
-	admin, agent, tenant, editor := s.Client(t), clientOf("picot-agent", "node-c"), clientOf("tenant", ""), clientOf("editor", "")
+	admin, agent := s.Client(t), clientOf("picot-agent", "node-c")
 	reservation := func(name string) *v1alpha1.NetworkEndpoint {
 		e := endpoint(name, "kept", "", "02:00:00:00:00:01")
 		e.Spec.ReservedFor = "VirtualMachine/db"
 		return e
 	}
-	user := endpoint("user", "kept", "node-c", "")
-	user.Spec.Reservation = "vm.db.kept"
-	wantErr(t, create(tenant, reservation("by-tenant")), "may not create a reservation")
-	wantErr(t, create(editor, user), "may not set spec.reservation")
 	stored := reservation("vm.db.kept")
 	testnet.Must(t, create(agent, stored))
 	wantErr(t, agent.Delete(ctx(), resource(stored), stored.Name, "", ""), "only its own endpoints")
@@ -60,7 +55,6 @@ func testReservationAccess(t *testing.T, s *apitest.Server) {
 		name, patch, refusal string
 	}{
 		{"an agent changes a reservation", agent, stored, stored.Name, `{"spec": {"mac": "02:00:00:00:00:02"}}`, ""},
-		{"a tenant changes it", editor, stored, stored.Name, `{"spec": {"mac": "02:00:00:00:00:03"}}`, "may not set mac"},
 		{"it becomes an endpoint", admin, stored, stored.Name, `{"spec": {"reservedFor": null, "nodeName": "node-c"}}`, "nodeName is immutable"},
 		{"an agent takes a running VM's MAC", agent, running, running.Name, claim("default", stored.Name), takeOver},
 		{"or returns it to the reservation", agent, running, running.Name, string(giveBack), "writes only the bindings it manages"},

@@ -32,7 +32,7 @@ func testRoutes(t *testing.T, s *apitest.Server) {
 		return nil
 	})
 	for _, c := range []struct{ spec, refusal string }{
-		{route("0.0.0.0/0", "10.0.0.2, 10.0.1.0") + ", routerNamespaces: [routers]", ""},
+		{route("0.0.0.0/0", "10.0.0.2, 10.0.1.0") + ", grants: [{namespaces: [routers], roles: [router]}]", ""},
 		{route("10.0.0.0/8", "10.0.0.2"), ""},
 		{route("::/0", `"FD00::2", "fe80::2"`), ""},
 		{route("0.0.0.0/0", "10.0.0.2, 10.9.0.2"), "a next hop to 0.0.0.0/0 is outside spec.prefixes: give the address"},
@@ -49,7 +49,6 @@ func testRoutes(t *testing.T, s *apitest.Server) {
 		{gateway + "routes: [{to: 10.9.0.0/16, via: [10.0.0.2]}, {to: 10.9.0.0/16, via: [10.0.0.3]}]", "list all its next hops in one route"},
 		{"routes: [{to: 0.0.0.0/0, via: [10.0.0.2]}]", "add one to spec.gateway.addresses"},
 		{`gateway: {addresses: [10.0.0.1]}, routes: [{to: "::/0", via: ["fd00::2"]}]`, "add one to spec.gateway.addresses"},
-		{"routerNamespaces: [Routers]", "spec.routerNamespaces"},
 	} {
 		t.Run(c.spec, func(t *testing.T) {
 			wantErr(t, s.TryApply(t, text(c.spec)), c.refusal)

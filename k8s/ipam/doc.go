@@ -26,8 +26,8 @@
 // A network with an external port shares its prefixes with physical hosts. There endpoints get only the
 // addresses of spec.allocation, also on request, and never one that was learned at the external port.
 //
-// The next hops of a network's routes are never chosen freely. Only the endpoints of spec.routerNamespaces get
-// them, on request.
+// The next hops of a network's routes are never chosen freely. Only namespaces with routers get them, on
+// request. The caller checks the other rights of spec.grants, which depend on the pod.
 //
 // An Allocator is safe for concurrent use.
 package ipam

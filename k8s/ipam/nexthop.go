@@ -18,7 +18,12 @@ import (
 // setNextHopsAside removes the next hops of the network's routes from the allocatable addresses. There can be
 // thousands, so it passes over them in order, once for each range.
 func (p *Pool) setNextHopsAside(spec *v1alpha1.NetworkSpec) {
-	p.nextHops, p.routerNamespaces = map[netip.Addr]bool{}, spec.RouterNamespaces
+	p.nextHops = map[netip.Addr]bool{}
+	for _, g := range spec.Grants {
+		if slices.Contains(g.Roles, v1alpha1.RoleRouter) {
+			p.withRouters = append(p.withRouters, g.Namespaces...)
+		}
+	}
 	for _, r := range spec.Routes {
 		for _, text := range r.Via {
 			if ip, err := netip.ParseAddr(string(text)); err == nil {

@@ -24,10 +24,11 @@ type Pool struct {
 	families [2]family
 	// external is true if the network shares its prefixes with the hosts behind an external port.
 	external bool
-	// nextHops holds the next hops of the network's routes, which only the routerNamespaces can get, on request.
+	// nextHops holds the next hops of the network's routes, which only routers can get, on request.
 	// The value is true if the address would otherwise be allocatable.
-	nextHops         map[netip.Addr]bool
-	routerNamespaces []string
+	nextHops map[netip.Addr]bool
+	// withRouters holds the namespaces in which a grant gives any pods the role router.
+	withRouters []string
 }
 
 // family is the IPv4 or the IPv6 part of a Pool.
@@ -155,8 +156,8 @@ func (p *Pool) Usable(a netip.Addr) error {
 // of a route or because a physical host may have it.
 func (p *Pool) grants(a netip.Addr, namespace string) error {
 	inRange, nextHop := p.nextHops[a]
-	if nextHop && !slices.Contains(p.routerNamespaces, namespace) {
-		return fmt.Errorf("%s is the next hop of a route of network %s: ask for another address, or ask an administrator to add %s to the Network's spec.routerNamespaces",
+	if nextHop && !slices.Contains(p.withRouters, namespace) && !slices.Contains(p.withRouters, model.AllNamespaces) {
+		return fmt.Errorf("%s is the next hop of a route of network %s: ask for another address, or ask an administrator to give Namespace %s the role router in the Network's spec.grants",
 			a, p.network, namespace)
 	}
 	if p.external && !inRange && !p.Allocates(a) {

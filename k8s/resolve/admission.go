@@ -19,8 +19,7 @@ import (
 // endpoint's node checks this, so the rule holds for every client that creates endpoints. An endpoint that
 // has joined stays joined, so changing a selector or a label disconnects no workload.
 
-// Joined reports whether the agent has admitted an endpoint to its network. It trusts only the endpoint's
-// status, because a tenant could forge the spec and metadata.
+// Joined reports whether the agent has admitted an endpoint to its network.
 func Joined(o *v1alpha1.NetworkEndpoint) bool {
 	ready := apimeta.FindStatusCondition(o.Status.Conditions, v1alpha1.ConditionReady)
 	return ready != nil && (ready.Status == metav1.ConditionTrue || ready.Reason == v1alpha1.ReasonNoPort)

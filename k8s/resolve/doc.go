@@ -17,6 +17,7 @@
 //	device      the oldest NetworkEndpoint                             endpoints.go
 //	MAC, IP     the NetworkEndpoint that the static binding names      endpoints.go
 //	namespace   the Network must select it                             admission.go
+//	rights      the Network's grants                                   endpoints.go
 //	bad edit    the object keeps its last valid state                  lastvalid.go
 //
 // The order in which objects arrive does not matter, except for the last valid state. The cost of

@@ -139,8 +139,9 @@ func (r *Resolver) effectiveEndpoint(e *Endpoint) (*model.Endpoint, []model.Prob
 	}
 	next := e.Endpoint
 	next.Standby = standby
-	next.PortSecurity = cmp.Or(e.PortSecurity, n.PortSecurity, defaultSecurity(e, &n))
-	next.Bandwidth = e.BandwidthIn(&n)
+	rights := n.RightsOf(e.Namespace, e.PodLabels)
+	next.PortSecurity, next.Roles = cmp.Or(rights.PortSecurity, defaultSecurity(e, &n)), rights.Roles
+	next.Bandwidth = rights.Bandwidth.Lower(e.RequestedBandwidth)
 	var list []model.Problem
 	available := func(field string, addresses []netip.Addr) (out []netip.Addr) {
 		for i, a := range addresses {
@@ -228,18 +229,19 @@ func (r *Resolver) blockingBinding(e *Endpoint, k model.Key) *model.Binding {
 	return nil
 }
 
-// defaultSecurity returns the port security that applies if neither the endpoint nor its network sets one.
-// Port security is on for every device that the CNI plugin creates, including the device for a tap in a pod.
-// It is off for all other devices.
-//
-// The plugin's devices are recognised by their name in spec.interface, which a tenant cannot edit. A label
-// would not be safe, because a tenant can edit an endpoint's labels.
+// defaultSecurity returns the port security that applies if the network sets none for the endpoint. It is on for
+// every interface of a pod, also for a tap and for a device that the node offers.
 func defaultSecurity(e *Endpoint, n *model.Network) model.PortSecurity {
 	switch {
-	case !cniapi.IsDeviceName(e.Interface):
+	case e.byHand():
 		return model.SecurityOff
-	case len(n.Prefixes) == 0, n.DHCP.ServerInNetwork: // picot does not know the workload's addresses
+	case len(n.Prefixes) == 0: // the endpoint can have no addresses
 		return model.SecurityMAC
 	}
 	return model.SecurityMACIP
+}
+
+// byHand reports whether an administrator wrote the endpoint, and not the CNI plugin.
+func (e *Endpoint) byHand() bool {
+	return e.Attachment == "" && !e.Kept && !cniapi.IsDeviceName(e.Interface)
 }

@@ -18,8 +18,7 @@ type keptEndpoint struct {
 // this. The endpoint must have joined the Network with the given UID.
 //
 // Changes of the object's spec still apply. A new object with the same name and device replaces the old one
-// without interruption. A new object that names another device is ignored. Tenants are not allowed to choose
-// the device (spec.interface), and could otherwise do so by recreating the object.
+// without interruption. A new object that names another device is ignored.
 func (r *Resolver) Keep(k model.EndpointKey, o *v1alpha1.NetworkEndpoint, networkUID string) {
 	if delete(r.kept, k); o != nil {
 		r.kept[k] = keptEndpoint{o.DeepCopy(), networkUID}

@@ -6,18 +6,14 @@ import (
 	"slices"
 
 	"picot.dev/picot/internal/model"
-	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
-// BindingRoles returns the roles that the endpoint's FDBEntry has in the network n. They are the endpoint's own,
-// plus the role router if the endpoint was written by hand with the address of a next hop. Writing an address
-// takes the verb setidentity, so an administrator has chosen that endpoint, and other nodes must know.
-//
-// A pod's endpoint is recognized by its label and its device, neither of which a tenant can change.
+// BindingRoles returns the roles that the endpoint's FDBEntry has in the network n. They are those of its grants,
+// plus the role router if an administrator wrote the endpoint by hand with the address of a next hop.
 func (e *Endpoint) BindingRoles(n *model.Network) model.Roles {
-	byHand := e.Attachment == "" && !e.Kept && e.Interface != "" && !cniapi.IsDeviceName(e.Interface)
-	if byHand && slices.ContainsFunc(slices.Concat(e.Addresses, e.VirtualAddresses), n.IsNextHop) {
-		return e.Roles | model.RoleRouter
+	roles := n.RightsOf(e.Namespace, e.PodLabels).Roles
+	if e.byHand() && e.Interface != "" && slices.ContainsFunc(slices.Concat(e.Addresses, e.VirtualAddresses), n.IsNextHop) {
+		roles |= model.RoleRouter
 	}
-	return e.Roles
+	return roles
 }

@@ -52,8 +52,11 @@ func ParseNetwork(o *v1alpha1.Network) (model.Network, []model.Problem) {
 	}
 	n.Gateway = p.gateway(s.Gateway, &n)
 	n.SetRoutes(p.routes(s.Routes, &n))
-	n.RouterNamespaces = p.routerNamespaces(s.RouterNamespaces)
-	n.DHCP = p.dhcp(s.DHCP)
+	n.Grants, n.Allocation = p.grants(s.Grants), p.allocation(s.Allocation)
+	if n.DHCP = p.dhcp(s.DHCP); n.DHCP.ServerInNetwork && s.PortSecurity == "" {
+		p.invalid("spec.portSecurity", "write mac to let members use any address, or mac+ip if the server leases only the addresses of their endpoints",
+			"picot does not know the leases of your DHCP server")
+	}
 	n.Learning = p.learning(s.Learning)
 	n.Isolation = p.isolation(s.Isolation)
 	n.External = p.external(s.External, &n)
@@ -139,8 +142,8 @@ func (p *problems) segments(field string, in []v1alpha1.Segment) []uint32 {
 	return out
 }
 
-// ParseEndpoint validates a NetworkEndpoint without regard to other objects. It leaves an unset PortSecurity
-// unset; the Resolver fills in the network's setting.
+// ParseEndpoint validates a NetworkEndpoint without regard to other objects. The Resolver adds the port
+// security, roles and rate limits, which follow from the network.
 func ParseEndpoint(o *v1alpha1.NetworkEndpoint) (model.Endpoint, []model.Problem) {
 	p := problems{object: model.Ref{Kind: v1alpha1.KindNetworkEndpoint, Namespace: o.Namespace, Name: o.Name}}
 	s := &o.Spec
@@ -153,12 +156,9 @@ func ParseEndpoint(o *v1alpha1.NetworkEndpoint) (model.Endpoint, []model.Problem
 		Node:      p.subdomain("spec.nodeName", s.NodeName),
 		Segment:   p.segment("spec.segment", s.Segment),
 		Interface: p.device("spec.interface", s.Interface),
+		PodLabels: s.PodLabels,
+		Guest:     p.guest(s),
 
-		PortSecurity: p.security("spec.portSecurity", s.PortSecurity),
-		Roles:        p.roles("spec.roles", s.Roles),
-		Guest:        p.guest(s),
-
-		Bandwidth:          p.bandwidth("spec.bandwidth", s.Bandwidth),
 		RequestedBandwidth: p.bandwidth("spec.requestedBandwidth", s.RequestedBandwidth),
 		NoGRO:              s.GRO != nil && !*s.GRO,
 	}

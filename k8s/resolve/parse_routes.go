@@ -87,12 +87,3 @@ func (p *problems) nextHops(field string, in []v1alpha1.IPAddress, to netip.Pref
 	}
 	return via
 }
-
-func (p *problems) routerNamespaces(in []string) []string {
-	for i, s := range in {
-		if !dnsLabel.MatchString(s) {
-			p.invalid(fmt.Sprintf("spec.routerNamespaces[%d]", i), "write the name of a namespace: at most 63 of a-z, 0-9 and -", "%q is not a namespace", s)
-		}
-	}
-	return slices.Clone(in)
-}

@@ -59,7 +59,7 @@ func TestWrongRouteGetsOneErrorWithItsRemedy(t *testing.T) {
 			"[0].to: the route to 10.8.0.0/16 needs a gateway address of its family: add one to spec.gateway.addresses"},
 		{`gateway: {addresses: [10.0.0.1]}, routes: [{to: "::/0", via: ["fd00::2"]}]`, "[0].to: the route to ::/0 needs a gateway address of its family"},
 		{"gateway: {addresses: [10.0.0.l]}, routes: [{to: 0.0.0.0/0, via: [10.0.0.2]}]", "spec.gateway.addresses[0]: "},
-		{"routerNamespaces: [Routers]", `spec.routerNamespaces[0]: "Routers" is not a namespace: write the name of a namespace`},
+		{"grants: [{namespaces: [Routers]}]", `spec.grants[0].namespaces[0]: "Routers" is not a namespace: write the name of a namespace`},
 	} {
 		if _, list := parseRouted(t, c.spec); len(list) != 1 || !strings.Contains(list[0].Error(), c.want) || !errors.Is(&list[0], model.ErrInvalid) {
 			t.Errorf("%s:\n got %v\nwant one problem with %q", c.spec, list, c.want)

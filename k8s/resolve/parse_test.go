@@ -16,22 +16,23 @@ import (
 
 // The API server accepts a field that ParseNetwork forgets, but the field has no effect.
 func TestEveryFieldOfANetworkReachesTheModel(t *testing.T) {
-	// Admission, the CNI server and IPAM read these fields from the object.
-	notInModel := []string{"namespaceSelector", "segments", "allocation"}
+	// Admission and the CNI server read these fields from the object.
+	notInModel := []string{"namespaceSelector", "segments"}
 	// A boolean needs no example.
 	examples := map[string]string{
-		"id":               "2",
-		"prefixes":         "[10.1.0.0/24]",
-		"mtu":              "1300",
-		"gateway":          "{addresses: [10.0.0.2]}",
-		"external":         "{device: eth1}",
-		"routes":           "[{to: 0.0.0.0/0, via: [10.0.0.9]}]",
-		"routerNamespaces": "[routers]",
-		"dhcp":             "{server: network}",
-		"learning":         "{enabled: false}",
-		"portSecurity":     "mac",
-		"bandwidth":        "{egress: 1M}",
-		"isolation":        "{default: deny}",
+		"id":           "2",
+		"prefixes":     "[10.1.0.0/24]",
+		"mtu":          "1300",
+		"gateway":      "{addresses: [10.0.0.2]}",
+		"external":     "{device: eth1}",
+		"routes":       "[{to: 0.0.0.0/0, via: [10.0.0.9]}]",
+		"grants":       "[{namespaces: [routers]}]",
+		"allocation":   "{exclude: [10.0.0.0/28]}",
+		"dhcp":         "{server: network}",
+		"learning":     "{enabled: false}",
+		"portSecurity": "mac",
+		"bandwidth":    "{egress: 1M}",
+		"isolation":    "{default: deny}",
 	}
 	parse := func(t *testing.T, change string) model.Network {
 		var o v1alpha1.Network

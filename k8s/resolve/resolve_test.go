@@ -432,11 +432,7 @@ func TestParseRefusals(t *testing.T) {
 		{"long device", ep(func(s *es) { s.Interface = "a23456789012345x" }), "spec.interface", "15 bytes"},
 		{"device with a slash", ep(func(s *es) { s.Interface = "../eth0" }), "spec.interface", ""},
 		{"segment", ep(func(s *es) { s.Segment = 1 << 24 }), "spec.segment", ""},
-		{"port security", ep(func(s *es) { s.PortSecurity = "macip" }), "spec.portSecurity", `"mac+ip"`},
 		{"picot's own MAC", ep(func(s *es) { s.MAC = "02:70:69:63:6f:74" }), "spec.mac", "another MAC"},
-		{"role", ep(func(s *es) { s.Roles = []v1alpha1.Role{"router", "dhcp"} }), "spec.roles[1]", "dhcpServer"},
-		{"role twice", ep(func(s *es) { s.Roles = []v1alpha1.Role{"router", "router"} }), "spec.roles[1]", "once"},
-		{"roles", ep(func(s *es) { s.Roles = []v1alpha1.Role{"router", "dhcpServer"} }), "", ""},
 		{"network name", ep(func(s *es) { s.Network = "Red" }), "spec.network", ""},
 		{"node name", ep(func(s *es) { s.NodeName = "" }), "spec.nodeName", ""},
 

@@ -19,15 +19,14 @@ func TestNoEndpointGetsAnAddressOfTheDHCPServer(t *testing.T) {
 	}
 }
 
-func TestPodsMayUseTheLeasesOfAServerInTheNetwork(t *testing.T) {
-	var e Endpoint
-	e.Interface = cniapi.DeviceName("0123456789abcdef", "net1")
-	for dhcp, want := range map[*model.DHCP]model.PortSecurity{
-		{}: model.SecurityMACIP, {RouterInNetwork: true}: model.SecurityMACIP, {ServerInNetwork: true}: model.SecurityMAC,
-	} {
-		n := &model.Network{Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}, DHCP: *dhcp}
-		if got := defaultSecurity(&e, n); got != want {
-			t.Errorf("%+v: got %s, want %s", *dhcp, got, want)
+func TestNoOtherSettingWeakensThePortSecurityOfPods(t *testing.T) {
+	var plain, onDevice Endpoint
+	plain.Interface = cniapi.DeviceName("0123456789abcdef", "net1")
+	onDevice.Interface, onDevice.Attachment = "vf0", "0123456789abcdef"
+	n := &model.Network{Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}, DHCP: model.DHCP{ServerInNetwork: true, RouterInNetwork: true}}
+	for _, e := range []*Endpoint{&plain, &onDevice} {
+		if got := defaultSecurity(e, n); got != model.SecurityMACIP {
+			t.Errorf("%s has %s", e.Interface, got)
 		}
 	}
 }

@@ -119,7 +119,8 @@ func (s *Snapshot) bind(e *Endpoint, k model.Key) bool {
 	if k.IsNeighbor() {
 		b.MAC = e.MAC
 	} else {
-		b.Segment, b.Roles, b.AutoconfigureIPv6 = e.Segment, e.Roles, e.Guest.AutoconfigureIPv6
+		n, _ := s.Network(e.Network)
+		b.Segment, b.Roles, b.AutoconfigureIPv6 = e.Segment, n.RightsOf(e.Namespace, e.PodLabels).Roles, e.Guest.AutoconfigureIPv6
 	}
 	s.SetBinding(k, b)
 	return true

@@ -43,7 +43,7 @@ func TestBadEditKeepsTheLastValidState(t *testing.T) {
 			o.Spec.Routes = []v1alpha1.NetworkRoute{{To: "0.0.0.0/0", Via: []v1alpha1.IPAddress{"10.0.0.2"}}}
 		})},
 		{"port security of a newer version", 0, edited(red(), func(o *v1alpha1.Network) { o.Spec.PortSecurity = "strict" })},
-		{"role of a newer version", 1, edited(a(), func(o *v1alpha1.NetworkEndpoint) { o.Spec.Roles = []v1alpha1.Role{"relay"} })},
+		{"host name of a newer version", 1, edited(a(), func(o *v1alpha1.NetworkEndpoint) { o.Spec.Hostname = "a.example" })},
 		{"multicast next hop", 2, edited(old(), func(o *v1alpha1.SRv6Node) { o.Spec.NextHop = "ff02::1" })},
 		{"locator of a younger node", 2, node("old", "2001:db8:0:2::/64", 9)},
 	} {

@@ -17,9 +17,9 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// securedDuo is a duo all of whose endpoints have that port security.
+// securedDuo is a duo all of whose endpoints have that port security. Those with the label app=router are routers.
 func securedDuo(t *testing.T, level string, pod func(*lab.PodOptions)) *duo {
-	return newDuo(t, fmt.Sprintf("portSecurity: %q", level), pod)
+	return newDuo(t, fmt.Sprintf("portSecurity: %q\ngrants: [{namespaces: [default], podLabels: {app: router}, roles: [router]}]", level), pod)
 }
 
 func (d *duo) port(n *lab.Node, p *lab.Pod) status.Port {
@@ -180,7 +180,7 @@ func TestOnlyADeclaredRouterBecomesTheDefaultRoute(t *testing.T) {
 	for _, c := range []struct {
 		level, spec string
 		route       bool
-	}{{"off", "", true}, {"mac", "", false}, {"mac+ip", "", false}, {"mac", "roles: [router]", true}, {"mac+ip", "roles: [router]", true}} {
+	}{{"off", "", true}, {"mac", "", false}, {"mac+ip", "", false}, {"mac", "podLabels: {app: router}", true}, {"mac+ip", "podLabels: {app: router}", true}} {
 		t.Run(c.level+" "+c.spec, func(t *testing.T) {
 			d := securedDuo(t, c.level, func(o *lab.PodOptions) {
 				if o.Name == "a" {
@@ -221,6 +221,30 @@ func TestOnlyADeclaredRouterBecomesTheDefaultRoute(t *testing.T) {
 					return nil
 				})
 			}
+		})
+	}
+}
+
+// Case B4: whatever its port security, a member does not replace the MAC of a static address in another's cache.
+func TestNoLevelLetsAMemberClaimAStaticAddress(t *testing.T) {
+	t.Parallel()
+	for _, level := range []string{"off", "mac", "mac+ip"} {
+		t.Run(level, func(t *testing.T) {
+			d := newDuo(t, fmt.Sprintf("portSecurity: %q\ndhcp: {server: network}\ngateway: {addresses: [10.0.0.254, 'fd00:10::fe']}", level), nil)
+			var frames [][]byte
+			for _, v4 := range []netip.Addr{d.b.IP4(), netip.MustParseAddr("10.0.0.254")} {
+				frames = append(frames, arpMessage(t, d.a, d.c, packet.ARPReply, v4, d.c.IP4()))
+			}
+			for _, v6 := range []netip.Addr{d.b.IP6(), linkLocal(t, d.b), netip.MustParseAddr("fd00:10::fe")} {
+				frames = append(frames, neighbourAdvert(t, d.a, d.c, v6))
+			}
+			sendRaw(t, d.a.Netns(), lab.PodDevice, frames...)
+			testnet.Eventually(t, patience, "all claims are dropped", func() error {
+				if got := d.port(d.n1, d.a).Drops["spoofed_ip"]; got != uint64(len(frames)) {
+					return fmt.Errorf("%d of %d", got, len(frames))
+				}
+				return nil
+			})
 		})
 	}
 }

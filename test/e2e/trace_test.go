@@ -40,7 +40,8 @@ func newTracing(t *testing.T) *tracing {
 	t.Helper()
 	d := &tracing{Lab: newLab(t, lab.Routed), t: t}
 	testnet.Must(t, d.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"},
-		"gateway: {mac: \"02:00:00:00:00:fe\", addresses: [10.0.0.1, \"fd00:10::1\"]}\nisolation: {default: allow, rules: [{from: [7], to: [66]}]}"))
+		"gateway: {mac: \"02:00:00:00:00:fe\", addresses: [10.0.0.1, \"fd00:10::1\"]}\nisolation: {default: allow, rules: [{from: [7], to: [66]}]}\n"+
+			"grants: [{namespaces: [default], podLabels: {app: secured}, portSecurity: mac+ip}]"))
 	var err error
 	for i, n := range []**lab.Node{&d.n1, &d.n2} {
 		*n, err = d.AddNode(lab.NodeOptions{Name: fmt.Sprintf("node%d", i+1)})
@@ -51,7 +52,7 @@ func newTracing(t *testing.T) *tracing {
 		node    *lab.Node
 		segment int
 		spec    string
-	}{{&d.a, d.n1, 7, ""}, {&d.b, d.n1, 7, ""}, {&d.s, d.n1, 7, "portSecurity: mac+ip"}, {&d.c, d.n2, 7, ""}, {&d.x, d.n2, 66, ""}} {
+	}{{&d.a, d.n1, 7, ""}, {&d.b, d.n1, 7, ""}, {&d.s, d.n1, 7, "podLabels: {app: secured}"}, {&d.c, d.n2, 7, ""}, {&d.x, d.n2, 66, ""}} {
 		*p.at, err = d.AddPod(lab.PodOptions{
 			Name: string(rune('a' + i)), Node: p.node, Network: "red", Segment: p.segment, Spec: p.spec, MTU: 1500,
 			MAC: fmt.Sprintf("02:00:00:00:00:1%d", i), Addresses: []string{fmt.Sprintf("10.0.0.1%d", i), fmt.Sprintf("fd00:10::1%d", i)},

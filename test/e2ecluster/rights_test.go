@@ -30,7 +30,7 @@ func TestRightsOfTheAgent(t *testing.T) {
 		"network-attachment-definitions.k8s.cni.cncf.io get", "ipamclaims.k8s.cni.cncf.io get", "ipamclaims.k8s.cni.cncf.io/status patch",
 		"virtualmachines.kubevirt.io get", "virtualmachineinstances.kubevirt.io get",
 		"fdbentries create delete get list patch watch", "neighbors create delete get list patch watch",
-		"networkendpoints create delete get list patch setidentity setinterface watch", "networkendpoints/status patch",
+		"networkendpoints create delete get list patch watch", "networkendpoints/status patch",
 		"networks get list watch", "srv6nodes list watch", "srv6nodes/status patch",
 	}
 	for _, name := range []string{"fdbentries", "neighbors", "networkendpoints", "networks", "srv6nodes"} {

@@ -59,7 +59,7 @@ func TestDoctorAsksTheServer(t *testing.T) {
 	}
 	testnet.Must(t, c.RemoveManifest("node-third"))
 	well()
-	testnet.Must(t, c.AddNetwork("blue", 101, []string{"10.1.0.0/24"}, "external: {device: eth9}\ndhcp: {server: network}"))
+	testnet.Must(t, c.AddNetwork("blue", 101, []string{"10.1.0.0/24"}, "external: {device: eth9}\nportSecurity: mac\ndhcp: {server: network}"))
 	if x := c.failures(c.n1); len(x) != 1 || x[0].Code != finding.ExternalPortUnusable || !strings.Contains(x[0].Remedy, "correct spec.external.device") {
 		t.Errorf("a missing external device: %+v", x)
 	}

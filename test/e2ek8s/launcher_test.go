@@ -123,8 +123,8 @@ func (c *cluster) wantNoAlarm() {
 	for _, n := range c.Nodes() {
 		s, err := n.Status(testnet.Within(c.t, time.Minute))
 		testnet.Must(c.t, err)
-		if slices.ContainsFunc(s.Findings.Only(finding.Problem).Strings(), func(p string) bool { return strings.Contains(p, "default/") }) {
-			c.t.Errorf("problems of %s: %q", n.Name, s.Findings.Only(finding.Problem).Strings())
+		if slices.ContainsFunc(s.Findings.AtLeast(finding.Workload).Strings(), func(p string) bool { return strings.Contains(p, "default/") }) {
+			c.t.Errorf("problems of %s: %q", n.Name, s.Findings.AtLeast(finding.Workload).Strings())
 		}
 		for _, p := range s.Ports {
 			if count := p.Drops["spoofed_mac"]; count > 0 {

@@ -38,7 +38,7 @@ func TestInvalidEditsEndNoTraffic(t *testing.T) {
 		c.eventually(0, "an invalid "+name, func() error { return c.api.Patch(t.Context(), r, name, "", []byte(text), &v1alpha1.Network{}) })
 	}
 	nodes := client.Resource{Name: v1alpha1.ResourceSRv6Nodes}
-	patch(client.Resource{Name: v1alpha1.ResourceNetworkEndpoints, Namespace: "default"}, "a", `{"spec": {"roles": ["relay"]}}`)
+	patch(client.Resource{Name: v1alpha1.ResourceNetworkEndpoints, Namespace: "default"}, "a", `{"spec": {"hostname": "a.example"}}`)
 	patch(nodes, "node2", `{"spec": {"via": ["ff02::1"]}}`)
 	c.wantNetworkCondition("red", "Ready=False Invalid")
 	c.wantEndpointCondition("a", "Accepted=False Invalid")
@@ -52,7 +52,7 @@ func TestInvalidEditsEndNoTraffic(t *testing.T) {
 		func() { c.restartAgent(c.n1, 2) },
 	} {
 		change()
-		for _, object := range []string{"Network red: spec.gateway", "NetworkEndpoint default/a: spec.roles", "SRv6Node node2: spec.via"} {
+		for _, object := range []string{"Network red: spec.gateway", "NetworkEndpoint default/a: spec.hostname", "SRv6Node node2: spec.via"} {
 			c.wantProblemWith(c.n1, object)
 		}
 		c.reaches(pods[0], pods[2])

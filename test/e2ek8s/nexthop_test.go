@@ -16,14 +16,11 @@ import (
 	"time"
 
 	"github.com/containernetworking/cni/pkg/types"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
-	"picot.dev/picot/k8s/apitest"
-	"picot.dev/picot/k8s/client"
 )
 
 // In these tests each next hop has the routed addresses itself. A connection that moves to another next hop is
@@ -185,15 +182,15 @@ func allReach(conns []net.Conn, letter byte) error {
 
 var survivorDown = regexp.MustCompile(`a next hop is down.*(10\.0\.0\.11|fd00:10::b)\b`)
 
-// The pods of the namespace default are tenants, until the Network makes that a router namespace.
+// The pods of the namespace default are tenants, until the Network gives them the role router.
 func TestOnlyChosenPodsBecomeNextHops(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	testnet.Must(t, c.AddNetwork("red", 100, hopPrefixes, hopGateway+"allocation: {ranges: [10.0.0.0/29, 'fd00:10::/64']}\nlearning: {enabled: true}"))
+	testnet.Must(t, c.AddNetwork("red", 100, hopPrefixes, hopGateway+"allocation: {ranges: [10.0.0.0/29, 'fd00:10::/64']}\nlearning: {enabled: true}\ngrants: [{namespaces: [default], chooseAddress: any}]"))
 	c.server.InstallKubeVirt(t)
 	c.server.CreateVM(t, "vm")
 	sender := c.addPod(c.n1, "a")
-	thief := c.addPod(c.n2, "b", func(o *lab.PodOptions) { o.Spec = `portSecurity: "off"` })
+	thief := c.addPod(c.n2, "b") // it has no port security
 	c.start(1)
 	pod := func(n *lab.Node, name, annotations string) *member {
 		r := c.runtime(n)
@@ -213,7 +210,7 @@ func TestOnlyChosenPodsBecomeNextHops(t *testing.T) {
 		testnet.Until(t, address+" to be learned", func() bool { return c.neighbor(claim(address).v4) != nil })
 	}
 	learned("10.0.0.22")
-	c.server.Patch(t, redPath, `{"spec": {"routerNamespaces": ["routers"], "routes": [{"to": "0.0.0.0/0", "via": ["10.0.0.2", "10.0.0.3"]},
+	c.server.Patch(t, redPath, `{"spec": {"grants": [{"namespaces": ["routers"], "roles": ["router"]}], "routes": [{"to": "0.0.0.0/0", "via": ["10.0.0.2", "10.0.0.3"]},
 		{"to": "::/0", "via": ["fd00:10::2", "fd00:10::3"]}, {"to": "192.0.2.0/24", "via": ["10.0.0.20", "10.0.0.21", "10.0.0.22"]}]}}`)
 	for _, n := range c.Nodes() {
 		c.wantNextHop(n, "10.0.0.20", "default/early.net1 has the address, and may not be a next hop")
@@ -229,7 +226,7 @@ func TestOnlyChosenPodsBecomeNextHops(t *testing.T) {
 	})
 
 	// Tenants ask for a next hop's address.
-	const both, remedy = `picot.dev/next-hop-for: "0.0.0.0/0,::/0"`, "spec.routerNamespaces"
+	const both, remedy = `picot.dev/next-hop-for: "0.0.0.0/0,::/0"`, "the role router"
 	c.wantRefused(pod(c.n1, "annotation", both), types.ErrInvalidNetworkConfig, remedy)
 	delegating := pod(c.n1, "delegating", "")
 	delegating.list = delegating.cri.list("1.1.0", `"network": "red", "ipam": {"type": "host-local", "subnet": "10.0.0.0/24", "gateway": "10.0.0.1", "rangeStart": "10.0.0.2", "rangeEnd": "10.0.0.2"}`)
@@ -240,8 +237,6 @@ func TestOnlyChosenPodsBecomeNextHops(t *testing.T) {
 		c.wantRefused(m, types.ErrTryAgainLater, remedy)
 		c.detachAll([]*member{m})
 	}
-	c.wantCreatorRefused(v1alpha1.NetworkEndpointSpec{Addresses: []v1alpha1.IPAddress{"10.0.0.2"}},
-		v1alpha1.NetworkEndpointSpec{VirtualAddresses: []v1alpha1.IPAddress{"10.0.0.2"}}, v1alpha1.NetworkEndpointSpec{Roles: []v1alpha1.Role{v1alpha1.RoleRouter}})
 	claim("10.0.0.2")
 	learned("10.0.0.23") // the agent has now also seen the claim before this one
 	if got := c.identityOf(pod(c.n1, "plain", "")).v4; got == "10.0.0.2" || got == "10.0.0.3" {
@@ -252,7 +247,7 @@ func TestOnlyChosenPodsBecomeNextHops(t *testing.T) {
 	}
 
 	// Two replicas get one address of each route, a third has to wait, and it gets those of the one that it replaces.
-	c.server.Patch(t, redPath, `{"spec": {"routerNamespaces": ["default"]}}`)
+	c.server.Patch(t, redPath, `{"spec": {"grants": [{"namespaces": ["default"], "roles": ["router"]}]}}`)
 	for _, n := range c.Nodes() {
 		c.wantNextHop(n, "10.0.0.20", "it answers")
 	}
@@ -288,28 +283,6 @@ func TestOnlyChosenPodsBecomeNextHops(t *testing.T) {
 	ready("True")
 	for _, a := range addresses(two, three) {
 		c.wantNextHop(c.n1, string(a), "it answers")
-	}
-}
-
-// wantCreatorRefused fails if an account that may only create endpoints can create one with any of these specs.
-func (c *cluster) wantCreatorRefused(specs ...v1alpha1.NetworkEndpointSpec) {
-	c.t.Helper()
-	c.server.Apply(c.t, apitest.CreatorAccount)
-	creator, err := client.New(c.server.TokenConfig(c.t, "creator", ""))
-	testnet.Must(c.t, err)
-	for _, spec := range specs {
-		if spec.Network, spec.NodeName = "red", c.n1.Name; spec.Roles == nil {
-			spec.MAC = "02:00:00:00:00:66" // addresses need a MAC
-		}
-		c.eventually(0, fmt.Sprintf("the refusal of %+v", spec), func() error {
-			err := creator.Create(c.t.Context(), client.Resource{Name: v1alpha1.ResourceNetworkEndpoints, Namespace: "default"}, &v1alpha1.NetworkEndpoint{
-				TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetworkEndpoint}, ObjectMeta: objectMeta("by-hand"), Spec: spec,
-			})
-			if !strings.Contains(fmt.Sprint(err), "setidentity") {
-				return errors.Join(errors.New("no refusal names setidentity"), err)
-			}
-			return nil
-		})
 	}
 }
 

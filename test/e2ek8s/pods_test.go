@@ -101,7 +101,7 @@ func (c *cluster) wantProblemsOf(n *lab.Node, prefix string, patterns ...string)
 		if err != nil {
 			return err
 		}
-		got := slices.DeleteFunc(s.Findings.Only(finding.Problem).Strings(), func(p string) bool { return !strings.HasPrefix(p, prefix) })
+		got := slices.DeleteFunc(s.Findings.AtLeast(finding.Workload).Strings(), func(p string) bool { return !strings.HasPrefix(p, prefix) })
 		for _, p := range patterns {
 			if !slices.ContainsFunc(got, regexp.MustCompile(p).MatchString) {
 				return fmt.Errorf("problems %q, want %q", got, p)
@@ -202,7 +202,7 @@ func TestPodsWithoutTheirInterfacesAreReported(t *testing.T) {
 	}
 	c.wantProblemsOf(c.n1, "Pod ", patterns...)
 	t.Logf("all reported after %v", time.Since(began))
-	const missing = `picot_findings{code="NetworkInterfaceMissing",severity="problem"}`
+	const missing = `picot_findings{code="NetworkInterfaceMissing",severity="workload"}`
 	c.wantGauge(c.n1, missing, float64(len(faults)))
 	c.wantGauge(c.n2, missing, 0)
 

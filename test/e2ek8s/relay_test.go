@@ -89,9 +89,13 @@ func TestServersInsideTheNetwork(t *testing.T) {
 	testnet.RequireTool(t, "dnsmasq", "dhclient", "rdisc6")
 	c := newCluster(t)
 	testnet.Must(t, c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"},
-		"portSecurity: mac\ndhcp: {server: network, routerAdvertisements: network}"))
-	server := c.addPod(c.n1, "a", func(o *lab.PodOptions) { o.Spec = "roles: [dhcpServer, router]" })
-	proxy := c.addPod(c.n2, "b", func(o *lab.PodOptions) { o.Spec = "roles: [dhcpServer]" })
+		`portSecurity: mac
+dhcp: {server: network, routerAdvertisements: network}
+grants:
+- {namespaces: [default], podLabels: {dhcp: "true"}, roles: [dhcpServer]}
+- {namespaces: [default], podLabels: {router: "true"}, roles: [router]}`))
+	server := c.addPod(c.n1, "a", func(o *lab.PodOptions) { o.Spec = `podLabels: {dhcp: "true", router: "true"}` })
+	proxy := c.addPod(c.n2, "b", func(o *lab.PodOptions) { o.Spec = `podLabels: {dhcp: "true"}` })
 	guest := c.addPod(c.n2, "c", func(o *lab.PodOptions) { o.Addresses, o.Spec = nil, "autoconfigureIPv6: true" })
 	other := c.addPod(c.n1, "d")
 	// The guest's link-local address does not follow from its MAC, so the server can reach it only once it is learned.

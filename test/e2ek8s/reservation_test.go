@@ -128,7 +128,7 @@ func (c *cluster) wantOwner(reservation, reservedFor, uid string) {
 func TestStoppedVMKeepsItsMACAndAddresses(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{}, mortal...)
-	testnet.Must(t, c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, "allocation: {ranges: [10.0.0.64/31, \"fd00:10::/64\"]}"))
+	testnet.Must(t, c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, "allocation: {ranges: [10.0.0.64/31, \"fd00:10::/64\"]}\ngrants: [{namespaces: [default], chooseAddress: any}]"))
 	c.server.InstallKubeVirt(t)
 	thief := c.newWire(c.addPod(c.n2, "c"))
 	c.addPod(c.n1, "a")

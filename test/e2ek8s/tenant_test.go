@@ -20,7 +20,7 @@ import (
 	"picot.dev/picot/k8s/client"
 )
 
-// TestCreatorOfEndpointsTakesNothingOfANode: an account that may only create endpoints
+// TestCreatorOfEndpointsTakesNothingOfANode: the owner of a namespace
 // names a device of a node, of every kind. The API server refuses it; in a cluster
 // without that policy the agent does. No address, link, route, rule or setting changes.
 func TestCreatorOfEndpointsTakesNothingOfANode(t *testing.T) {
@@ -31,26 +31,23 @@ func TestCreatorOfEndpointsTakesNothingOfANode(t *testing.T) {
 	ns := c.n1.Netns()
 	devices := append(testnet.AddNodeDevices(t, ns), testnet.NodeDevice{Name: lab.UplinkDevice, Why: "uplink"})
 	before := testnet.NodeState(t, ns)
-	c.server.Apply(t, apitest.CreatorAccount)
-	creator, err := client.New(c.server.TokenConfig(t, "creator", ""))
-	testnet.Must(t, err)
+	creator := c.server.TenantClient(t)
 	create := func(name, device string) error {
 		return creator.Create(t.Context(), client.Resource{Name: v1alpha1.ResourceNetworkEndpoints, Namespace: "default"}, &v1alpha1.NetworkEndpoint{
 			TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetworkEndpoint}, ObjectMeta: objectMeta(name),
 			Spec: v1alpha1.NetworkEndpointSpec{Network: "red", NodeName: c.n1.Name, Interface: device}})
 	}
-	c.eventually(0, "the role to be in force", func() error { return create("plain", "") })
-	const refusal = "may not set spec.interface"
+	const refusal = apitest.TenantRefusal
 	for _, d := range devices {
 		if err := create("on-"+d.Name, d.Name); err == nil || !strings.Contains(err.Error(), refusal) {
 			t.Errorf("%s: %v, want a refusal that says %q", d.Name, err, refusal)
 		}
 	}
-	c.server.Delete(t, "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings/picot-interface")
+	c.server.Delete(t, "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings/picot-endpoints")
 	for _, d := range devices {
 		c.eventually(0, "an endpoint on "+d.Name+" without the policy", func() error { return create("on-"+d.Name, d.Name) })
 	}
-	_, err = c.n1.WaitStatus(testnet.Within(t, time.Minute), func(st status.Status) error {
+	_, err := c.n1.WaitStatus(testnet.Within(t, time.Minute), func(st status.Status) error {
 		said := map[string]string{}
 		for _, p := range st.Ports {
 			if len(p.Sockets) > 0 {

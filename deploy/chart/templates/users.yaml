@@ -1,4 +1,4 @@
-# Who may view or edit the cluster's objects, or a namespace's, may do the same with picot's.
+# A user who may view the cluster's objects, or a namespace's, may also view picot's.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -10,7 +10,8 @@ rules:
   resources: [networks, networkendpoints, fdbentries, neighbors, srv6nodes]
   verbs: [get, list, watch]
 ---
-# Endpoints belong to a namespace; networks and nodes to the cluster's administrators.
+# A user who may edit a namespace may release its reservations. The policy picot-endpoints protects
+# the other endpoints.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -20,7 +21,7 @@ metadata:
 rules:
 - apiGroups: [picot.dev]
   resources: [networkendpoints]
-  verbs: [create, update, patch, delete, deletecollection]
+  verbs: [delete]
 ---
 # All that "kubectl picot status" needs. It shows every tenant, so it is not part of the role view.
 apiVersion: rbac.authorization.k8s.io/v1

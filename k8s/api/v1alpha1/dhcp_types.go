@@ -7,7 +7,8 @@ package v1alpha1
 type DHCP struct {
 	// server selects who answers DHCPv4 and DHCPv6. With picot, the default, each node
 	// gives its endpoints their own addresses. With network, picot forwards the
-	// requests to the endpoints that have the role dhcpServer.
+	// requests to the endpoints that have the role dhcpServer, and spec.portSecurity must be
+	// set.
 	// +kubebuilder:default=picot
 	// +optional
 	Server Provider `json:"server,omitempty"`

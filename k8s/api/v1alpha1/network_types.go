@@ -43,6 +43,7 @@ type Network struct {
 // +kubebuilder:validation:XValidation:rule="!has(self.external) || self.?learning.?enabled.orValue(true)",message="an external port needs learning to find the outside hosts: remove learning.enabled, or external",fieldPath=".external"
 // +kubebuilder:validation:XValidation:rule="!has(self.external) || !has(self.prefixes) || self.prefixes.size() == 0 || self.?allocation.?ranges.orValue([]).size() > 0 || self.?dhcp.?server.orValue('picot') == 'network'",message="a network with an external port shares its prefixes with physical hosts: list the addresses that only picot uses, or set dhcp.server to network",fieldPath=".allocation.ranges"
 // +kubebuilder:validation:XValidation:rule="!has(self.external) || !has(self.gateway) || self.gateway.addresses.all(a, !isIP(a) || has(self.allocation) && has(self.allocation.ranges) && self.allocation.ranges.exists(r, !isCIDR(r) || cidr(r).containsIP(a)))",message="picot answers for its gateway on the physical link too, so each address must be inside allocation.ranges: to use a physical router, name it in routes[].via",fieldPath=".gateway.addresses"
+// +kubebuilder:validation:XValidation:rule="has(self.portSecurity) || self.?dhcp.?server.orValue('picot') != 'network'",message="picot does not know the leases of your DHCP server: write mac to let members use any address, or mac+ip if the server leases only the addresses of their endpoints",fieldPath=".portSecurity"
 type NetworkSpec struct {
 	// namespaceSelector selects the namespaces whose pods and NetworkEndpoints may join the
 	// network; {} selects all. Select by kubernetes.io/metadata.name if tenants may edit their
@@ -68,11 +69,10 @@ type NetworkSpec struct {
 	// +optional
 	Prefixes []Prefix `json:"prefixes,omitempty"`
 
-	// allocation limits which addresses picot allocates to pods that request no specific
-	// address. If it is unset, picot allocates from all prefixes. It never allocates the
-	// gateway's addresses, the first address of a prefix, or an IPv4 broadcast address. With
-	// an external port it also limits the addresses that pods can request, and without ranges
-	// picot allocates none.
+	// allocation limits the pool: the addresses that picot allocates, and that a pod may ask for
+	// without a grant. If it is unset, the pool has all prefixes. It never has the gateway's
+	// addresses, the first address of a prefix, or an IPv4 broadcast address. With an external
+	// port and without ranges, it is empty.
 	// +optional
 	Allocation *Allocation `json:"allocation,omitempty"`
 
@@ -105,16 +105,6 @@ type NetworkSpec struct {
 	// +optional
 	Routes []NetworkRoute `json:"routes,omitempty"`
 
-	// routerNamespaces are the namespaces whose pods and virtual machines may have the address
-	// of a next hop in spec.routes. They can then read and forge the traffic of its routes. By
-	// default no namespace may.
-	// +kubebuilder:validation:MaxItems=64
-	// +kubebuilder:validation:items:MaxLength=63
-	// +kubebuilder:validation:items:Pattern=`^[a-z0-9]([-a-z0-9]*[a-z0-9])?$`
-	// +listType=set
-	// +optional
-	RouterNamespaces []string `json:"routerNamespaces,omitempty"`
-
 	// dhcp controls how guests get their addresses, routes and name servers. If it is
 	// unset, picot answers DHCP and sends Router Advertisements, without name servers.
 	// +optional
@@ -125,18 +115,28 @@ type NetworkSpec struct {
 	// +optional
 	Learning *Learning `json:"learning,omitempty"`
 
-	// portSecurity restricts the source addresses of endpoints that have no setting of their
-	// own. mac+ip allows only the endpoint's MAC and IP addresses, mac allows any IP address,
-	// and "off" (with quotes in YAML) allows everything. If it is unset, interfaces that the
-	// CNI plugin creates get mac+ip, or mac if the network has no prefixes or its own DHCP
-	// server. Other devices get "off".
+	// portSecurity restricts the source addresses of the members, unless spec.grants sets
+	// another level. mac+ip allows only the endpoint's MAC and IP addresses, mac allows any IP
+	// address, and "off" (with quotes in YAML) allows any MAC too. If it is unset, pods get
+	// mac+ip, or mac if the network has no prefixes. Endpoints that an administrator writes by
+	// hand get "off".
 	// +optional
 	PortSecurity PortSecurity `json:"portSecurity,omitempty"`
 
-	// bandwidth is the default rate limit of each of the network's endpoints. A pod can
-	// ask for a lower limit, but not for a higher one. If it is unset, there is no limit.
+	// bandwidth is the rate limit of each member, except routers and those that get another
+	// from spec.grants. A pod can ask for a lower limit, but not for a higher one. If it is
+	// unset, there is no limit.
 	// +optional
 	Bandwidth *Bandwidth `json:"bandwidth,omitempty"`
+
+	// grants give roles, port security, rate limits and the right to choose a MAC or address to
+	// some of the members. A pod has the roles of all grants that select it. For each other
+	// setting, the first of them that has the setting decides. A change applies to running pods
+	// at once, but takes no MAC or address away.
+	// +kubebuilder:validation:MaxItems=256
+	// +listType=atomic
+	// +optional
+	Grants []Grant `json:"grants,omitempty"`
 
 	// offloads lets the network's pods keep TCP and UDP segmentation offload, so that picot
 	// forwards packets of up to 64 KiB as a whole. Their ports then use the driver af_packet,

@@ -7,7 +7,8 @@ import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 // NetworkEndpoint is the attachment of one pod or VM to one network. picot creates it
 // for each interface of a pod. A NetworkEndpoint with spec.reservedFor is a reservation
 // instead: it has no node and no status, and stores the MAC and addresses of a workload
-// that keeps them while it has no pod.
+// that keeps them while it has no pod. Only accounts with rights in all namespaces may write
+// NetworkEndpoints. Others can only delete a reservation.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:resource:path=networkendpoints,scope=Namespaced,shortName=nep,categories=picot
@@ -134,8 +135,7 @@ type NetworkEndpointSpec struct {
 	Segment Segment `json:"segment,omitempty"`
 
 	// interface is the name of the device on the node, not of the one in the pod: a veth, tap
-	// or SR-IOV representor. The endpoint is not ready without it. Setting it needs the verb
-	// setinterface on networkendpoints.
+	// or SR-IOV representor. The endpoint is not ready without it.
 	// +kubebuilder:validation:MaxLength=15
 	// +kubebuilder:validation:Pattern=`^[!-.0-9;-~]+$`
 	// +kubebuilder:validation:XValidation:rule="self != '.' && self != '..'",message="want the name of a device"
@@ -151,24 +151,11 @@ type NetworkEndpointSpec struct {
 	// +optional
 	MTU int32 `json:"mtu,omitempty"`
 
-	// portSecurity restricts the source addresses of the endpoint's frames. mac+ip allows only
-	// its MAC and IP addresses, mac allows any IP address, and "off" (with quotes in YAML)
-	// allows everything. It defaults to spec.portSecurity of the Network.
+	// podLabels are the labels that the pod had when it started, for spec.grants of the Network.
+	// In an endpoint that you write by hand, set those that its grant asks for.
+	// +kubebuilder:validation:MaxProperties=64
 	// +optional
-	PortSecurity PortSecurity `json:"portSecurity,omitempty"`
-
-	// roles lists the services that the workload may offer in its network. With port
-	// security mac or mac+ip, only a router may send Router Advertisements and
-	// Redirects, and only a dhcpServer may send to DHCP clients.
-	// +kubebuilder:validation:MaxItems=2
-	// +listType=set
-	// +optional
-	Roles []Role `json:"roles,omitempty"`
-
-	// bandwidth replaces the Network's rate limits for this endpoint, in each direction
-	// that it names. Only a user who may set spec.interface may change it.
-	// +optional
-	Bandwidth *Bandwidth `json:"bandwidth,omitempty"`
+	PodLabels map[string]string `json:"podLabels,omitempty"`
 
 	// requestedBandwidth holds the rate limits that the pod asked for. Each applies only
 	// if it is lower than the limit that the endpoint would have without it.
@@ -190,18 +177,6 @@ type NetworkEndpointSpec struct {
 	// +optional
 	InstanceID string `json:"instanceID,omitempty"`
 }
-
-// Role is a service that a workload may offer in its network.
-//
-// +kubebuilder:validation:Enum=router;dhcpServer
-type Role string
-
-const (
-	// RoleRouter may send Router Advertisements and Redirects of IPv6 and IPv4.
-	RoleRouter Role = "router"
-	// RoleDHCPServer may send to the client ports of DHCP and DHCPv6.
-	RoleDHCPServer Role = "dhcpServer"
-)
 
 // ConditionConflict is true on a NetworkEndpoint that did not get its MAC or one
 // of its addresses, because another static binding has it or because the address

@@ -11,7 +11,7 @@
 //
 // The requests of one ADD share one read of the Pod and its Namespace (read.go). Each endpoint has its
 // attachment's ID as a label and its Pod as the owner, so a repeated DEL changes nothing. existing.go decides
-// whether a pod may use an existing device of the node.
+// whether a pod may use an existing device of the node, and rights.go what else it may ask for.
 //
 // The MAC and addresses of some workloads outlive their pods, and reservation.go stores them. These are
 // KubeVirt's VMs (vm.go), pods that name an IPAMClaim (ipamclaim.go), and StatefulSets that ask for it.

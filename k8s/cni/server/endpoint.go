@@ -3,6 +3,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,8 +41,7 @@ const (
 	recheckInterval = 100 * time.Millisecond
 	// rechecksPerSlot is the number of checks after which a waiting pod stops counting towards
 	// maxConcurrentAdds. A pod waits while an older endpoint has the name that its new endpoint needs.
-	// Without this limit, a tenant could block other pods by keeping the older endpoint forever, for example
-	// with a finalizer.
+	// Without this limit, an older endpoint that stays, for example on a dead node, would block other pods.
 	rechecksPerSlot = 10
 )
 
@@ -164,6 +164,8 @@ func (s *Server) create(ctx context.Context, r *cniapi.Request, a *cniapi.Attach
 		}
 		if older == "" {
 			e := endpointOf(r, a, o.pod, s.o.Node, segment)
+			network, _ := s.o.Source.Network(a.Network)
+			e.Spec.PodLabels = storedLabels(o.pod, &network)
 			if o.vm != nil {
 				e.Spec.InstanceID = string(o.vm.InstanceUID)
 			}
@@ -205,6 +207,10 @@ func (s *Server) allocate(ctx context.Context, r *cniapi.Request, o *podObjects,
 		return err
 	}
 	res, err := s.readReservation(ctx, r, o, a)
+	if err == nil {
+		// A tenant can configure the IPAM plugin and write the IPAMClaim, so their addresses count as its choice.
+		err = cmp.Or(checkChosenMAC(o.pod, &network, res, a), checkChosenAddresses(o.pod, &network, res, append(addrs(a.Addresses), res.claimed()...)))
+	}
 	switch {
 	case err != nil:
 		return err
@@ -214,7 +220,6 @@ func (s *Server) allocate(ctx context.Context, r *cniapi.Request, o *podObjects,
 			return err
 		}
 		e.Spec.Reservation = res.key.Name
-		res.inheritSettings(&e.Spec)
 	case !a.Assigned:
 		if a.Addresses, err = s.o.Allocator.Allocate(ctx, a.Network, types.NamespacedName(keyOf(e)), e.Name, addrs(a.Addresses), routes...); err != nil {
 			return s.allocationFailed(ctx, o.pod, err)

@@ -58,7 +58,7 @@ func (f *fault) addTo(report *Report, pod *corev1.Pod) {
 
 // podFinding combines the defects of a pod into one finding.
 func podFinding(pod *corev1.Pod, defects []defect) finding.Finding {
-	f := finding.Finding{Code: finding.NetworkEndpointMissing, Object: model.Ref{Kind: "Pod", Namespace: pod.Namespace, Name: pod.Name}, Severity: finding.Problem}
+	f := finding.Finding{Code: finding.NetworkEndpointMissing, Object: model.Ref{Kind: "Pod", Namespace: pod.Namespace, Name: pod.Name}, Severity: finding.Workload}
 	var causes, remedies []string
 	for _, d := range defects {
 		if causes = append(causes, d.cause); !slices.Contains(remedies, d.remedy) {

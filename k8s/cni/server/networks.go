@@ -46,9 +46,9 @@ func checkSwitches(pod *metav1.ObjectMeta) error {
 	return nil
 }
 
-// grant copies the MAC address, IP addresses, routes and rate limits that a pod requested to its attachment.
+// copyRequest copies the MAC address, IP addresses, routes and rate limits that a pod requested to its attachment.
 // It returns an error if they do not fit the network.
-func grant(a *cniapi.Attachment, w *cniapi.Selection, n *model.Network) error {
+func copyRequest(a *cniapi.Attachment, w *cniapi.Selection, n *model.Network) error {
 	if mac, err := net.ParseMAC(w.MAC); err == nil {
 		a.MAC = mac.String()
 	}

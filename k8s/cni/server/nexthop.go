@@ -48,9 +48,8 @@ func nextHopRoutes(pod *metav1.ObjectMeta, network string, lookUp func(string) (
 			return nil, refuseAnnotation(pod, nextHopKey, "too many routes of Network %s: list at most %d, and only one of those with the same next hops", name, cniapi.MaxAddresses)
 		}
 		switch i := slices.IndexFunc(n.Routes, func(r model.NetworkRoute) bool { return r.To == to }); {
-		case !slices.Contains(n.RouterNamespaces, pod.Namespace):
-			return nil, refuseAnnotation(pod, nextHopKey, "Network %s does not let the pods of this namespace be next hops: ask an administrator to add %s to the Network's spec.routerNamespaces",
-				name, pod.Namespace)
+		case !mayRoute(pod, &n):
+			return nil, refuseAnnotation(pod, nextHopKey, "Network %s does not let this pod be a next hop: %s", name, askForRouter)
 		case i >= 0:
 			routes = append(routes, n.Routes[i])
 		case len(n.Routes) == 0 || slices.ContainsFunc(n.Prefixes, func(p netip.Prefix) bool { return p.Addr().Is4() == to.Addr().Is4() }):

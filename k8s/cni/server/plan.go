@@ -73,7 +73,7 @@ func (s *Server) plan(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachme
 		if all[i].Router, err = isRouter(pod, &network); err != nil {
 			return nil, err
 		}
-		if err := grant(&all[i], &w, &network); err != nil {
+		if err := copyRequest(&all[i], &w, &network); err != nil {
 			return nil, err
 		}
 	}

@@ -46,14 +46,14 @@ func TestPodGetsOnlySegmentsThatTheNetworkAllows(t *testing.T) {
 	}
 }
 
-func TestOnlyPodsOfRouterNamespacesGetForwarding(t *testing.T) {
-	n := &model.Network{Name: "red", RouterNamespaces: []string{"routers"}}
+func TestOnlyRoutersGetForwarding(t *testing.T) {
+	n := &model.Network{Name: "red", Grants: []model.Grant{{Namespaces: []string{"routers"}, Rights: model.Rights{Roles: model.RoleRouter}}}}
 	for _, c := range []struct {
 		namespace, annotation string
 		want, refused         bool
 	}{{"routers", "true", true, false}, {"routers", "", false, false}, {"tenant", "false", false, false}, {"tenant", "true", false, true}} {
 		got, err := isRouter(&metav1.ObjectMeta{Namespace: c.namespace, Annotations: map[string]string{"picot.dev/router": c.annotation}}, n)
-		if got != c.want || (err != nil) != c.refused || err != nil && !strings.Contains(err.Error(), "spec.routerNamespaces") {
+		if got != c.want || (err != nil) != c.refused || err != nil && !strings.Contains(err.Error(), "spec.grants") {
 			t.Errorf("%+v: %t, %v", c, got, err)
 		}
 	}

@@ -162,16 +162,6 @@ func currentUser(list []v1alpha1.NetworkEndpoint) (user *v1alpha1.NetworkEndpoin
 	return user
 }
 
-// inheritSettings gives the target of a live migration the settings that an administrator has made in the
-// source's endpoint. Without them a router would stop working when it migrates.
-func (res *reservation) inheritSettings(target *v1alpha1.NetworkEndpointSpec) {
-	if res.user == nil || target.InstanceID == "" || res.user.Spec.InstanceID != target.InstanceID {
-		return
-	}
-	source := &res.user.Spec
-	target.Roles, target.PortSecurity, target.Bandwidth = source.Roles, source.PortSecurity, source.Bandwidth
-}
-
 // planMAC gives an attachment the MAC of its reservation, unless it has no reservation or the pod asked for
 // a MAC. It writes nothing.
 func (s *Server) planMAC(ctx context.Context, res *reservation, a *cniapi.Attachment, asked string) error {

@@ -16,7 +16,6 @@ import (
 	"k8s.io/client-go/rest"
 
 	"picot.dev/picot/internal/lab/testnet"
-	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 	cniapi "picot.dev/picot/k8s/cni/api"
 )
@@ -115,20 +114,5 @@ func TestRefusedReservationHoldsNoAddress(t *testing.T) {
 				t.Errorf("got %v, want %q; addresses are reserved: %t", err, c.refusal, allocator.held)
 			}
 		})
-	}
-}
-
-func TestOnlyAMigrationInheritsTheSettingsOfTheSource(t *testing.T) {
-	endpoint := func(reason string, roles ...v1alpha1.Role) v1alpha1.NetworkEndpoint {
-		return v1alpha1.NetworkEndpoint{Spec: v1alpha1.NetworkEndpointSpec{InstanceID: "running", Roles: roles}, Status: v1alpha1.NetworkEndpointStatus{
-			Conditions: []metav1.Condition{{Type: v1alpha1.ConditionReady, Status: metav1.ConditionTrue, Reason: reason}}}}
-	}
-	res := &reservation{user: currentUser([]v1alpha1.NetworkEndpoint{
-		endpoint(v1alpha1.ReasonMigrated), endpoint("Programmed", v1alpha1.RoleRouter), endpoint(v1alpha1.ReasonStandby)})}
-	for instance, want := range map[string]int{"running": 1, "restarted": 0, "": 0} {
-		target := &v1alpha1.NetworkEndpointSpec{InstanceID: instance}
-		if res.inheritSettings(target); len(target.Roles) != want {
-			t.Errorf("a pod of the instance %q has the roles %v, want %d", instance, target.Roles, want)
-		}
 	}
 }

@@ -16,12 +16,11 @@ import (
 )
 
 // isRouter reports whether a pod asks to be prepared for picot router. The plugin then sets sysctls and nftables
-// rules that Kubernetes does not let a tenant set, so the network must trust the pod's namespace.
+// rules that Kubernetes does not let a tenant set, so the network must trust the pod.
 func isRouter(pod *metav1.ObjectMeta, n *model.Network) (bool, error) {
 	asks := pod.Annotations[router.Annotation] == "true"
-	if asks && !slices.Contains(n.RouterNamespaces, pod.Namespace) {
-		return false, refuseAnnotation(pod, router.Annotation, "Network %s does not let the pods of this namespace be routers: ask an administrator to add %s to the Network's spec.routerNamespaces",
-			n.Name, pod.Namespace)
+	if asks && !mayRoute(pod, n) {
+		return false, refuseAnnotation(pod, router.Annotation, "Network %s does not let this pod be a router: %s", n.Name, askForRouter)
 	}
 	return asks, nil
 }

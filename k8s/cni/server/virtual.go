@@ -63,6 +63,10 @@ func (s *Server) reserveVirtual(ctx context.Context, pod *metav1.ObjectMeta, e *
 	if err != nil || len(list) == 0 {
 		return err
 	}
+	n, _ := s.o.Source.Network(network)
+	if err := checkChosenAddresses(pod, &n, nil, list); err != nil {
+		return err
+	}
 	for _, ip := range list {
 		e.Spec.VirtualAddresses = append(e.Spec.VirtualAddresses, v1alpha1.IPAddress(ip.String()))
 	}

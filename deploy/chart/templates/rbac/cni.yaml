@@ -1,5 +1,5 @@
 # What an agent may do besides for the CNI plugin: make and delete the
-# NetworkEndpoints of its node's pods, and name the devices that it makes ports. The
+# NetworkEndpoints of its node's pods. The
 # policy picot-agent (policy.yaml) holds it to its node. An agent with --cni=false
 # needs none of this.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -9,7 +9,7 @@ metadata:
 rules:
 - apiGroups: [picot.dev]
   resources: [networkendpoints]
-  verbs: [get, create, delete, setinterface, setidentity]
+  verbs: [get, create, delete]
 - apiGroups: [""]
   resources: [namespaces]
   verbs: [get]

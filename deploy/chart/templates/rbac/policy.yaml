@@ -363,28 +363,15 @@ spec:
   policyName: picot-routes
   validationActions: [Deny]
 ---
-# picot-interface: spec.interface makes a device of a node a port, so it is not for
-# everyone who may create a NetworkEndpoint in a namespace. It takes the verb
-# "setinterface" on networkendpoints in the whole cluster, which a Role in one
-# namespace cannot grant: bind the ClusterRole below to the service account of the
-# CNI plugin. Cluster administrators have every verb. spec.bandwidth takes the same
-# verb, because it replaces the rate limits that the Network's owner has set. So does
-# changing spec.requestedBandwidth, because each new limit starts with a full burst, and
-# changing spec.mtu, which describes the device.
-#
-# What a workload may claim in a network is not for everyone either: its MAC, its
-# addresses, its segment, which the isolation rules go by, its port security, its
-# roles, and its instanceID, with which it can take over the traffic of a running VM.
-# Who may create an endpoint could take another workload's address before that
-# one comes. These fields take the verb "setidentity", which a Role can grant in one
-# namespace. So does removing the label or the device of a pod's endpoint: the agent
-# finds it by these when the pod has ended, and its addresses would stay taken.
+# picot-endpoints: an endpoint names a device of a node and an identity in a network, and its status
+# says that it has joined. So no right within one namespace is enough to write any part of it, not
+# even a RoleBinding to cluster-admin. Tenants ask by their pods, and may release a reservation.
 #
 # An uninstall keeps this policy with the CRDs, because the next agents trust all endpoints that exist.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
-  name: picot-interface
+  name: picot-endpoints
   annotations:
     helm.sh/resource-policy: keep
 spec:
@@ -393,69 +380,27 @@ spec:
     resourceRules:
     - apiGroups: [picot.dev]
       apiVersions: ["*"]
-      resources: [networkendpoints]
-      operations: [CREATE, UPDATE]
+      resources: [networkendpoints, networkendpoints/status]
+      operations: [CREATE, UPDATE, DELETE]
   variables:
-  - name: device
-    expression: "has(object.spec.interface) ? object.spec.interface : ''"
-  - name: before
-    expression: "oldObject != null && has(oldObject.spec.interface) ? oldObject.spec.interface : ''"
+  - name: verb
+    expression: "{'CREATE': 'create', 'UPDATE': 'patch', 'DELETE': 'delete'}[request.operation]"
   validations:
+  # A check that names no namespace asks for the right in all of them.
   - expression: >-
-      variables.device == '' || variables.device == variables.before ||
-      authorizer.group('picot.dev').resource('networkendpoints').check('setinterface').allowed()
+      request.operation == 'DELETE' && has(oldObject.spec.reservedFor) ||
+      authorizer.group('picot.dev').resource('networkendpoints').check(variables.verb).allowed()
     messageExpression: >-
-      request.userInfo.username + ' may not set spec.interface: leave it to the CNI plugin, or bind the ClusterRole picot-interface-writer'
-  - expression: >-
-      (oldObject == null ? !has(object.spec.bandwidth) : object.spec.?bandwidth == oldObject.spec.?bandwidth &&
-      object.spec.?requestedBandwidth == oldObject.spec.?requestedBandwidth && object.spec.?mtu == oldObject.spec.?mtu) ||
-      authorizer.group('picot.dev').resource('networkendpoints').check('setinterface').allowed()
-    messageExpression: >-
-      request.userInfo.username + ' may not change the rate limits of an endpoint, or its MTU: ask for a lower limit in the Pod, or bind the ClusterRole picot-interface-writer'
-  - expression: >-
-      (oldObject == null
-      ? !has(object.spec.mac) && !has(object.spec.addresses) && !has(object.spec.virtualAddresses) && !has(object.spec.segment) &&
-      !has(object.spec.portSecurity) && !has(object.spec.roles) && !has(object.spec.instanceID)
-      : object.spec.?mac == oldObject.spec.?mac && object.spec.?addresses == oldObject.spec.?addresses &&
-      object.spec.?virtualAddresses == oldObject.spec.?virtualAddresses &&
-      object.spec.?segment == oldObject.spec.?segment && object.spec.?portSecurity == oldObject.spec.?portSecurity &&
-      object.spec.?roles == oldObject.spec.?roles && object.spec.?instanceID == oldObject.spec.?instanceID) ||
-      authorizer.group('picot.dev').resource('networkendpoints').namespace(object.metadata.namespace).check('setidentity').allowed()
-    messageExpression: >-
-      request.userInfo.username + ' may not set mac, addresses, segment, portSecurity, roles or instanceID: leave them to the CNI plugin, or grant the verb setidentity on networkendpoints in this namespace'
-  - expression: >-
-      oldObject == null || !oldObject.metadata.?labels[?'picot.dev/attachment'].hasValue() ||
-      variables.device == variables.before &&
-      object.metadata.?labels[?'picot.dev/attachment'] == oldObject.metadata.?labels[?'picot.dev/attachment'] ||
-      authorizer.group('picot.dev').resource('networkendpoints').namespace(object.metadata.namespace).check('setidentity').allowed()
-    message: the label picot.dev/attachment and spec.interface tie this endpoint to its pod; delete the Pod instead
-  # A reservation keeps its Network from being deleted, and no node checks whether its namespace may join.
-  - expression: >-
-      oldObject != null || !has(object.spec.reservedFor) ||
-      authorizer.group('picot.dev').resource('networkendpoints').check('setinterface').allowed()
-    messageExpression: >-
-      request.userInfo.username + ' may not create a reservation: leave it to the CNI plugin, or bind the ClusterRole picot-interface-writer'
-  - expression: >-
-      object.spec.?reservation.orValue('') == (oldObject == null ? '' : oldObject.spec.?reservation.orValue('')) ||
-      authorizer.group('picot.dev').resource('networkendpoints').namespace(object.metadata.namespace).check('setidentity').allowed()
-    messageExpression: >-
-      request.userInfo.username + ' may not set spec.reservation: leave it to the CNI plugin, or grant the verb setidentity on networkendpoints in this namespace'
+      request.userInfo.username + ' needs the right to ' + variables.verb + ' NetworkEndpoints in all namespaces: ' +
+      'change the Pod instead, or ask an administrator for an entry in spec.grants of the Network'
+    reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
-  name: picot-interface
+  name: picot-endpoints
   annotations:
     helm.sh/resource-policy: keep
 spec:
-  policyName: picot-interface
+  policyName: picot-endpoints
   validationActions: [Deny]
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRole
-metadata:
-  name: picot-interface-writer
-rules:
-- apiGroups: [picot.dev]
-  resources: [networkendpoints]
-  verbs: [setinterface, setidentity]

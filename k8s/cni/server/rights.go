@@ -1,0 +1,98 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	cniapi "picot.dev/picot/k8s/cni/api"
+)
+
+// This file checks what a new pod asks for against spec.grants of its Network. The rights of a running pod follow
+// from its endpoint's spec.podLabels (k8s/resolve).
+
+// askForRouter is the remedy for a pod that lacks the role router.
+const askForRouter = "ask an administrator to give this pod the role router in the Network's spec.grants"
+
+// mayRoute reports whether a pod has the role router in a network.
+func mayRoute(pod *metav1.ObjectMeta, n *model.Network) bool {
+	return n.RightsOf(pod.Namespace, pod.Labels).Roles&model.RoleRouter != 0
+}
+
+// storedLabels returns the labels of a pod for its endpoint. Their number is limited, because the agent keeps them in
+// memory. Those that the network's grants ask for come first.
+func storedLabels(pod *metav1.ObjectMeta, n *model.Network) map[string]string {
+	if len(pod.Labels) <= v1alpha1.MaxPodLabels {
+		return pod.Labels
+	}
+	var keys []string
+	for _, g := range n.Grants {
+		keys = append(keys, slices.Sorted(maps.Keys(g.PodLabels))...)
+	}
+	stored := map[string]string{}
+	for _, key := range append(keys, slices.Sorted(maps.Keys(pod.Labels))...) {
+		if value, ok := pod.Labels[key]; ok && len(stored) < v1alpha1.MaxPodLabels {
+			stored[key] = value
+		}
+	}
+	return stored
+}
+
+// checkChosenMAC returns an error if a pod may not have the MAC of its attachment. It may always have the one that
+// picot chooses, or that of its reservation, which may be nil.
+func checkChosenMAC(pod *metav1.ObjectMeta, n *model.Network, res *reservation, a *cniapi.Attachment) error {
+	seed := a.Endpoint
+	if res != nil {
+		seed = res.seed
+	}
+	if n.RightsOf(pod.Namespace, pod.Labels).ChooseMAC != model.ChooseNone || a.MAC == string(res.held().MAC) || a.MAC == macOf(n.Name, pod.Namespace, seed).String() {
+		return nil
+	}
+	return retryLater("Network %s does not let this pod choose its MAC: ask for none, or ask an administrator for chooseMAC in the Network's spec.grants", n.Name)
+}
+
+// checkChosenAddresses returns an error if a pod may not ask for one of the addresses. It may always ask for those
+// of its reservation, which may be nil.
+func checkChosenAddresses(pod *metav1.ObjectMeta, n *model.Network, res *reservation, addresses []netip.Addr) error {
+	choice := n.RightsOf(pod.Namespace, pod.Labels).ChooseAddress
+	for _, ip := range addresses {
+		switch {
+		case slices.Contains(res.held().Addresses, v1alpha1.IPAddress(ip.String())):
+		case n.IsNextHop(ip):
+			if !mayRoute(pod, n) {
+				return retryLater("%s is the next hop of a route of Network %s: ask for another address, or %s", ip, n.Name, askForRouter)
+			}
+		case choice == model.ChooseNone:
+			return retryLater("Network %s does not let this pod choose the address %s: ask for none, or ask an administrator for chooseAddress in the Network's spec.grants", n.Name, ip)
+		// With an external port the allocator refuses such an address, whatever the grants say.
+		case choice != model.ChooseAny && n.Allocation.LeavesOut(ip) && !n.External.Enabled():
+			return retryLater("spec.allocation of Network %s leaves %s out of the pool: ask for another address, or ask an administrator for chooseAddress: any in the Network's spec.grants", n.Name, ip)
+		}
+	}
+	return nil
+}
+
+// held returns the MAC and addresses that the workload of a reservation has already. They are empty if res is nil.
+func (res *reservation) held() *v1alpha1.NetworkEndpointSpec {
+	switch {
+	case res != nil && res.user != nil:
+		return &res.user.Spec
+	case res != nil && res.stored != nil:
+		return &res.stored.Spec
+	}
+	return &v1alpha1.NetworkEndpointSpec{}
+}
+
+// claimed returns the addresses in the status of the reservation's IPAMClaim, if there is one.
+func (res *reservation) claimed() []netip.Addr {
+	if res == nil || res.claim == nil {
+		return nil
+	}
+	return addrs(res.claim.Status.IPs)
+}

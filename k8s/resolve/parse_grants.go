@@ -1,0 +1,66 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resolve
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+)
+
+func (p *problems) grants(in []v1alpha1.Grant) (out []model.Grant) {
+	p.atMost("spec.grants", len(in), v1alpha1.MaxGrants)
+	for i, g := range in {
+		field := fmt.Sprintf("spec.grants[%d].", i)
+		p.checkGrantees(field+"namespaces", &g)
+		r := model.Rights{
+			Roles: p.roles(field+"roles", g.Roles), PortSecurity: p.security(field+"portSecurity", g.PortSecurity),
+			Bandwidth: p.bandwidth(field+"bandwidth", g.Bandwidth), ChooseAddress: p.choice(field+"chooseAddress", g.ChooseAddress),
+		}
+		if g.ChooseMAC != nil {
+			if r.ChooseMAC = model.ChooseNone; *g.ChooseMAC {
+				r.ChooseMAC = model.ChooseAny
+			}
+		}
+		out = append(out, model.Grant{Namespaces: g.Namespaces, PodLabels: g.PodLabels, Rights: r})
+	}
+	return out
+}
+
+func (p *problems) checkGrantees(field string, g *v1alpha1.Grant) {
+	if len(g.Namespaces) == 0 {
+		p.invalid(field, `name the namespaces, or write "*" for all`, "the grant has no namespace")
+	}
+	if len(g.PodLabels) > 0 && slices.Contains(g.Namespaces, model.AllNamespaces) {
+		p.invalid(field, "name the namespaces", "anyone can label a pod, so every namespace would get this grant")
+	}
+	for i, s := range g.Namespaces {
+		if s != model.AllNamespaces && !dnsLabel.MatchString(s) {
+			p.invalid(fmt.Sprintf("%s[%d]", field, i), "write the name of a namespace: at most 63 of a-z, 0-9 and -", "%q is not a namespace", s)
+		}
+	}
+}
+
+func (p *problems) choice(field string, s v1alpha1.AddressChoice) model.Choice {
+	c, ok := map[v1alpha1.AddressChoice]model.Choice{"": model.ChooseUnset, "none": model.ChooseNone, "pool": model.ChoosePool, "any": model.ChooseAny}[s]
+	if !ok {
+		p.invalid(field, "write none, pool or any", "invalid value %q", s)
+	}
+	return c
+}
+
+func (p *problems) allocation(a *v1alpha1.Allocation) model.Allocation {
+	if a == nil {
+		return model.Allocation{}
+	}
+	parse := func(field string, in []v1alpha1.Prefix) (out []netip.Prefix) {
+		for i, s := range in {
+			out = append(out, p.prefix(fmt.Sprintf("spec.allocation.%s[%d]", field, i), string(s)))
+		}
+		return out
+	}
+	return model.Allocation{Ranges: parse("ranges", a.Ranges), Exclude: parse("exclude", a.Exclude)}
+}
