@@ -661,7 +661,8 @@ spec:
           NetworkEndpoint is the attachment of one pod or VM to one network. picot creates it
           for each interface of a pod. A NetworkEndpoint with spec.reservedFor is a reservation
           instead: it has no node and no status, and stores the MAC and addresses of a workload
-          that keeps them while it has no pod.
+          that keeps them while it has no pod. Only accounts with rights in all namespaces may write
+          NetworkEndpoints. Others can only delete a reservation.
         properties:
           apiVersion:
             description: |-
@@ -713,34 +714,6 @@ spec:
                   plain pod would get a second default route from it. DHCPv4 does not depend on this
                   field.
                 type: boolean
-              bandwidth:
-                description: |-
-                  bandwidth replaces the Network's rate limits for this endpoint, in each direction
-                  that it names. Only a user who may set spec.interface may change it.
-                properties:
-                  egress:
-                    description: |-
-                      egress limits what the workload sends, in bits per second from 1k to 1P, such as 100M or
-                      2.5G. picot drops the frames beyond it.
-                    maxLength: 34
-                    type: string
-                    x-kubernetes-validations:
-                    - message: write bits per second from 1k to 1P, such as 100M or
-                        2.5G
-                      rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
-                        && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
-                  ingress:
-                    description: |-
-                      ingress limits what the workload receives, in bits per second from 1k to 1P, such as
-                      100M or 2.5G. picot drops the frames beyond it.
-                    maxLength: 34
-                    type: string
-                    x-kubernetes-validations:
-                    - message: write bits per second from 1k to 1P, such as 100M or
-                        2.5G
-                      rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
-                        && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
-                type: object
               gro:
                 description: |-
                   gro lets the workload receive several TCP or UDP segments as one packet that is
@@ -767,8 +740,7 @@ spec:
               interface:
                 description: |-
                   interface is the name of the device on the node, not of the one in the pod: a veth, tap
-                  or SR-IOV representor. The endpoint is not ready without it. Setting it needs the verb
-                  setinterface on networkendpoints.
+                  or SR-IOV representor. The endpoint is not ready without it.
                 maxLength: 15
                 pattern: ^[!-.0-9;-~]+$
                 type: string
@@ -819,16 +791,14 @@ spec:
                 x-kubernetes-validations:
                 - message: 'nodeName is immutable: make a new endpoint'
                   rule: self == oldSelf
-              portSecurity:
+              podLabels:
+                additionalProperties:
+                  type: string
                 description: |-
-                  portSecurity restricts the source addresses of the endpoint's frames. mac+ip allows only
-                  its MAC and IP addresses, mac allows any IP address, and "off" (with quotes in YAML)
-                  allows everything. It defaults to spec.portSecurity of the Network.
-                enum:
-                - "off"
-                - mac
-                - mac+ip
-                type: string
+                  podLabels are the labels that the pod had when it started, for spec.grants of the Network.
+                  In an endpoint that you write by hand, set those that its grant asks for.
+                maxProperties: 64
+                type: object
               requestedBandwidth:
                 description: |-
                   requestedBandwidth holds the rate limits that the pod asked for. Each applies only
@@ -872,21 +842,6 @@ spec:
                 maxLength: 320
                 minLength: 1
                 type: string
-              roles:
-                description: |-
-                  roles lists the services that the workload may offer in its network. With port
-                  security mac or mac+ip, only a router may send Router Advertisements and
-                  Redirects, and only a dhcpServer may send to DHCP clients.
-                items:
-                  description: Role is a service that a workload may offer in its
-                    network.
-                  enum:
-                  - router
-                  - dhcpServer
-                  type: string
-                maxItems: 2
-                type: array
-                x-kubernetes-list-type: set
               routes:
                 description: |-
                   routes are further routes that picot gives to the workload by DHCPv4 and Router
@@ -1151,11 +1106,10 @@ spec:
             properties:
               allocation:
                 description: |-
-                  allocation limits which addresses picot allocates to pods that request no specific
-                  address. If it is unset, picot allocates from all prefixes. It never allocates the
-                  gateway's addresses, the first address of a prefix, or an IPv4 broadcast address. With
-                  an external port it also limits the addresses that pods can request, and without ranges
-                  picot allocates none.
+                  allocation limits the pool: the addresses that picot allocates, and that a pod may ask for
+                  without a grant. If it is unset, the pool has all prefixes. It never has the gateway's
+                  addresses, the first address of a prefix, or an IPv4 broadcast address. With an external
+                  port and without ranges, it is empty.
                 properties:
                   exclude:
                     description: |-
@@ -1201,8 +1155,9 @@ spec:
                 type: object
               bandwidth:
                 description: |-
-                  bandwidth is the default rate limit of each of the network's endpoints. A pod can
-                  ask for a lower limit, but not for a higher one. If it is unset, there is no limit.
+                  bandwidth is the rate limit of each member, except routers and those that get another
+                  from spec.grants. A pod can ask for a lower limit, but not for a higher one. If it is
+                  unset, there is no limit.
                 properties:
                   egress:
                     description: |-
@@ -1290,7 +1245,8 @@ spec:
                     description: |-
                       server selects who answers DHCPv4 and DHCPv6. With picot, the default, each node
                       gives its endpoints their own addresses. With network, picot forwards the
-                      requests to the endpoints that have the role dhcpServer.
+                      requests to the endpoints that have the role dhcpServer, and spec.portSecurity must be
+                      set.
                     enum:
                     - picot
                     - network
@@ -1426,6 +1382,114 @@ spec:
                 required:
                 - addresses
                 type: object
+              grants:
+                description: |-
+                  grants give roles, port security, rate limits and the right to choose a MAC or address to
+                  some of the members. A pod has the roles of all grants that select it. For each other
+                  setting, the first of them that has the setting decides. A change applies to running pods
+                  at once, but takes no MAC or address away.
+                items:
+                  description: Grant gives rights and limits to the pods and virtual
+                    machines of some namespaces.
+                  properties:
+                    bandwidth:
+                      description: bandwidth replaces spec.bandwidth for each of the
+                        pods, in each direction that it names.
+                      properties:
+                        egress:
+                          description: |-
+                            egress limits what the workload sends, in bits per second from 1k to 1P, such as 100M or
+                            2.5G. picot drops the frames beyond it.
+                          maxLength: 34
+                          type: string
+                          x-kubernetes-validations:
+                          - message: write bits per second from 1k to 1P, such as
+                              100M or 2.5G
+                            rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
+                              && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
+                        ingress:
+                          description: |-
+                            ingress limits what the workload receives, in bits per second from 1k to 1P, such as
+                            100M or 2.5G. picot drops the frames beyond it.
+                          maxLength: 34
+                          type: string
+                          x-kubernetes-validations:
+                          - message: write bits per second from 1k to 1P, such as
+                              100M or 2.5G
+                            rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
+                              && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
+                      type: object
+                    chooseAddress:
+                      description: |-
+                        chooseAddress selects which free IP addresses a new pod may ask for. With pool, the
+                        default, it may ask for those that picot could allocate. any adds those that
+                        spec.allocation leaves out, unless the network has an external port. With none, picot
+                        alone chooses.
+                      enum:
+                      - none
+                      - pool
+                      - any
+                      type: string
+                    chooseMAC:
+                      description: chooseMAC lets a new pod ask for a free MAC. It
+                        defaults to true.
+                      type: boolean
+                    namespaces:
+                      description: |-
+                        namespaces are the names of the namespaces that get the grant; "*" means all. They must
+                        also match spec.namespaceSelector.
+                      items:
+                        maxLength: 63
+                        pattern: ^([*]|[a-z0-9]([-a-z0-9]*[a-z0-9])?)$
+                        type: string
+                      maxItems: 256
+                      minItems: 1
+                      type: array
+                      x-kubernetes-list-type: set
+                    podLabels:
+                      additionalProperties:
+                        type: string
+                      description: |-
+                        podLabels narrows the grant to the pods that had all these labels when they started.
+                        It is no boundary: a user who may create pods in the namespace can set or omit them.
+                      maxProperties: 64
+                      type: object
+                    portSecurity:
+                      description: 'portSecurity replaces spec.portSecurity for the
+                        pods: mac+ip, mac or "off".'
+                      enum:
+                      - "off"
+                      - mac
+                      - mac+ip
+                      type: string
+                    roles:
+                      description: |-
+                        roles are the services that the pods may offer. A router may be a next hop in
+                        spec.routes, run picot router, and send Router Advertisements and Redirects. It carries
+                        the traffic of others, so spec.bandwidth does not apply to it. A dhcpServer may send to
+                        DHCP clients. Both can divert the traffic of all members.
+                      items:
+                        description: Role is a service that a workload may offer in
+                          its network.
+                        enum:
+                        - router
+                        - dhcpServer
+                        type: string
+                      maxItems: 2
+                      type: array
+                      x-kubernetes-list-type: set
+                  required:
+                  - namespaces
+                  type: object
+                  x-kubernetes-validations:
+                  - fieldPath: .namespaces
+                    message: 'anyone can label a pod, so every namespace would get
+                      this grant: name the namespaces'
+                    rule: '!has(self.podLabels) || self.podLabels.size() == 0 || !(''*''
+                      in self.namespaces)'
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: atomic
               id:
                 description: |-
                   id identifies the network on the wire, from 1 to 16777215. It is immutable. If it is
@@ -1608,11 +1672,11 @@ spec:
                 type: boolean
               portSecurity:
                 description: |-
-                  portSecurity restricts the source addresses of endpoints that have no setting of their
-                  own. mac+ip allows only the endpoint's MAC and IP addresses, mac allows any IP address,
-                  and "off" (with quotes in YAML) allows everything. If it is unset, interfaces that the
-                  CNI plugin creates get mac+ip, or mac if the network has no prefixes or its own DHCP
-                  server. Other devices get "off".
+                  portSecurity restricts the source addresses of the members, unless spec.grants sets
+                  another level. mac+ip allows only the endpoint's MAC and IP addresses, mac allows any IP
+                  address, and "off" (with quotes in YAML) allows any MAC too. If it is unset, pods get
+                  mac+ip, or mac if the network has no prefixes. Endpoints that an administrator writes by
+                  hand get "off".
                 enum:
                 - "off"
                 - mac
@@ -1643,18 +1707,6 @@ spec:
                 - message: list each prefix once
                   rule: self.all(p, !isCIDR(p) || self.exists_one(q, isCIDR(q) &&
                     cidr(p) == cidr(q)))
-              routerNamespaces:
-                description: |-
-                  routerNamespaces are the namespaces whose pods and virtual machines may have the address
-                  of a next hop in spec.routes. They can then read and forge the traffic of its routes. By
-                  default no namespace may.
-                items:
-                  maxLength: 63
-                  pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
-                  type: string
-                maxItems: 64
-                type: array
-                x-kubernetes-list-type: set
               routes:
                 description: |-
                   routes tell the gateway where to send packets for destinations outside the
@@ -1831,6 +1883,12 @@ spec:
               rule: '!has(self.external) || !has(self.gateway) || self.gateway.addresses.all(a,
                 !isIP(a) || has(self.allocation) && has(self.allocation.ranges) &&
                 self.allocation.ranges.exists(r, !isCIDR(r) || cidr(r).containsIP(a)))'
+            - fieldPath: .portSecurity
+              message: 'picot does not know the leases of your DHCP server: write
+                mac to let members use any address, or mac+ip if the server leases
+                only the addresses of their endpoints'
+              rule: has(self.portSecurity) || self.?dhcp.?server.orValue('picot')
+                != 'network'
           status:
             description: status is the state of the network. The controller writes
               it.
@@ -2318,28 +2376,15 @@ metadata:
     helm.sh/resource-policy: keep
 ---
 # Source: picot/templates/rbac/policy.yaml
-# picot-interface: spec.interface makes a device of a node a port, so it is not for
-# everyone who may create a NetworkEndpoint in a namespace. It takes the verb
-# "setinterface" on networkendpoints in the whole cluster, which a Role in one
-# namespace cannot grant: bind the ClusterRole below to the service account of the
-# CNI plugin. Cluster administrators have every verb. spec.bandwidth takes the same
-# verb, because it replaces the rate limits that the Network's owner has set. So does
-# changing spec.requestedBandwidth, because each new limit starts with a full burst, and
-# changing spec.mtu, which describes the device.
-#
-# What a workload may claim in a network is not for everyone either: its MAC, its
-# addresses, its segment, which the isolation rules go by, its port security, its
-# roles, and its instanceID, with which it can take over the traffic of a running VM.
-# Who may create an endpoint could take another workload's address before that
-# one comes. These fields take the verb "setidentity", which a Role can grant in one
-# namespace. So does removing the label or the device of a pod's endpoint: the agent
-# finds it by these when the pod has ended, and its addresses would stay taken.
+# picot-endpoints: an endpoint names a device of a node and an identity in a network, and its status
+# says that it has joined. So no right within one namespace is enough to write any part of it, not
+# even a RoleBinding to cluster-admin. Tenants ask by their pods, and may release a reservation.
 #
 # An uninstall keeps this policy with the CRDs, because the next agents trust all endpoints that exist.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
-  name: picot-interface
+  name: picot-endpoints
   annotations:
     helm.sh/resource-policy: keep
 spec:
@@ -2348,53 +2393,20 @@ spec:
     resourceRules:
     - apiGroups: [picot.dev]
       apiVersions: ["*"]
-      resources: [networkendpoints]
-      operations: [CREATE, UPDATE]
+      resources: [networkendpoints, networkendpoints/status]
+      operations: [CREATE, UPDATE, DELETE]
   variables:
-  - name: device
-    expression: "has(object.spec.interface) ? object.spec.interface : ''"
-  - name: before
-    expression: "oldObject != null && has(oldObject.spec.interface) ? oldObject.spec.interface : ''"
+  - name: verb
+    expression: "{'CREATE': 'create', 'UPDATE': 'patch', 'DELETE': 'delete'}[request.operation]"
   validations:
+  # A check that names no namespace asks for the right in all of them.
   - expression: >-
-      variables.device == '' || variables.device == variables.before ||
-      authorizer.group('picot.dev').resource('networkendpoints').check('setinterface').allowed()
+      request.operation == 'DELETE' && has(oldObject.spec.reservedFor) ||
+      authorizer.group('picot.dev').resource('networkendpoints').check(variables.verb).allowed()
     messageExpression: >-
-      request.userInfo.username + ' may not set spec.interface: leave it to the CNI plugin, or bind the ClusterRole picot-interface-writer'
-  - expression: >-
-      (oldObject == null ? !has(object.spec.bandwidth) : object.spec.?bandwidth == oldObject.spec.?bandwidth &&
-      object.spec.?requestedBandwidth == oldObject.spec.?requestedBandwidth && object.spec.?mtu == oldObject.spec.?mtu) ||
-      authorizer.group('picot.dev').resource('networkendpoints').check('setinterface').allowed()
-    messageExpression: >-
-      request.userInfo.username + ' may not change the rate limits of an endpoint, or its MTU: ask for a lower limit in the Pod, or bind the ClusterRole picot-interface-writer'
-  - expression: >-
-      (oldObject == null
-      ? !has(object.spec.mac) && !has(object.spec.addresses) && !has(object.spec.virtualAddresses) && !has(object.spec.segment) &&
-      !has(object.spec.portSecurity) && !has(object.spec.roles) && !has(object.spec.instanceID)
-      : object.spec.?mac == oldObject.spec.?mac && object.spec.?addresses == oldObject.spec.?addresses &&
-      object.spec.?virtualAddresses == oldObject.spec.?virtualAddresses &&
-      object.spec.?segment == oldObject.spec.?segment && object.spec.?portSecurity == oldObject.spec.?portSecurity &&
-      object.spec.?roles == oldObject.spec.?roles && object.spec.?instanceID == oldObject.spec.?instanceID) ||
-      authorizer.group('picot.dev').resource('networkendpoints').namespace(object.metadata.namespace).check('setidentity').allowed()
-    messageExpression: >-
-      request.userInfo.username + ' may not set mac, addresses, segment, portSecurity, roles or instanceID: leave them to the CNI plugin, or grant the verb setidentity on networkendpoints in this namespace'
-  - expression: >-
-      oldObject == null || !oldObject.metadata.?labels[?'picot.dev/attachment'].hasValue() ||
-      variables.device == variables.before &&
-      object.metadata.?labels[?'picot.dev/attachment'] == oldObject.metadata.?labels[?'picot.dev/attachment'] ||
-      authorizer.group('picot.dev').resource('networkendpoints').namespace(object.metadata.namespace).check('setidentity').allowed()
-    message: the label picot.dev/attachment and spec.interface tie this endpoint to its pod; delete the Pod instead
-  # A reservation keeps its Network from being deleted, and no node checks whether its namespace may join.
-  - expression: >-
-      oldObject != null || !has(object.spec.reservedFor) ||
-      authorizer.group('picot.dev').resource('networkendpoints').check('setinterface').allowed()
-    messageExpression: >-
-      request.userInfo.username + ' may not create a reservation: leave it to the CNI plugin, or bind the ClusterRole picot-interface-writer'
-  - expression: >-
-      object.spec.?reservation.orValue('') == (oldObject == null ? '' : oldObject.spec.?reservation.orValue('')) ||
-      authorizer.group('picot.dev').resource('networkendpoints').namespace(object.metadata.namespace).check('setidentity').allowed()
-    messageExpression: >-
-      request.userInfo.username + ' may not set spec.reservation: leave it to the CNI plugin, or grant the verb setidentity on networkendpoints in this namespace'
+      request.userInfo.username + ' needs the right to ' + variables.verb + ' NetworkEndpoints in all namespaces: ' +
+      'change the Pod instead, or ask an administrator for an entry in spec.grants of the Network'
+    reason: Forbidden
 ---
 # Source: picot/templates/uninstall-warning.yaml
 # Prints the next step when picot is deleted. The agents lose their rights at that moment, so they cannot remove their
@@ -2430,11 +2442,11 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
-  name: picot-interface
+  name: picot-endpoints
   annotations:
     helm.sh/resource-policy: keep
 spec:
-  policyName: picot-interface
+  policyName: picot-endpoints
   validationActions: [Deny]
 ---
 # Source: picot/templates/uninstall-warning.yaml

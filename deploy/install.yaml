@@ -70,7 +70,7 @@ rules:
 ---
 # Source: picot/templates/rbac/cni.yaml
 # What an agent may do besides for the CNI plugin: make and delete the
-# NetworkEndpoints of its node's pods, and name the devices that it makes ports. The
+# NetworkEndpoints of its node's pods. The
 # policy picot-agent (policy.yaml) holds it to its node. An agent with --cni=false
 # needs none of this.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -80,7 +80,7 @@ metadata:
 rules:
 - apiGroups: [picot.dev]
   resources: [networkendpoints]
-  verbs: [get, create, delete, setinterface, setidentity]
+  verbs: [get, create, delete]
 - apiGroups: [""]
   resources: [namespaces]
   verbs: [get]
@@ -155,18 +155,8 @@ rules:
   resources: [ipamclaims]
   verbs: [get]
 ---
-# Source: picot/templates/rbac/policy.yaml
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRole
-metadata:
-  name: picot-interface-writer
-rules:
-- apiGroups: [picot.dev]
-  resources: [networkendpoints]
-  verbs: [setinterface, setidentity]
----
 # Source: picot/templates/users.yaml
-# Who may view or edit the cluster's objects, or a namespace's, may do the same with picot's.
+# A user who may view the cluster's objects, or a namespace's, may also view picot's.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -179,7 +169,8 @@ rules:
   verbs: [get, list, watch]
 ---
 # Source: picot/templates/users.yaml
-# Endpoints belong to a namespace; networks and nodes to the cluster's administrators.
+# A user who may edit a namespace may release its reservations. The policy picot-endpoints protects
+# the other endpoints.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -189,7 +180,7 @@ metadata:
 rules:
 - apiGroups: [picot.dev]
   resources: [networkendpoints]
-  verbs: [create, update, patch, delete, deletecollection]
+  verbs: [delete]
 ---
 # Source: picot/templates/users.yaml
 # All that "kubectl picot status" needs. It shows every tenant, so it is not part of the role view.

@@ -148,4 +148,4 @@ spec:
       containers:
       - name: cleanup
         image: picot.dev/picot:dev
-        args: [cleanup, --cluster, --in-cluster]
+        args: [cleanup, --cluster, --in-cluster, --namespace=picot-system]

@@ -57,7 +57,8 @@ spec:
           NetworkEndpoint is the attachment of one pod or VM to one network. picot creates it
           for each interface of a pod. A NetworkEndpoint with spec.reservedFor is a reservation
           instead: it has no node and no status, and stores the MAC and addresses of a workload
-          that keeps them while it has no pod.
+          that keeps them while it has no pod. Only accounts with rights in all namespaces may write
+          NetworkEndpoints. Others can only delete a reservation.
         properties:
           apiVersion:
             description: |-
@@ -109,34 +110,6 @@ spec:
                   plain pod would get a second default route from it. DHCPv4 does not depend on this
                   field.
                 type: boolean
-              bandwidth:
-                description: |-
-                  bandwidth replaces the Network's rate limits for this endpoint, in each direction
-                  that it names. Only a user who may set spec.interface may change it.
-                properties:
-                  egress:
-                    description: |-
-                      egress limits what the workload sends, in bits per second from 1k to 1P, such as 100M or
-                      2.5G. picot drops the frames beyond it.
-                    maxLength: 34
-                    type: string
-                    x-kubernetes-validations:
-                    - message: write bits per second from 1k to 1P, such as 100M or
-                        2.5G
-                      rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
-                        && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
-                  ingress:
-                    description: |-
-                      ingress limits what the workload receives, in bits per second from 1k to 1P, such as
-                      100M or 2.5G. picot drops the frames beyond it.
-                    maxLength: 34
-                    type: string
-                    x-kubernetes-validations:
-                    - message: write bits per second from 1k to 1P, such as 100M or
-                        2.5G
-                      rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
-                        && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
-                type: object
               gro:
                 description: |-
                   gro lets the workload receive several TCP or UDP segments as one packet that is
@@ -163,8 +136,7 @@ spec:
               interface:
                 description: |-
                   interface is the name of the device on the node, not of the one in the pod: a veth, tap
-                  or SR-IOV representor. The endpoint is not ready without it. Setting it needs the verb
-                  setinterface on networkendpoints.
+                  or SR-IOV representor. The endpoint is not ready without it.
                 maxLength: 15
                 pattern: ^[!-.0-9;-~]+$
                 type: string
@@ -215,16 +187,14 @@ spec:
                 x-kubernetes-validations:
                 - message: 'nodeName is immutable: make a new endpoint'
                   rule: self == oldSelf
-              portSecurity:
+              podLabels:
+                additionalProperties:
+                  type: string
                 description: |-
-                  portSecurity restricts the source addresses of the endpoint's frames. mac+ip allows only
-                  its MAC and IP addresses, mac allows any IP address, and "off" (with quotes in YAML)
-                  allows everything. It defaults to spec.portSecurity of the Network.
-                enum:
-                - "off"
-                - mac
-                - mac+ip
-                type: string
+                  podLabels are the labels that the pod had when it started, for spec.grants of the Network.
+                  In an endpoint that you write by hand, set those that its grant asks for.
+                maxProperties: 64
+                type: object
               requestedBandwidth:
                 description: |-
                   requestedBandwidth holds the rate limits that the pod asked for. Each applies only
@@ -268,21 +238,6 @@ spec:
                 maxLength: 320
                 minLength: 1
                 type: string
-              roles:
-                description: |-
-                  roles lists the services that the workload may offer in its network. With port
-                  security mac or mac+ip, only a router may send Router Advertisements and
-                  Redirects, and only a dhcpServer may send to DHCP clients.
-                items:
-                  description: Role is a service that a workload may offer in its
-                    network.
-                  enum:
-                  - router
-                  - dhcpServer
-                  type: string
-                maxItems: 2
-                type: array
-                x-kubernetes-list-type: set
               routes:
                 description: |-
                   routes are further routes that picot gives to the workload by DHCPv4 and Router

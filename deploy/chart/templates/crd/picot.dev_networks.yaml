@@ -78,11 +78,10 @@ spec:
             properties:
               allocation:
                 description: |-
-                  allocation limits which addresses picot allocates to pods that request no specific
-                  address. If it is unset, picot allocates from all prefixes. It never allocates the
-                  gateway's addresses, the first address of a prefix, or an IPv4 broadcast address. With
-                  an external port it also limits the addresses that pods can request, and without ranges
-                  picot allocates none.
+                  allocation limits the pool: the addresses that picot allocates, and that a pod may ask for
+                  without a grant. If it is unset, the pool has all prefixes. It never has the gateway's
+                  addresses, the first address of a prefix, or an IPv4 broadcast address. With an external
+                  port and without ranges, it is empty.
                 properties:
                   exclude:
                     description: |-
@@ -128,8 +127,9 @@ spec:
                 type: object
               bandwidth:
                 description: |-
-                  bandwidth is the default rate limit of each of the network's endpoints. A pod can
-                  ask for a lower limit, but not for a higher one. If it is unset, there is no limit.
+                  bandwidth is the rate limit of each member, except routers and those that get another
+                  from spec.grants. A pod can ask for a lower limit, but not for a higher one. If it is
+                  unset, there is no limit.
                 properties:
                   egress:
                     description: |-
@@ -217,7 +217,8 @@ spec:
                     description: |-
                       server selects who answers DHCPv4 and DHCPv6. With picot, the default, each node
                       gives its endpoints their own addresses. With network, picot forwards the
-                      requests to the endpoints that have the role dhcpServer.
+                      requests to the endpoints that have the role dhcpServer, and spec.portSecurity must be
+                      set.
                     enum:
                     - picot
                     - network
@@ -353,6 +354,114 @@ spec:
                 required:
                 - addresses
                 type: object
+              grants:
+                description: |-
+                  grants give roles, port security, rate limits and the right to choose a MAC or address to
+                  some of the members. A pod has the roles of all grants that select it. For each other
+                  setting, the first of them that has the setting decides. A change applies to running pods
+                  at once, but takes no MAC or address away.
+                items:
+                  description: Grant gives rights and limits to the pods and virtual
+                    machines of some namespaces.
+                  properties:
+                    bandwidth:
+                      description: bandwidth replaces spec.bandwidth for each of the
+                        pods, in each direction that it names.
+                      properties:
+                        egress:
+                          description: |-
+                            egress limits what the workload sends, in bits per second from 1k to 1P, such as 100M or
+                            2.5G. picot drops the frames beyond it.
+                          maxLength: 34
+                          type: string
+                          x-kubernetes-validations:
+                          - message: write bits per second from 1k to 1P, such as
+                              100M or 2.5G
+                            rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
+                              && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
+                        ingress:
+                          description: |-
+                            ingress limits what the workload receives, in bits per second from 1k to 1P, such as
+                            100M or 2.5G. picot drops the frames beyond it.
+                          maxLength: 34
+                          type: string
+                          x-kubernetes-validations:
+                          - message: write bits per second from 1k to 1P, such as
+                              100M or 2.5G
+                            rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
+                              && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
+                      type: object
+                    chooseAddress:
+                      description: |-
+                        chooseAddress selects which free IP addresses a new pod may ask for. With pool, the
+                        default, it may ask for those that picot could allocate. any adds those that
+                        spec.allocation leaves out, unless the network has an external port. With none, picot
+                        alone chooses.
+                      enum:
+                      - none
+                      - pool
+                      - any
+                      type: string
+                    chooseMAC:
+                      description: chooseMAC lets a new pod ask for a free MAC. It
+                        defaults to true.
+                      type: boolean
+                    namespaces:
+                      description: |-
+                        namespaces are the names of the namespaces that get the grant; "*" means all. They must
+                        also match spec.namespaceSelector.
+                      items:
+                        maxLength: 63
+                        pattern: ^([*]|[a-z0-9]([-a-z0-9]*[a-z0-9])?)$
+                        type: string
+                      maxItems: 256
+                      minItems: 1
+                      type: array
+                      x-kubernetes-list-type: set
+                    podLabels:
+                      additionalProperties:
+                        type: string
+                      description: |-
+                        podLabels narrows the grant to the pods that had all these labels when they started.
+                        It is no boundary: a user who may create pods in the namespace can set or omit them.
+                      maxProperties: 64
+                      type: object
+                    portSecurity:
+                      description: 'portSecurity replaces spec.portSecurity for the
+                        pods: mac+ip, mac or "off".'
+                      enum:
+                      - "off"
+                      - mac
+                      - mac+ip
+                      type: string
+                    roles:
+                      description: |-
+                        roles are the services that the pods may offer. A router may be a next hop in
+                        spec.routes, run picot router, and send Router Advertisements and Redirects. It carries
+                        the traffic of others, so spec.bandwidth does not apply to it. A dhcpServer may send to
+                        DHCP clients. Both can divert the traffic of all members.
+                      items:
+                        description: Role is a service that a workload may offer in
+                          its network.
+                        enum:
+                        - router
+                        - dhcpServer
+                        type: string
+                      maxItems: 2
+                      type: array
+                      x-kubernetes-list-type: set
+                  required:
+                  - namespaces
+                  type: object
+                  x-kubernetes-validations:
+                  - fieldPath: .namespaces
+                    message: 'anyone can label a pod, so every namespace would get
+                      this grant: name the namespaces'
+                    rule: '!has(self.podLabels) || self.podLabels.size() == 0 || !(''*''
+                      in self.namespaces)'
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: atomic
               id:
                 description: |-
                   id identifies the network on the wire, from 1 to 16777215. It is immutable. If it is
@@ -535,11 +644,11 @@ spec:
                 type: boolean
               portSecurity:
                 description: |-
-                  portSecurity restricts the source addresses of endpoints that have no setting of their
-                  own. mac+ip allows only the endpoint's MAC and IP addresses, mac allows any IP address,
-                  and "off" (with quotes in YAML) allows everything. If it is unset, interfaces that the
-                  CNI plugin creates get mac+ip, or mac if the network has no prefixes or its own DHCP
-                  server. Other devices get "off".
+                  portSecurity restricts the source addresses of the members, unless spec.grants sets
+                  another level. mac+ip allows only the endpoint's MAC and IP addresses, mac allows any IP
+                  address, and "off" (with quotes in YAML) allows any MAC too. If it is unset, pods get
+                  mac+ip, or mac if the network has no prefixes. Endpoints that an administrator writes by
+                  hand get "off".
                 enum:
                 - "off"
                 - mac
@@ -570,18 +679,6 @@ spec:
                 - message: list each prefix once
                   rule: self.all(p, !isCIDR(p) || self.exists_one(q, isCIDR(q) &&
                     cidr(p) == cidr(q)))
-              routerNamespaces:
-                description: |-
-                  routerNamespaces are the namespaces whose pods and virtual machines may have the address
-                  of a next hop in spec.routes. They can then read and forge the traffic of its routes. By
-                  default no namespace may.
-                items:
-                  maxLength: 63
-                  pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
-                  type: string
-                maxItems: 64
-                type: array
-                x-kubernetes-list-type: set
               routes:
                 description: |-
                   routes tell the gateway where to send packets for destinations outside the
@@ -758,6 +855,12 @@ spec:
               rule: '!has(self.external) || !has(self.gateway) || self.gateway.addresses.all(a,
                 !isIP(a) || has(self.allocation) && has(self.allocation.ranges) &&
                 self.allocation.ranges.exists(r, !isCIDR(r) || cidr(r).containsIP(a)))'
+            - fieldPath: .portSecurity
+              message: 'picot does not know the leases of your DHCP server: write
+                mac to let members use any address, or mac+ip if the server leases
+                only the addresses of their endpoints'
+              rule: has(self.portSecurity) || self.?dhcp.?server.orValue('picot')
+                != 'network'
           status:
             description: status is the state of the network. The controller writes
               it.
