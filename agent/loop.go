@@ -64,8 +64,6 @@ func (a *Agent) loop(ctx context.Context) error {
 			a.node.OnUnpinned(device)
 		case <-a.engine.Events().Wait():
 			a.engine.Events().Drain(outbox.All, a.node.OnSocket)
-		case <-a.engine.PathMTUs().Wait():
-			a.engine.PathMTUs().Drain(outbox.All, a.node.OnPathMTU)
 		case <-a.engine.Handshakes().Wait():
 			a.node.OnHandshakes()
 		case err := <-a.engine.Fallbacks():

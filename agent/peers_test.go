@@ -98,7 +98,7 @@ func TestNodeThatPacketsDoNotReachIsNamed(t *testing.T) {
 	}
 	long := func(a srv6.EchoAnswer) func([]byte) *srv6.EchoAnswer {
 		return func(frame []byte) *srv6.EchoAnswer {
-			if len(frame) < 1500 {
+			if len(frame) <= packet.EthernetLen+1400 {
 				return nil
 			}
 			c := a
@@ -127,7 +127,7 @@ func TestNodeThatPacketsDoNotReachIsNamed(t *testing.T) {
 		"node is off":    {always(srv6.EchoAnswer{Type: 1, Code: 3, From: router}), "router 2001:db8:ff::1 gets no answer from the next hop"},
 		"loop":           {always(srv6.EchoAnswer{Type: 3, From: router}), "pass router 2001:db8:ff::1 in a loop"},
 		"small MTU":      {long(srv6.EchoAnswer{Type: 2, MTU: 1400, From: router}), "router 2001:db8:ff::1 passes packets of at most 1400 bytes: set mtu: 1346 in the Network and recreate its pods with that MTU, or raise the MTU of the underlay to 1554"},
-		"small MTU, mum": {long(srv6.EchoAnswer{}), "Node node2: it gets short packets, but none of 1554 bytes: raise the MTU of the underlay"},
+		"small MTU, mum": {long(srv6.EchoAnswer{}), "Node node2: it gets short packets, but none of more than 1400 bytes: set mtu: 1346"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
@@ -137,7 +137,7 @@ func TestNodeThatPacketsDoNotReachIsNamed(t *testing.T) {
 					t.Errorf("a good node: %+v", s)
 				}
 				w.fault(x.fault)
-				w.pass(20 * time.Second)
+				w.pass(25 * time.Second)
 				for where, texts := range w.told() {
 					if !slices.ContainsFunc(texts, func(s string) bool { return strings.Contains(s, x.say) }) {
 						t.Errorf("%s: %q, want %q", where, texts, x.say)
@@ -188,7 +188,7 @@ func TestBadPathAmongGoodOnesIsNamed(t *testing.T) {
 	}{
 		"next hop":        {func(b []byte) bool { return packet.MAC(b[:6]) == mac }, "by next hop 02:00:00:00:09:08, it does not answer"},
 		"behind next hop": {func(b []byte) bool { return b[17]&1 != 0 }, "does not answer"}, // by flow label
-		"MTU":             {func(b []byte) bool { return len(b) > 1414 }, "gets short packets, but none of 1500 bytes"},
+		"MTU":             {func(b []byte) bool { return len(b) > 1414 }, "gets short packets, but none of more than 1400 bytes"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {

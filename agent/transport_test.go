@@ -66,8 +66,8 @@ func (w *world) startWithBoth(lost func([]byte) bool) {
 
 func TestUDPThatDoesNotPassIsAProblem(t *testing.T) {
 	for want, lost := range map[string]func([]byte) bool{
-		"security groups allow UDP to port 4754": everyProbe,
-		"gets short packets, but none of 1616":   func(b []byte) bool { return len(b) > 1400 },
+		"security groups allow UDP to port 4754":               everyProbe,
+		"gets short packets, but none of more than 1448 bytes": func(b []byte) bool { return len(b) > 1400 },
 	} {
 		inWorld(t, func(w *world) {
 			w.config.Transport = model.UDP

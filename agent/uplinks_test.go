@@ -377,14 +377,13 @@ func TestLocatorPoolDefaultAppliesOnlyWithAnAPIServer(t *testing.T) {
 	}
 }
 
-func TestUnderlayMTUIgnoresACachedPathMTU(t *testing.T) {
+func TestUnderlayMTUIsTheDevicesLessIPsec(t *testing.T) {
 	for _, c := range []struct {
 		path routes.Path
 		want string
 	}{
-		{routes.Path{MTU: 600, RouteMTU: 600}, "1500 "},
-		{routes.Path{MTU: 1438, IPsec: true}, "1438 "},
-		{routes.Path{MTU: 538, RouteMTU: 600, IPsec: true}, "1438 "},
+		{routes.Path{MTU: 600}, "1500 "},
+		{routes.Path{MTU: 538, IPsecHeaders: 62, IPsec: true}, "1438 "},
 	} {
 		inSite(t, func(s *site) {
 			c.path.Link = uplinkIndex

@@ -80,7 +80,6 @@ type Engine struct {
 	start    time.Time
 
 	events       *outbox.Reader[SocketEvent]
-	pathMTUs     *outbox.Reader[walk.PathMTU]
 	handshakes   *outbox.Reader[esp.Message]
 	echoes       *outbox.Reader[walk.EchoAnswer]
 	observations *outbox.Reader[observe.Observation]
@@ -188,7 +187,7 @@ func build(c Config, mem *xsk.Memory) (*Engine, error) {
 	e := &Engine{
 		config: c, mem: mem, life: lifecycle{ended: make(chan struct{})}, start: time.Now(),
 		places: make([]place, (workload+c.uplinkShards())*c.ChunksPerShard),
-		events: outbox.NewReader[SocketEvent](), pathMTUs: outbox.NewReader[walk.PathMTU](),
+		events: outbox.NewReader[SocketEvent](),
 		echoes: outbox.NewReader[walk.EchoAnswer](), observations: outbox.NewReader[observe.Observation](),
 		punts: newPuntReaders(), handshakes: outbox.NewReader[esp.Message](),
 		fallbacks: make(chan error, 4), observed: map[table.PortID]observe.SuppressorOptions{},
@@ -243,7 +242,6 @@ func (e *Engine) newWorker(id int) (*worker, error) {
 		pieces: make([][]byte, 0, 32), snap: e.snapshot.Load(), lastShard: e.shards[0], socketEvents: outbox.New[SocketEvent](256),
 	}
 	e.events.Add(w.socketEvents)
-	e.pathMTUs.Add(w.walk.PathMTUs)
 	for kind, queue := range w.walk.Punts {
 		e.punts[kind].Add(queue)
 	}
@@ -342,10 +340,6 @@ func (e *Engine) Beats() []uint64 {
 // Events returns the reader for reports about sockets that cannot send. Reports are lost if the reader falls
 // far behind, but Sockets always shows the current state.
 func (e *Engine) Events() *outbox.Reader[SocketEvent] { return e.events }
-
-// PathMTUs returns a reader that delivers the path MTUs that underlay routers have reported in valid ICMPv6
-// Packet Too Big messages.
-func (e *Engine) PathMTUs() *outbox.Reader[walk.PathMTU] { return e.pathMTUs }
 
 // Echoes returns the reader for the answers to requests that SendUplink sent, and for the probes of other
 // nodes.

@@ -290,10 +290,6 @@ func TestUnsentUDPPacketsHaveTheirReasons(t *testing.T) {
 			t.Errorf("%v is captured as %v %v", c.reason, got.Verdict, got.Reason)
 		}
 	}
-	node2, _ := r.Published().NodeBySource(OtherLocator.Hi)
-	if got := r.workers[0].walk.PathMTUs.Take(); !slices.Equal(got, []walk.PathMTU{{Node: node2, UDP: true}}) {
-		t.Errorf("the agent gets %+v", got)
-	}
 }
 
 // udpSuccessor returns an engine that is prepared to take over r's sockets and its session with p.

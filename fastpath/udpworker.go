@@ -36,10 +36,6 @@ type workerUDP struct {
 	opener   esp.Receiver
 	messages *outbox.Box[esp.Message] // only the worker that receives lane 0 has this
 	sender   udp.Sender
-	// The worker last reported to the agent at the monotonic time tooBigAt that a packet for the node
-	// tooBigNode was too long.
-	tooBigNode table.NodeIndex
-	tooBigAt   int64
 }
 
 // maxMessages is the number of handshake messages that may wait for the agent. After a start, all nodes answer at once.
@@ -170,7 +166,7 @@ func (w *worker) transmitUDP() {
 	for _, errno := range u.sender.Flush(u.open[len(u.open)-1]) {
 		end := u.skipFrames(at, 1)
 		if errno != 0 {
-			w.count(&u.sock, from, at, end, w.refused(u.staged[at], errno))
+			w.count(&u.sock, from, at, end, refusal(errno))
 			from = end
 		}
 		at = end
@@ -186,16 +182,10 @@ func (w *worker) destinationNode(d xsk.Desc) (table.NodeIndex, bool) {
 	return w.snap.NodeBySource(packet.IPv6(w.mem.Frame(d.Addr, int(d.Len))[packet.EthernetLen:]).Destination().Hi)
 }
 
-// refused returns the drop reason for a frame that udp.Sender could not send. If the frame was too long, it
-// asks the agent to look up the MTU of the route again, but not for every frame of a stream.
-func (w *worker) refused(d xsk.Desc, errno unix.Errno) walk.DropReason {
+// refusal returns the drop reason for a frame that udp.Sender could not send.
+func refusal(errno unix.Errno) walk.DropReason {
 	switch errno {
 	case unix.EMSGSIZE:
-		u := &w.udp
-		if node, _ := w.destinationNode(d); node != u.tooBigNode || w.walk.Now-u.tooBigAt > int64(idleTick) {
-			u.tooBigNode, u.tooBigAt = node, w.walk.Now
-			w.walk.PathMTUs.Put(walk.PathMTU{Node: node, UDP: true})
-		}
 		return walk.ReasonTooBig
 	case unix.EAGAIN, unix.ENOBUFS:
 		return walk.ReasonTXFull

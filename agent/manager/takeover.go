@@ -37,6 +37,8 @@ type Inventory struct {
 	Ports   []OpenPort
 	Uplinks []OpenUplink
 	OnUDP   []string // the nodes to which the old agent sends by the UDP transport
+	// PathMTUs holds, by node, the limits that the probes have found.
+	PathMTUs map[string]int
 }
 
 // OpenPort describes a port whose sockets are open. During an upgrade the old agent sends it to the

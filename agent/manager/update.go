@@ -9,7 +9,6 @@ import (
 	"picot.dev/picot/agent/manifests"
 	"picot.dev/picot/agent/tables"
 	"picot.dev/picot/fastpath"
-	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/model"
 )
 
@@ -52,9 +51,6 @@ type Update struct {
 	LostSocket *fastpath.SocketEvent
 	// Handshakes is true if the workers have received messages of handshakes.
 	Handshakes bool
-	// PathMTU is a path MTU that the underlay reported in an ICMPv6 Packet Too Big message, or a UDP packet
-	// that the kernel refused as too long.
-	PathMTU *walk.PathMTU
 }
 
 // Source holds the facts about the source of the desired state that are not objects.

@@ -10,7 +10,6 @@ import (
 	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/agent/manifests"
 	"picot.dev/picot/fastpath"
-	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/model"
 )
 
@@ -66,9 +65,6 @@ func (n *Node) OnTouched(ifindex int) { n.update(manager.Update{Touched: ifindex
 
 // OnNFTables records that one of picot's nftables tables may have changed.
 func (n *Node) OnNFTables() { n.update(manager.Update{NFTables: true}) }
-
-// OnPathMTU records a path MTU that a worker has reported.
-func (n *Node) OnPathMTU(m walk.PathMTU) { n.update(manager.Update{PathMTU: &m}) }
 
 // OnHandshakes records that the workers have received messages of handshakes.
 func (n *Node) OnHandshakes() { n.update(manager.Update{Handshakes: true}) }

@@ -31,6 +31,7 @@ func (n *Node) Inventory() (inv manager.Inventory) {
 	for _, m := range n.takeovers() {
 		m.Offer(&inv)
 	}
+	n.peers.Offer(&inv)
 	return inv
 }
 
@@ -59,6 +60,7 @@ func (n *Node) Inherit(inv manager.Inventory) {
 	for _, m := range slices.Backward(n.takeovers()) {
 		m.Inherit(inv)
 	}
+	n.peers.Inherit(inv)
 }
 
 // TookOver closes the sockets that the old agent has handed over but that no manager has adopted.

@@ -55,13 +55,6 @@ func (m *Manager) collectFindings() (list finding.List) {
 			list = append(list, s.fault)
 		} else if s.fault.Code != "" {
 			faults[t] = append(faults[t], s.fault)
-		} else if size := m.underlay.Path(name).PathMTU; size > 0 {
-			// Anyone can forge that message, so it becomes a problem only when the probes confirm it.
-			list = append(list, finding.Finding{
-				Code: finding.PathMTULowered, Object: finding.Node(name), Severity: finding.Note,
-				Cause:  fmt.Sprintf("the underlay sent Packet Too Big: the path MTU to its locator is only %d", size),
-				Remedy: "raise the MTU of the links on that path; the agent tries longer packets again after ten minutes",
-			})
 		}
 	}
 	for t, each := range faults {
@@ -73,14 +66,14 @@ func (m *Manager) collectFindings() (list finding.List) {
 	return list.Sorted()
 }
 
-// fault returns the finding about the path to a node, or the zero value. The remedy advises no MTU below minMTU.
-func (m *Manager) fault(now time.Time, s *session, path underlay.Path, minMTU int) (f finding.Finding) {
+// fault returns the finding about the path to a node, or the zero value.
+func (m *Manager) fault(now time.Time, s *session, path underlay.Path, sizes underlay.PacketSizes) (f finding.Finding) {
 	p := s.probes
 	switch {
-	case p == nil || !p.short.failed() && !p.long.failed():
+	case p == nil || !p.short.failed() && probedLimit(s, path).Fits(sizes.Needed):
 		return f
 	case !p.short.failed():
-		f = longProbesLost(p, path, minMTU)
+		f = longProbesLost(p, probedLimit(s, path), sizes)
 	case p.transport == model.UDP && m.unpublished(s) && s.heard.IsZero():
 		return finding.Finding{
 			Code: finding.AgentNeverSeen, Object: finding.Node(s.name), Severity: finding.Note,
@@ -106,16 +99,22 @@ func (p *probes) nextHopMAC(path underlay.Path) packet.MAC {
 	return mac
 }
 
-// longProbesLost describes a path that carries only the short probes.
-func longProbesLost(p *probes, path underlay.Path, minMTU int) finding.Finding {
-	limit := mtu.Limit{Overhead: path.Limit().Overhead}
-	inner := p.size - path.NextHops[0].Encap.Overhead()
-	cause := fmt.Sprintf("it gets short packets, but none of %d bytes", inner+limit.Overhead)
-	if r := p.long.report; r.Type == packet.ICMPv6PacketTooBig {
-		limit.MTU = int(r.MTU)
-		cause = fmt.Sprintf("router %s passes packets of at most %d bytes", r.From, r.MTU)
+// probedLimit returns the limit that the probes have found on a path with next hops, or the zero value.
+func probedLimit(s *session, path underlay.Path) mtu.Limit {
+	if s.mtu == 0 {
+		return mtu.Limit{}
 	}
-	return finding.Finding{Code: finding.PathDropsLongPackets, Cause: cause, Remedy: limit.Remedy(inner, minMTU)}
+	overhead := path.Limit().Overhead
+	return mtu.Limit{MTU: s.mtu - path.NextHops[0].Encap.Overhead() + overhead, Overhead: overhead}
+}
+
+// longProbesLost describes a path that is too narrow for the Networks' MTU.
+func longProbesLost(p *probes, limit mtu.Limit, sizes underlay.PacketSizes) finding.Finding {
+	cause := fmt.Sprintf("it gets short packets, but none of more than %d bytes", limit.MTU)
+	if r := p.long.report; r.Type == packet.ICMPv6PacketTooBig {
+		cause = fmt.Sprintf("router %s passes packets of at most %d bytes", r.From, limit.MTU)
+	}
+	return finding.Finding{Code: finding.PathDropsLongPackets, Cause: cause, Remedy: limit.Remedy(sizes.Needed, sizes.Minimum)}
 }
 
 // nativeProbesLost describes a native path that carries no probes.

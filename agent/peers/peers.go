@@ -4,6 +4,7 @@
 //
 //	probe.go      probes, with the same outer headers as workload traffic
 //	faults.go     the finding for a node whose probes are lost
+//	pathmtu.go    the search for the MTU of a path that loses long probes
 //	liveness.go   whether a node with a stale Lease still forwards
 //	query.go      the questions of other managers
 //
@@ -34,7 +35,7 @@ import (
 // Underlay is the part of [underlay.Manager] that this package uses.
 type Underlay interface {
 	Path(node string) underlay.Path
-	PacketSizes() (longest, minimum int)
+	PacketSizes() underlay.PacketSizes
 	OnTransportAnswer(node string, answer uint32, answered bool) bool
 	ExplainSilence(model.Transport) (finding.Finding, bool)
 	UDPPortKnownAt() time.Time
@@ -74,6 +75,7 @@ type session struct {
 	// asked holds the results of the question [srv6.AskTransport], which always travels by UDP.
 	asked          results
 	answered, lost uint64 // the short probes on all transports that were ever in use
+	mtu            int    // the path MTU in the tables, or 0
 
 	stale    bool     // true while the node's Lease is stale
 	liveness liveness // meaningful only while stale is true
@@ -136,6 +138,7 @@ func (m *Manager) Apply(now time.Time) manager.Result {
 	if m.probesDue {
 		m.probesDue = false
 		m.evaluate(now)
+		m.readUDPErrors()
 		m.sendProbes(now)
 	}
 	if queriesDue {
@@ -182,10 +185,16 @@ func (m *Manager) receive(now time.Time) {
 	m.prober.Echoes().Drain(outbox.All, func(a walk.EchoAnswer) {
 		switch r, awaited := m.sent[a.Token]; {
 		case a.Type == packet.ICMPv6Echo:
-			m.recordProbeFrom(now, a.From)
+			if s := m.sessionOf(a.From); s != nil {
+				s.heard = now
+			}
 		case awaited && (r.from == nil || a.Type == packet.ICMPv6EchoReply && r.from.Contains(a.From.Hi)):
 			delete(m.sent, a.Token)
 			r.done(now, a, r.at.Load())
+		case a.Type == packet.ICMPv6PacketTooBig:
+			if s := m.sessionOf(a.To); s != nil {
+				s.probeEarly()
+			}
 		}
 	})
 	for token, r := range m.sent {
@@ -196,14 +205,13 @@ func (m *Manager) receive(now time.Time) {
 	}
 }
 
-// recordProbeFrom records that a probe arrived from the node that owns the source address.
-func (m *Manager) recordProbeFrom(now time.Time, from packet.IP) {
+// sessionOf returns the session of the node whose locator contains an address, or nil.
+func (m *Manager) sessionOf(a packet.IP) *session {
 	snapshot := m.tables.Last()
-	if i, ok := snapshot.NodeBySource(from.Hi); ok {
-		if s := m.sessions[snapshot.Nodes[i].Name]; s != nil {
-			s.heard = now
-		}
+	if i, ok := snapshot.NodeBySource(a.Hi); ok {
+		return m.sessions[snapshot.Nodes[i].Name]
 	}
+	return nil
 }
 
 // Report implements [manager.Manager]. It adds the results of the probes to the rows of the other nodes.
@@ -211,6 +219,10 @@ func (m *Manager) Report(st *status.Status) {
 	for i := range st.Nodes {
 		row := &st.Nodes[i]
 		s := m.sessions[row.Node]
+		if path := m.underlay.Path(row.Node); s != nil && s.mtu != 0 && len(path.NextHops) > 0 {
+			limit := probedLimit(s, path)
+			row.PathMTU, row.MTU = limit.MTU, min(row.MTU, limit.MaxPacket())
+		}
 		if s == nil || s.probes == nil || !row.Alive {
 			continue
 		}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"picot.dev/picot/agent/manager"
+	"picot.dev/picot/agent/routes/routestest"
 	"picot.dev/picot/agent/tables"
 	"picot.dev/picot/agent/underlay"
 	"picot.dev/picot/fastpath/outbox"
@@ -42,7 +43,7 @@ func locator(i int) srv6.Locator { return srv6.Locator{Hi: 0x20010db8_00000001 +
 func newRig(t *testing.T, nodes, questions int, template model.Node) *rig {
 	r := &rig{now: time.Now(), hops: map[string][]table.NextHop{}, box: outbox.New[walk.EchoAnswer](16), reader: outbox.NewReader[walk.EchoAnswer]()}
 	r.reader.Add(r.box)
-	c := manager.Config{NodeName: "n0", Log: slog.New(slog.DiscardHandler), NodeDown: func(string, bool) {}}
+	c := manager.Config{NodeName: "n0", Routes: routestest.New(), Log: slog.New(slog.DiscardHandler), NodeDown: func(string, bool) {}}
 	r.Manager = New(c, tables.New(tables.Config{NodeName: "n0"}), r)
 	d := model.Delta{Nodes: map[string]*model.Node{}}
 	for i := 1; i <= nodes; i++ {
@@ -68,7 +69,7 @@ func (r *rig) Path(node string) underlay.Path {
 	return underlay.Path{Transport: model.UDP, Path: tables.Path{NextHops: r.hops[node]}}
 }
 
-func (*rig) PacketSizes() (int, int) { return 0, 0 }
+func (*rig) PacketSizes() underlay.PacketSizes { return underlay.PacketSizes{} }
 
 func (*rig) ExplainSilence(model.Transport) (finding.Finding, bool) { return finding.Finding{}, false }
 

@@ -34,12 +34,13 @@ const (
 
 // evaluate updates the liveness and the fault of each node from the results of its probes.
 func (m *Manager) evaluate(now time.Time) {
-	_, minMTU := m.underlay.PacketSizes()
+	sizes := m.underlay.PacketSizes()
 	for _, s := range m.sessions {
 		path := m.underlay.Path(s.name)
 		s.follow(path)
 		m.updateLiveness(s)
-		s.fault = m.fault(now, s, path, minMTU)
+		m.programMTU(s)
+		s.fault = m.fault(now, s, path, sizes)
 	}
 	if list := m.collectFindings(); !slices.Equal(list, m.findings) {
 		m.findings, m.result.Changed = list, true
@@ -52,7 +53,7 @@ func (s *session) follow(path underlay.Path) {
 	case len(path.NextHops) == 0:
 		s.probes = nil
 	case s.probes == nil:
-		s.probes = &probes{transport: path.Transport}
+		s.probes = &probes{transport: path.Transport, search: search{mtu: s.mtu}}
 	case s.probes.transport != path.Transport:
 		s.probes, s.due = &probes{transport: path.Transport}, time.Time{}
 	}
@@ -67,7 +68,7 @@ func (s *session) follow(path underlay.Path) {
 // the probes, because probing all nodes in turn takes minutes in a large cluster.
 func (m *Manager) sendProbes(now time.Time) {
 	nodes, room := m.tables.Last().Nodes, nodesAtOnce
-	longest, _ := m.underlay.PacketSizes()
+	longest := m.underlay.PacketSizes().Largest
 	for i := 0; i < len(nodes) && room > nodesAtOnce/2; i++ {
 		s := m.sessions[nodes[(m.cursor+i)%len(nodes)].Name]
 		if s != nil && s.stale && s.liveness != down && m.probeIfDue(now, s, longest) {
@@ -118,23 +119,28 @@ func (m *Manager) probe(now time.Time, s *session, hops []table.NextHop, longest
 	if p.size > 0 {
 		m.sendProbe(now, s, hop, packet.EthernetLen+p.size, probeKind{long: true, echo: p.echoOnly})
 	}
+	m.searchMTU(now, p, hop)
 	if p.transport == model.Native && (p.echoOnly || p.short.lostInARow > 0 || p.short.answered == 0) {
 		m.sendProbe(now, s, hop, hop.Encap.EchoLen(), probeKind{echo: true})
 	}
 }
 
-// sendProbe sends one probe or echo request in a frame of the given length.
-func (m *Manager) sendProbe(now time.Time, s *session, hop table.NextHop, length int, kind probeKind) {
-	p := s.probes
-	frame := func(token uint32) []byte {
+// outgoing returns a probe or an echo request on the current path, in a frame of the given length.
+func (p *probes) outgoing(hop table.NextHop, length int, echo bool) outgoing {
+	return outgoing{hop: hop, flow: p.flow, frame: func(token uint32) []byte {
 		b := make([]byte, length)
-		if kind.echo {
+		if echo {
 			hop.Encap.EchoRequest(b, p.flow, token)
 		} else {
 			hop.Encap.Probe(b, p.flow, token)
 		}
 		return b
-	}
+	}}
+}
+
+// sendProbe sends one probe or echo request in a frame of the given length.
+func (m *Manager) sendProbe(now time.Time, s *session, hop table.NextHop, length int, kind probeKind) {
+	p := s.probes
 	done := func(now time.Time, a walk.EchoAnswer, sentAt int64) {
 		p.pending--
 		switch lost := a.Type != packet.ICMPv6EchoReply; {
@@ -148,8 +154,7 @@ func (m *Manager) sendProbe(now time.Time, s *session, hop table.NextHop, length
 			s.answered++
 		}
 	}
-	o := outgoing{hop: hop, flow: p.flow, frame: frame}
-	if m.send(o, request{until: now.Add(lostAfter), done: done}) {
+	if m.send(p.outgoing(hop, length, kind.echo), request{until: now.Add(lostAfter), done: done}) {
 		p.pending++
 	}
 }

@@ -18,6 +18,7 @@ import (
 type probes struct {
 	transport   model.Transport
 	short, long results
+	search      search
 	size        int // the length in bytes of the SRv6 packet of the last MTU-sized probe, or 0 if none is needed
 	rtt         time.Duration
 	answeredAt  time.Time // the time at which the last short probe was answered
@@ -41,7 +42,7 @@ type probeKind struct{ long, echo bool }
 func (p *probes) losing() bool { return p.short.lostInARow > 0 || p.long.lostInARow > 0 }
 
 func (p *probes) unconfirmedLoss() bool {
-	return p.short.unconfirmedLoss() || p.long.unconfirmedLoss()
+	return p.short.unconfirmedLoss() || p.long.unconfirmedLoss() || p.search.unsettled() && p.short.lostInARow == 0
 }
 
 // nextPath selects the underlay path of the next probes, and returns its next hop. A path is a combination of
@@ -57,11 +58,11 @@ func (p *probes) nextPath(hops []table.NextHop, stale bool) table.NextHop {
 	return hops[p.hop%len(hops)]
 }
 
-// resize sets the size of the MTU-sized probes, so that they carry an IP packet of the length longest. If the
-// size changes, it discards the results for the old size.
+// resize sets the size of the MTU-sized probes, so that they carry an IP packet of the length longest behind
+// two VLAN tags. If the size changes, it discards the results for the old size.
 func (p *probes) resize(hops []table.NextHop, longest int) {
 	e := hops[0].Encap
-	size := longest + e.Overhead()
+	size := longest + 2*4 + e.Overhead()
 	// Make the probe small enough for every next hop. The results are not counted per next hop, so the probe
 	// must have the same size on all of them.
 	for _, h := range hops {
@@ -71,7 +72,10 @@ func (p *probes) resize(hops []table.NextHop, longest int) {
 		size = 0
 	}
 	if size != p.size {
-		p.size, p.long = size, results{}
+		p.size, p.long, p.search = size, results{}, search{mtu: p.search.mtu}
+	}
+	if size <= p.search.mtu {
+		p.search = search{}
 	}
 }
 
@@ -99,6 +103,9 @@ func (p *probes) record(now time.Time, kind probeKind, a walk.EchoAnswer, sentAt
 		// This is the result of an SRv6 probe, but the node answers only ICMPv6 echo requests. Ignore it.
 	case kind.long:
 		p.long.add(lost, a.EchoAnswer)
+		if !lost {
+			p.search = search{}
+		}
 	default:
 		// If a node answers again after it was completely unreachable, forget the MTU-sized probes that were
 		// lost meanwhile. They do not indicate an MTU problem.

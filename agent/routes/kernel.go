@@ -24,6 +24,9 @@ type Kernel interface {
 	Paths(to ...netip.AddrPort) []Path
 	// PathFrom is like Paths for a sender that chooses its source address.
 	PathFrom(source netip.Addr, to netip.AddrPort) Path
+	// TooBig returns the destinations of the UDP packets that ICMP errors have called too long since the last call.
+	// Anyone can forge such an error, and some may be missing.
+	TooBig() map[netip.AddrPort]bool
 	// LinkAddresses returns the IPv4 and IPv6 addresses of each device, by device index. It omits temporary
 	// IPv6 addresses, and those for which duplicate address detection has failed.
 	LinkAddresses() (map[int][]netip.Addr, error)

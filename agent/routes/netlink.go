@@ -20,6 +20,7 @@ import (
 type Netlink struct {
 	handle *netlink.Handle
 	raw    *nl.SocketHandle // a netlink socket for the neighbour messages that the netlink library cannot build
+	icmp   map[int]int      // the sockets of TooBig, by address family
 }
 
 // Open opens netlink sockets in a network namespace. A nil ns selects the namespace of the calling thread.
@@ -37,13 +38,17 @@ func Open(ns *netns.NsHandle) (*Netlink, error) {
 		h.Close()
 		return nil, fmt.Errorf("open route netlink: %w", err)
 	}
-	return &Netlink{handle: h, raw: &nl.SocketHandle{Socket: s}}, nil
+	return &Netlink{handle: h, raw: &nl.SocketHandle{Socket: s}, icmp: map[int]int{}}, nil
 }
 
-// Close closes the netlink sockets.
+// Close closes the sockets.
 func (k *Netlink) Close() {
 	k.handle.Close()
 	k.raw.Close()
+	for _, fd := range k.icmp {
+		_ = unix.Close(fd)
+	}
+	clear(k.icmp)
 }
 
 // Lookup returns the next hops of the route to dst. It uses RTM_F_FIB_MATCH, so that the kernel returns all

@@ -3,9 +3,11 @@
 package routes
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"net/netip"
 	"slices"
 	"syscall"
@@ -30,17 +32,16 @@ type Path struct {
 	Link   int        // the index of the outgoing device
 	Source netip.Addr // the source address
 	Bound  bool       // true if the sender chooses Source, and false if the kernel does
-	// MTU is the size in bytes of the largest IP packet that the kernel sends without fragments. It allows
-	// for the device, the route, a cached path MTU and the headers of IPsec.
-	MTU int
-	// RouteMTU is the cached path MTU, or else the MTU that is configured on the route. It is 0 if there is
-	// neither. It does not allow for the headers of IPsec.
-	RouteMTU int
-	OnLink   bool // true if the route has no gateway
+	// MTU is the size in bytes of the largest IP packet that the device, the route and the headers of IPsec allow.
+	// It ignores the kernel's cached path MTU, which anyone can forge.
+	MTU    int
+	OnLink bool // true if the route has no gateway
 	// IPsec is true if an outbound xfrm policy matches the source and destination addresses, for any protocol,
 	// port or fwmark. It is also true if the policies cannot be read, but a transient error is returned in Err
 	// instead.
 	IPsec bool
+	// IPsecHeaders is the number of bytes by which IPsec has lowered MTU.
+	IPsecHeaders int
 }
 
 // Paths implements [Kernel]. It opens sockets, so the calling thread must be in k's network namespace.
@@ -55,11 +56,12 @@ func (k *Netlink) paths(from netip.Addr, to ...netip.AddrPort) []Path {
 		return nil
 	}
 	policies, policyErr := outboundPolicies()
-	paths := make([]Path, len(to))
+	paths, links := make([]Path, len(to)), map[int]int{}
 	for i, dst := range to {
-		p, err := k.route(from, dst)
+		p, err := k.route(from, dst, 0)
+		usable := 0
 		if err == nil {
-			p.Source, p.MTU, err = sourceAndMTU(from, dst)
+			p.Source, usable, err = sourceAndMTU(from, dst)
 		}
 		// A router does not forward packets with a link-local source (RFC 4291 section 2.5.6).
 		if errors.Is(err, unix.EADDRNOTAVAIL) || p.Source.Is6() && p.Source.IsLinkLocalUnicast() && !p.OnLink {
@@ -68,16 +70,45 @@ func (k *Netlink) paths(from netip.Addr, to ...netip.AddrPort) []Path {
 		if err == nil && IsTransient(policyErr) {
 			err = fmt.Errorf("list IPsec policies: %w", policyErr)
 		}
-		if err != nil {
-			paths[i].Err = fmt.Errorf("find route to %s: %w", dst.Addr(), err)
-			continue
-		}
 		p.IPsec = policyErr != nil || slices.ContainsFunc(policies, func(s selector) bool {
 			return s.from.Contains(p.Source) && s.to.Contains(dst.Addr())
 		})
+		if err == nil {
+			err = k.setMTU(&p, from, dst, usable, links)
+		}
+		if err != nil {
+			p = Path{Err: fmt.Errorf("find route to %s: %w", dst.Addr(), err)}
+		}
 		paths[i] = p
 	}
 	return paths
+}
+
+// setMTU sets MTU and IPsecHeaders in p, which is a result of route. usable is the result of sourceAndMTU, and links
+// caches the MTUs of the devices.
+func (k *Netlink) setMTU(p *Path, from netip.Addr, dst netip.AddrPort, usable int, links map[int]int) (err error) {
+	if links[p.Link] == 0 {
+		l, err := k.handle.LinkByIndex(p.Link)
+		if err != nil {
+			return err
+		}
+		links[p.Link] = min(l.Attrs().MTU, math.MaxUint16)
+	}
+	device := links[p.Link]
+	if p.IPsec {
+		// Read the cached path MTU again, so that an ICMP error which has just arrived does not count as headers.
+		cached, err := k.route(from, dst, 0)
+		if err != nil {
+			return err
+		}
+		p.IPsecHeaders = max(0, cmp.Or(cached.MTU, device)-usable)
+	}
+	var entry Path
+	if p.MTU != 0 {
+		entry, err = k.route(from, dst, unix.RTM_F_FIB_MATCH)
+	}
+	p.MTU = min(cmp.Or(entry.MTU, device), device) - p.IPsecHeaders
+	return err
 }
 
 // These are the attributes RTA_IP_PROTO and RTA_DPORT of linux/rtnetlink.h. The netlink library cannot send
@@ -87,10 +118,11 @@ const (
 	rtaDPort   = 29
 )
 
-// route returns a Path in which only Link, Bound, RouteMTU and OnLink are set.
-func (k *Netlink) route(from netip.Addr, dst netip.AddrPort) (Path, error) {
+// route returns a Path in which only Link, Bound, MTU and OnLink are set. MTU is the cached path MTU, or else that of
+// the route, or else 0. With the flag RTM_F_FIB_MATCH the kernel ignores its cache.
+func (k *Netlink) route(from netip.Addr, dst netip.AddrPort, flags uint32) (Path, error) {
 	req := k.request(unix.RTM_GETROUTE, 0)
-	req.AddData(&nl.RtMsg{RtMsg: unix.RtMsg{Family: uint8(nl.GetIPFamily(dst.Addr().AsSlice())), Dst_len: uint8(dst.Addr().BitLen()), Src_len: uint8(from.BitLen())}})
+	req.AddData(&nl.RtMsg{RtMsg: unix.RtMsg{Family: uint8(nl.GetIPFamily(dst.Addr().AsSlice())), Dst_len: uint8(dst.Addr().BitLen()), Src_len: uint8(from.BitLen()), Flags: flags}})
 	if from.IsValid() {
 		req.AddData(nl.NewRtAttr(unix.RTA_SRC, from.AsSlice()))
 	}
@@ -120,7 +152,7 @@ func (k *Netlink) route(from netip.Addr, dst netip.AddrPort) (Path, error) {
 		case a.Attr.Type == unix.RTA_GATEWAY, a.Attr.Type == unix.RTA_VIA:
 			p.OnLink = false
 		case a.Attr.Type == unix.RTA_METRICS:
-			p.RouteMTU = mtuMetric(a.Value)
+			p.MTU = mtuMetric(a.Value)
 		}
 	}
 	return p, err

@@ -4,7 +4,6 @@ package routes_test
 
 import (
 	"errors"
-	"fmt"
 	"net"
 	"net/netip"
 	"reflect"
@@ -51,7 +50,7 @@ func TestPathFollowsRoutesAndRules(t *testing.T) {
 		"fd00:a::2":    {Link: eth0, Source: own6, MTU: 1600, OnLink: true},
 		"198.51.100.2": {Link: eth0, Source: own4, MTU: 1600},
 		"fd00:c::2":    {Link: eth0, Source: own6, MTU: 1600},
-		"203.0.113.1":  {Link: eth0, Source: own4, MTU: 1400, RouteMTU: 1400},
+		"203.0.113.1":  {Link: eth0, Source: own4, MTU: 1400},
 		"203.0.113.2":  {Link: eth0, Source: own4, MTU: 1600},
 		"fd00:d::2":    {Link: eth1, Source: netip.MustParseAddr("fd00:b::1"), MTU: 1500, OnLink: true},
 		"203.0.113.3":  {Err: unix.EHOSTUNREACH},
@@ -68,26 +67,23 @@ func TestPathFollowsRoutesAndRules(t *testing.T) {
 	}
 }
 
-func TestPathHasTheMTUThatARouterReported(t *testing.T) {
+func TestICMPErrorIsReportedButLeavesThePathAlone(t *testing.T) {
 	l := newDualStackLab(t)
 	for _, to := range []string{"198.51.100.2", "fd00:c::2"} {
-		testnet.Eventually(t, patience, "the MTU of the router's link to "+to, func() error {
+		testnet.Until(t, "the router's error about "+to, func() (reported bool) {
 			l.node1.Run(t, func() {
 				conn, err := net.Dial("udp", net.JoinHostPort(to, "9"))
 				testnet.Must(t, err)
 				defer conn.Close()
+				reported = l.kernel.TooBig()[netip.AddrPortFrom(netip.MustParseAddr(to), 9)]
 				_, err = conn.Write(make([]byte, 1540))
 				testnet.Must(t, err)
 			})
-			if p := l.path(t, to); p.MTU != 1500 || p.RouteMTU != 1500 {
-				return fmt.Errorf("%+v", p)
-			}
-			return nil
+			return reported
 		})
-	}
-	l.node1.IP(t, "route flush cache")
-	if p := l.path(t, "198.51.100.2"); p.MTU != 1600 {
-		t.Errorf("after the kernel forgot the path MTU: %+v", p)
+		if p := l.path(t, to); p.MTU != 1600 {
+			t.Errorf("after the error about %s: %+v", to, p)
+		}
 	}
 }
 

@@ -42,18 +42,11 @@ func (t *Tables) Apply(d model.Delta) Replaced {
 		if v == nil {
 			t.builder.DeleteNode(name)
 			delete(t.liveness, name)
+			delete(t.pathMTUs, name)
 			t.setFailure(nodeRef(name), nil)
 		}
 	}
 	t.members.apply(&d, &t.state)
-	for name, v := range d.Networks {
-		if old, ok := t.state.Networks[name]; ok && old.Has6() {
-			t.with6--
-		}
-		if v != nil && v.Has6() {
-			t.with6++
-		}
-	}
 	t.state.Apply(d)
 	for _, v := range d.Networks {
 		if v != nil {

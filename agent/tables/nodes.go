@@ -14,7 +14,6 @@ import (
 // Path is the way by which packets reach another node.
 type Path struct {
 	NextHops  []table.NextHop // the next hops of the transport in use
-	PathMTU   int             // the MTU that a router reported for native next hops, or 0
 	UDP       netip.AddrPort  // the other node's address for the UDP transport
 	UDPSource netip.Addr      // the source address towards UDP; if it is zero, the kernel chooses one
 }
@@ -54,6 +53,14 @@ func (t *Tables) DeletePath(name string) {
 // Path returns the path to a node, or the zero value. The caller must not change its next hops.
 func (t *Tables) Path(name string) Path { return t.paths[name] }
 
+// SetPathMTU programs the length of the longest SRv6 packet that reaches a node. The value 0 removes that limit.
+func (t *Tables) SetPathMTU(name string, mtu int) {
+	if _, known := t.state.Nodes[name]; known && mtu != t.pathMTUs[name] {
+		t.pathMTUs[name] = mtu
+		t.setNode(name)
+	}
+}
+
 // SetLiveness records the results of probing a node, and programs them if they have changed.
 func (t *Tables) SetLiveness(name string, l Liveness) {
 	if _, known := t.state.Nodes[name]; known && l != t.liveness[name] {
@@ -83,7 +90,7 @@ func (t *Tables) setNode(name string) {
 	}
 	p := t.paths[name]
 	t.setFailure(nodeRef(name), t.builder.SetNode(table.Node{
-		Name: name, Locator: l, NextHops: p.NextHops, PathMTU: p.PathMTU, UDP: p.UDP, UDPSource: p.UDPSource,
+		Name: name, Locator: l, NextHops: p.NextHops, PathMTU: t.pathMTUs[name], UDP: p.UDP, UDPSource: p.UDPSource,
 		Alive: t.Alive(name), Unreachable: t.liveness[name].Unreachable,
 	}))
 }

@@ -33,11 +33,11 @@ type Tables struct {
 	uplinks  []string            // the device name of each uplink, by uplink number
 	paths    map[string]Path     // by node name
 	liveness map[string]Liveness // by node name
+	pathMTUs map[string]int      // by node name
 	// bound indexes the keys of the FDB entries by local endpoint, so that adding or removing a port visits
 	// only the entries of that port.
 	bound   map[model.EndpointKey]map[model.Key]bool
 	members members
-	with6   int // the number of networks that have an IPv6 prefix
 
 	dirty    bool
 	failures map[subject]error // the error for each object that could not be added to the forwarding tables
@@ -50,7 +50,7 @@ func New(c Config) *Tables {
 	return &Tables{
 		config: c, builder: b, last: b.Snapshot(), state: model.NewState(),
 		ids: map[string]table.NetworkID{}, ports: map[model.EndpointKey]table.Port{},
-		paths: map[string]Path{}, liveness: map[string]Liveness{},
+		paths: map[string]Path{}, liveness: map[string]Liveness{}, pathMTUs: map[string]int{},
 		bound: map[model.EndpointKey]map[model.Key]bool{}, members: members{}, failures: map[subject]error{},
 	}
 }
@@ -71,9 +71,6 @@ func (t *Tables) NetworkID(name string) (table.NetworkID, bool) {
 	id, ok := t.ids[name]
 	return id, ok
 }
-
-// HasIPv6 reports whether any network has an IPv6 prefix.
-func (t *Tables) HasIPv6() bool { return t.with6 > 0 }
 
 // SetAnswer sets the answer that this node gives to q. The value 0 removes the answer.
 func (t *Tables) SetAnswer(q srv6.Question, value uint32) {

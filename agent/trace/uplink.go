@@ -38,9 +38,6 @@ func (x *run) uplink(w *frameSpec) error {
 		return fmt.Errorf("%w: %w", ErrRequest, err)
 	}
 	x.explainOuter(frame)
-	for _, m := range x.trace.PathMTUs {
-		x.note("it would lower the path MTU to %s to %d for ten minutes", x.snap.Nodes[m.Node].Name, m.MTU)
-	}
 	if x.trace.Verdict == walk.Answered || x.trace.Out != nil && x.trace.Verdict == walk.Dropped {
 		x.caveat("not checked: the uplinks' rate limit for ICMP messages")
 	}

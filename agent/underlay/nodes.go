@@ -39,9 +39,6 @@ type nodes struct {
 	// The field "attached" holds the interface index of each uplink. It is recorded whenever the next hops of
 	// all nodes are looked up.
 	attached []int
-	// with6 is true if any network has an IPv6 prefix. It is updated whenever the next hops of all nodes are
-	// looked up.
-	with6 bool
 	// ipv6 holds the indexes of the devices that have an IPv6 address. It is empty if IPv6 is disabled on this
 	// node, and nil if the kernel's addresses have never been read.
 	ipv6    map[int]bool
@@ -66,10 +63,8 @@ type nodes struct {
 	faults map[string]finding.Finding
 	// onUDP has an entry for each node to which packets travel by UDP. While the path is changing to native SRv6,
 	// the entry is the deadline for that change.
-	onUDP    map[string]time.Time
-	limit    mtu.Limit // the narrowest part of the underlay
-	pathMTUs map[string]pathMTU
-	askedMTU map[string]time.Time // when a too long UDP packet last caused a lookup of each node
+	onUDP map[string]time.Time
+	limit mtu.Limit // the narrowest part of the underlay
 }
 
 // plan holds what one lookup found out about another node.
@@ -92,7 +87,7 @@ func newNodes(in *inputs, ups *uplinks, udp *udpTransport, t *transport) *nodes 
 		resolver: routes.NewResolver(c.Routes, c.Owner), driver: routes.NewDriver(c.Routes, c.Owner),
 		changed: map[string]bool{}, plans: map[string]*plan{}, routed: map[string]netip.Prefix{},
 		paths: map[string]Path{}, faults: map[string]finding.Finding{}, onUDP: map[string]time.Time{},
-		logged: map[string]string{}, pathMTUs: map[string]pathMTU{}, askedMTU: map[string]time.Time{},
+		logged: map[string]string{},
 	}
 }
 
@@ -106,10 +101,8 @@ func (n *nodes) usesLink(index int) bool {
 	return n.resolver.UsesLink(index)
 }
 
-// onDesired marks the changed nodes, so that their next hops are looked up again. The first and the last
-// network with IPv6 affect all nodes; see reportedMTU.
+// onDesired marks the changed nodes, so that their next hops are looked up again.
 func (n *nodes) onDesired(d model.Delta) {
-	n.dirty = n.dirty || n.with6 != n.tables.HasIPv6()
 	for name := range d.Nodes {
 		n.changed[name] = true
 		n.dirty = n.dirty || name == n.config.NodeName
@@ -188,7 +181,7 @@ func (n *nodes) startOver(now time.Time) map[string]bool {
 		names[name] = true
 	}
 	n.next = time.Time{}
-	n.attached, n.with6 = n.uplinks.attached(), n.tables.HasIPv6()
+	n.attached = n.uplinks.attached()
 	n.readIPv6()
 	n.guarded = n.needsGuard(now)
 	return names

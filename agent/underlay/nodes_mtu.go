@@ -5,70 +5,13 @@ package underlay
 import (
 	"cmp"
 	"slices"
-	"time"
 
-	"picot.dev/picot/fastpath/icmperr"
-	"picot.dev/picot/fastpath/table"
-	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/mtu"
 )
 
-// pathMTU is an MTU that the underlay reported, with its expiry time. RFC 8201 section 4 asks senders to
-// retry larger sizes, but not sooner than after 5 minutes.
-type pathMTU struct {
-	mtu   int
-	until time.Time
-}
-
-const pathMTUFor = 10 * time.Minute
-
-// askKernelEvery is the shortest interval at which reports of too long UDP packets make the agent ask the
-// kernel for the MTU of the route to a node. The periodic refresh notices when that MTU rises again.
-const askKernelEvery = time.Second
-
-// onPathMTU lowers the path MTU to a node after the data path received a Packet Too Big message. For the UDP
-// transport the kernel knows the new MTU, so onPathMTU only schedules a lookup.
-func (n *nodes) onPathMTU(now time.Time, s *table.Snapshot, r walk.PathMTU) {
-	if int(r.Node) >= len(s.Nodes) || !s.Nodes[r.Node].Known {
-		return
-	}
-	name := s.Nodes[r.Node].Name
-	if r.UDP {
-		if next := n.askedMTU[name].Add(askKernelEvery); now.Before(next) {
-			n.scheduleLookup(next)
-		} else {
-			n.askedMTU[name], n.changed[name] = now, true
-		}
-		return
-	}
-	old := n.pathMTUs[name]
-	if now.Before(old.until) && old.mtu <= r.MTU {
-		return
-	}
-	n.pathMTUs[name] = pathMTU{mtu: r.MTU, until: now.Add(pathMTUFor)}
-	n.log.Info("path MTU lowered", "node", name, "mtu", r.MTU, "for", pathMTUFor.String())
-	n.changed[name] = true
-}
-
-// reportedMTU returns the MTU that a router has reported for the native next hops to a node, or 0. If any network
-// has an IPv6 prefix, it raises the value so that an inner packet of 1280 bytes, the minimum IPv6 MTU, always
-// fits. Not even a forged Packet Too Big message can then block such packets.
-func (n *nodes) reportedMTU(now time.Time, name string, hops []table.NextHop) int {
-	p := n.pathMTUs[name]
-	if !now.Before(p.until) {
-		return 0
-	}
-	n.scheduleLookup(p.until)
-	if n.with6 && len(hops) > 0 {
-		return max(p.mtu, icmperr.MinMTU6+hops[0].Encap.Overhead())
-	}
-	return p.mtu
-}
-
-// Limit returns the limit that the narrowest next hop of the path sets. It ignores PathMTU, which anyone can
-// forge. The probes find a router that really drops long packets.
+// Limit returns the limit that the narrowest next hop of the path sets. The probes may find a lower one.
 func (p Path) Limit() (narrowest mtu.Limit) {
 	outer := 0
 	if p.Transport == model.UDP {
@@ -125,18 +68,25 @@ func (m *Manager) mtuFindings() (list finding.List) {
 	return list
 }
 
-// PacketSizes returns the size of the longest IP packet that the paths should carry for this node's ports, and the
-// smallest MTU that their networks may have. Both are 0 if there are no ports. Sizes that are already reported as
-// too large do not count.
-func (m *Manager) PacketSizes() (longest, minimum int) {
+// PacketSizes holds lengths of IP packets in bytes. All are 0 if this node has no ports.
+type PacketSizes struct {
+	Largest int // the largest MTU of a port
+	// Needed is the longest packet that the paths should carry. Sizes that are already reported as too large do not
+	// count.
+	Needed  int
+	Minimum int // the smallest MTU that the ports' networks may have
+}
+
+// PacketSizes returns the sizes of the packets of this node's ports.
+func (m *Manager) PacketSizes() (s PacketSizes) {
 	for n, workloads := range m.localNetworks() {
-		minimum = max(minimum, n.MinMTU())
+		s.Minimum = max(s.Minimum, n.MinMTU())
 		for _, w := range workloads {
-			longest = max(longest, min(w.MTU, cmp.Or(n.MTU, w.MTU)))
+			s.Largest, s.Needed = max(s.Largest, w.MTU), max(s.Needed, min(w.MTU, cmp.Or(n.MTU, w.MTU)))
 		}
 	}
-	if !m.nodes.limit.Fits(longest) {
-		longest = max(0, m.nodes.limit.MaxPacket())
+	if !m.nodes.limit.Fits(s.Needed) {
+		s.Needed = max(0, m.nodes.limit.MaxPacket())
 	}
-	return longest, minimum
+	return s
 }

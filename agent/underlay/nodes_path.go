@@ -66,7 +66,7 @@ func (n *nodes) updatePath(now time.Time, name string, res routes.Result, known 
 		if n.staysOnUDP(now, name, len(hops) > 0 && n.transport.announced(&node)) {
 			path.Transport, path.Reason, path.Changing = model.UDP, "the path is changing to native SRv6", true
 		} else {
-			path.NextHops, path.PathMTU, fault = hops, n.reportedMTU(now, name, hops), nativeFault
+			path.NextHops, fault = hops, nativeFault
 		}
 	}
 	if fault.Code != "" {
@@ -92,7 +92,7 @@ func (n *nodes) staysOnUDP(now time.Time, name string, ready bool) bool {
 func (n *nodes) setPath(name string, p Path) {
 	n.paths[name] = p
 	if !reflect.DeepEqual(n.tables.Path(name), p.Path) {
-		n.log.Info("next hops to node changed", "node", name, "transport", p.Transport, "nextHops", len(p.NextHops), "pathMTU", p.PathMTU)
+		n.log.Info("next hops to node changed", "node", name, "transport", p.Transport, "nextHops", len(p.NextHops))
 		n.tables.SetPath(name, p.Path)
 	}
 }
@@ -103,8 +103,6 @@ func (n *nodes) forget(name string) {
 	}
 	delete(n.paths, name)
 	delete(n.onUDP, name)
-	delete(n.pathMTUs, name)
-	delete(n.askedMTU, name)
 }
 
 // unreachable returns the finding about a node that has no next hop.

@@ -3,7 +3,6 @@
 package underlay
 
 import (
-	"encoding/binary"
 	"net/netip"
 	"strings"
 	"testing"
@@ -15,7 +14,6 @@ import (
 	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/agent/routes/routestest"
-	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 )
@@ -259,26 +257,20 @@ func TestGuardFollowsAChangeOfOneNode(t *testing.T) {
 func TestUDPMTUFollowsTheKernel(t *testing.T) {
 	p := newPair(t, model.UDP)
 	p.lookUp()
-	snapshot := p.tables.Last()
-	node, _ := snapshot.NodeBySource(binary.BigEndian.Uint64(p.peer.Locator.Addr().AsSlice()))
-	tooLong := func() { p.nodes.onPathMTU(p.now, snapshot, walk.PathMTU{Node: node, UDP: true}) }
 	for _, step := range []struct {
 		what         string
 		kernel, want int
 		event        func()
-		wait         time.Duration
 	}{
-		{"the kernel refuses a packet", 1400, 1338, tooLong, 0},
-		{"it refuses another one at once", 1373, 1338, tooLong, 0},
-		{"the rate limit ends", 1373, 1310, func() {}, askKernelEvery},
-		{"the kernel's path MTU expires", 1420, 1358, func() { p.OnUpdate(&manager.Update{Refresh: true}) }, 0},
+		{"the route's MTU changes", 1373, 1310, p.onRoutes},
+		{"it changes without an event", 1420, 1358, func() { p.OnUpdate(&manager.Update{Refresh: true}) }},
 		{"the device's MTU changes", 1374, 1310, func() {
 			p.OnUpdate(&manager.Update{Links: []linkmon.Event{{Kind: linkmon.MTUChanged, Link: linkmon.Link{Index: meshIndex, Name: "wg0"}}}})
-		}, 0},
+		}},
 	} {
 		p.kernel.SetPath(peer4, routes.Path{Link: meshIndex, MTU: step.kernel})
 		step.event()
-		if got := p.after(step.wait); got.NextHops[0].MTU != step.want || got.PathMTU != 0 {
+		if got := p.after(0); got.NextHops[0].MTU != step.want {
 			t.Errorf("%s: got %+v, want the MTU %d", step.what, got, step.want)
 		}
 		if got := p.nodes.limit; got.MTU != step.want+model.UDPOverhead4 || got.MaxPacket() != step.want-model.SRv6Overhead {
@@ -313,23 +305,5 @@ func TestUDPSkipsAnIPv6AddressOnAKernelWithoutIPv6(t *testing.T) {
 	p.kernel.SetPath(peer6, onLink)
 	if got := p.lookUp(); len(got.NextHops) > 0 || !strings.Contains(p.problems(), "no IPv6") {
 		t.Errorf("got %+v and %q", got, p.problems())
-	}
-}
-
-// While a network has IPv6 prefixes, no Packet Too Big lowers a path below what 1280 bytes inside need.
-func TestReportsLeaveRoomForTheSmallestIPv6Packet(t *testing.T) {
-	for _, c := range []struct {
-		prefix         string
-		reported, want int
-	}{{"10.0.0.0/8", 1280, 1280}, {"fd00:1::/64", 1400, 1400}, {"fd00:1::/64", 1334, 1334}, {"fd00:1::/64", 1333, 1334}} {
-		p := newPair(t, model.Native)
-		red := &model.Network{Name: "red", ID: 1, Prefixes: []netip.Prefix{netip.MustParsePrefix(c.prefix)}}
-		p.onDesired(model.Delta{Networks: map[string]*model.Network{"red": red}})
-		p.lookUp()
-		node, _ := p.tables.Last().NodeBySource(binary.BigEndian.Uint64(p.peer.Locator.Addr().AsSlice()))
-		p.OnUpdate(&manager.Update{Now: p.now, PathMTU: &walk.PathMTU{Node: node, MTU: c.reported}})
-		if got, later := p.after(0).PathMTU, p.after(pathMTUFor).PathMTU; got != c.want || later != 0 {
-			t.Errorf("%+v: the path MTU is %d, and later %d", c, got, later)
-		}
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/model"
-	"picot.dev/picot/internal/mtu"
 )
 
 // Report implements [manager.Manager]. It adds the uplinks, and a row for each other node.
@@ -77,7 +76,7 @@ func (m *Manager) nodeStatus(name string) status.Node {
 	path := m.Path(name)
 	st := status.Node{
 		Node: name, Locator: m.tables.State().Nodes[name].Locator.String(), Alive: m.tables.Alive(name),
-		NextHops: []string{}, PathMTU: path.PathMTU, Via: m.tables.State().Nodes[name].Via,
+		NextHops: []string{}, Via: m.tables.State().Nodes[name].Via,
 	}
 	if len(path.NextHops) == 0 {
 		st.Error = "this node cannot send to it: see picot show status"
@@ -86,8 +85,7 @@ func (m *Manager) nodeStatus(name string) status.Node {
 		}
 		return st
 	}
-	limit := path.Limit()
-	st.MTU = limit.Narrower(mtu.Limit{MTU: path.PathMTU, Overhead: limit.Overhead}).MaxPacket()
+	st.MTU = path.Limit().MaxPacket()
 	st.Transport, st.TransportReason = string(path.Transport), path.Reason
 	for _, h := range path.NextHops {
 		hop := "udp " + path.UDP.String()

@@ -107,9 +107,6 @@ func (m *Manager) OnUpdate(u *manager.Update) {
 		m.nodes.dirty, m.locators.stale, m.ups.survey.stale = true, true, true
 		m.nodes.driver.Resync()
 	}
-	if u.PathMTU != nil {
-		m.nodes.onPathMTU(u.Now, m.tables.Last(), *u.PathMTU)
-	}
 	m.stallsDue = m.stallsDue || u.Probe
 }
 

@@ -183,7 +183,7 @@ func (u *uplinks) readPaths() bool {
 			for l := range u.links.All() {
 				up = up || l.Index == p.Link && l.Up
 				if l.Index == p.Link {
-					p.MTU = lastingMTU(p, l)
+					p.MTU = l.MTU - p.IPsecHeaders // the MTU of one route says nothing about the node
 				}
 			}
 			paths = append(paths, p)
@@ -198,16 +198,6 @@ func (u *uplinks) readPaths() bool {
 	}
 	s.paths, s.pathUp = paths, up
 	return true
-}
-
-// lastingMTU returns the MTU of the device l by which the path p leaves, less the headers of IPsec. It ignores
-// a cached path MTU, because that is temporary and can be forged, whereas a Network keeps its default MTU.
-func lastingMTU(p routes.Path, l linkmon.Link) int {
-	if !p.IPsec {
-		return l.MTU
-	}
-	headers := max(0, cmp.Or(p.RouteMTU, l.MTU)-p.MTU)
-	return l.MTU - headers
 }
 
 // firstPath returns the route to the first of the addresses that has one. The path has an error only if the

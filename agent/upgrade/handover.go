@@ -57,6 +57,7 @@ type offer struct {
 	Ports    []manager.OpenPort
 	Uplinks  []manager.OpenUplink
 	OnUDP    []string // the nodes to which the old agent sends by the UDP transport
+	PathMTUs map[string]int
 }
 
 // The type ready is the message in which the old agent lists its sockets. The list does not change until the
@@ -248,7 +249,7 @@ func (a *Server) offer(h hello) offer {
 		return o
 	}
 	inv := a.Node.Inventory()
-	o.Ports, o.Uplinks, o.OnUDP = inv.Ports, inv.Uplinks, inv.OnUDP
+	o.Ports, o.Uplinks, o.OnUDP, o.PathMTUs = inv.Ports, inv.Uplinks, inv.OnUDP, inv.PathMTUs
 	return o
 }
 

@@ -181,7 +181,8 @@ func (a *Owner) restartTakeover(cause error) error {
 // takeSockets takes over the old agent's sockets. If it succeeds, this agent's workers are running and the
 // old agent is about to exit.
 func (a *successor) takeSockets(t *takeover) (*ready, error) {
-	a.node.Inherit(manager.Inventory{Ports: t.offer.Ports, Uplinks: t.offer.Uplinks, OnUDP: t.offer.OnUDP})
+	inv := manager.Inventory{Ports: t.offer.Ports, Uplinks: t.offer.Uplinks, OnUDP: t.offer.OnUDP, PathMTUs: t.offer.PathMTUs}
+	a.node.Inherit(inv)
 	// Wait until the old agent's frame memory is mapped in this process. Waiting later would prolong the
 	// pause of the old agent's event loop.
 	<-t.touched
@@ -198,7 +199,8 @@ func (a *successor) takeSockets(t *takeover) (*ready, error) {
 		}
 	}()
 	if !samePorts(t.offer.Ports, r.Ports) {
-		a.node.Inherit(manager.Inventory{Ports: r.Ports, Uplinks: r.Uplinks, OnUDP: t.offer.OnUDP})
+		inv.Ports, inv.Uplinks = r.Ports, r.Uplinks
+		a.node.Inherit(inv)
 	}
 	a.node.ResolveNodes()
 	a.node.InheritSessions(r.Sessions)

@@ -4,8 +4,6 @@ package icmperr
 
 import (
 	"testing"
-
-	"picot.dev/picot/internal/packet"
 )
 
 // An error is written if its MTU fits the field, and the chunk has room for the IP header and 8 bytes.
@@ -26,24 +24,8 @@ func TestBoundsOfMTUAndRoom(t *testing.T) {
 		} {
 			chunk := make([]byte, given[1])
 			n := copy(chunk, frame)
-			if got := TooBig(chunk[:n], n, &l, Source{MAC: nodeMAC, IP: addr(x.from)}, given[0]); got != want {
+			if got := TooBig(chunk[:n], n, &l, Source{MAC: from4.MAC, IP: addr(x.from)}, given[0]); got != want {
 				t.Errorf("from %s, MTU and room %v: %d bytes, want %d", x.from, given, got, want)
-			}
-		}
-	}
-}
-
-// A quote counts once it has all outer headers.
-func TestShortestQuotes(t *testing.T) {
-	for header, segments := range map[int][]packet.IP{40: nil, 64: {sid}, 80: {sid, via}} {
-		whole := outer(udp4(100).frame(t), segments...)
-		whole[1] |= 0x10 // ECN, next to the flow label
-		for n := range header + 2 {
-			frame := ptb(t, typePacketTooBig, MinMTU6, whole[:n])
-			l := layout(t, frame)
-			p, ok := ParsePTB(frame, &l)
-			if ok != (n >= header) || ok && (p.FlowLabel != 0xabcde || p.End-p.Inner != n-header) {
-				t.Errorf("%d of %d bytes: %t, %+v", n, header, ok, p)
 			}
 		}
 	}

@@ -11,7 +11,6 @@
 //	HostUnreachable ICMPv4 3/1, ICMPv6 1/3   (RFC 792, RFC 4443 section 3.1)
 //	NetUnreachable  ICMPv4 3/0, ICMPv6 1/0   (RFC 1812 section 5.2.7.1, RFC 4443 section 3.1)
 //	BeyondScope     ICMPv6 1/2               (RFC 4443 section 3.1)
-//	ParsePTB        parses a Packet Too Big about an outer SRv6 packet
 //
 // Every function that writes an error checks Allowed itself. Callers also check it beforehand, so that a
 // forbidden error does not consume a token of their rate limit.

@@ -48,29 +48,3 @@ func FuzzWrite(f *testing.F) {
 		}
 	})
 }
-
-// FuzzParsePTB: offsets stay inside the frame for any quote.
-func FuzzParsePTB(f *testing.F) {
-	inner := udp4(1400).frame(f)
-	f.Add(uint32(1400), outer(inner)[:1232])
-	f.Add(uint32(1400), outer(inner, sid, via)[:1232])
-	f.Add(uint32(1280), outer(inner)[:40])
-	f.Fuzz(func(t *testing.T, mtu uint32, quote []byte) {
-		if len(quote) > 2000 {
-			return
-		}
-		frame := ptb(t, 2, mtu, quote)
-		l := layout(t, frame)
-		p, ok := ParsePTB(frame, &l)
-		if !ok {
-			return
-		}
-		if p.MTU != mtu || mtu < 1280 || p.Inner < 62+40 || p.Inner > p.End || p.End > len(frame) || p.FlowLabel > 0xfffff {
-			t.Fatalf("%+v of %d bytes", p, len(frame))
-		}
-		if !bytes.Equal(wire6(p.Src), quote[8:24]) || !bytes.Equal(wire6(p.Dst), quote[24:40]) {
-			t.Fatalf("%+v", p)
-		}
-		packet.ParseQuote(frame[p.Inner:p.End], new(packet.Layout))
-	})
-}

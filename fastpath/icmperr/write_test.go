@@ -211,10 +211,7 @@ func TestQuoteShrinksToTheRoom(t *testing.T) {
 // hand; it is enough.
 func TestJumboHead(t *testing.T) {
 	frame := udp4(3000).frame(t)
-	var l packet.Layout
-	if !packet.ParseQuote(frame[:400], &l) {
-		t.Fatal("ParseQuote refused")
-	}
+	l := layout(t, frame)
 	chunk := bytes.Repeat([]byte{0xff}, 4096)
 	copy(chunk, frame[:400])
 	n := FragNeeded(chunk, 400, &l, from4, 1446)

@@ -140,9 +140,6 @@ func Entropy(hash uint64) uint16 {
 	return fixedEntropy
 }
 
-// FixedSource reports whether all flows use the same outer source address.
-func (e *Encap) FixedSource() bool { return e.entropyMask == 0 }
-
 // Flow returns the outer flow label and the last 16 bits of the outer source address that [Encap.Push] writes
 // for the hash of an inner flow.
 func (e *Encap) Flow(hash uint64) (label uint32, source uint16) {

@@ -129,10 +129,12 @@ type EchoAnswer struct {
 	EchoOnly   bool      // true if the replying node answers only ICMPv6 echo requests, not SRv6 probes
 	MTU        uint32    // the MTU that a router reported, if the answer is a Packet Too Big
 	From       packet.IP // the address of the node that replied, or of the router that sent the error
+	To         packet.IP // in an error, the final destination of the quoted packet
 }
 
 // ParseEchoAnswer parses a frame that is addressed to a SID of this node. It returns false unless the frame
-// is an echo reply, or an ICMPv6 error that quotes a probe or an echo request.
+// is an echo reply, an ICMPv6 error that quotes a probe or an echo request, or a Packet Too Big. If the latter
+// quotes another packet, its token is 0.
 func ParseEchoAnswer(frame []byte) (a EchoAnswer, ok bool) {
 	next, at, end, ok := upperLayer(frame)
 	if !ok || next != packet.ProtoICMPv6 || end-at < icmpHeader {
@@ -147,26 +149,29 @@ func ParseEchoAnswer(frame []byte) (a EchoAnswer, ok bool) {
 		a.EchoOnly = !echoBegins(m, echoYes)
 		return a, true
 	}
-	a.MTU = m.Rest()
-	a.Token, ok = quotedToken(packet.IPv6(m[icmpHeader:]))
-	return a, ok
-}
-
-// quotedToken returns the token of the probe or echo request that an ICMPv6 error quotes.
-func quotedToken(quote packet.IPv6) (token uint32, ok bool) {
 	// Check the quoted IPv6 header by hand. An ICMPv6 error may quote only the start of a packet, which
 	// IPv6.Valid would reject as truncated.
+	quote := packet.IPv6(m[icmpHeader:])
 	if len(quote) < packet.IPv6Len || quote[0]>>4 != 6 {
-		return 0, false
+		return a, false
 	}
+	a.Token, a.MTU, a.To = 0, m.Rest(), quote.Destination()
+	if srh := packet.SRH(quote[packet.IPv6Len:]); quote.NextHeader() == packet.ProtoRouting && srh.Valid() {
+		a.To = srh.Segment(0)
+	}
+	token, ok := quotedToken(quote, a.To)
+	if ok {
+		a.Token = token
+	}
+	return a, ok || a.Type == packet.ICMPv6PacketTooBig
+}
+
+// quotedToken returns the token of the probe or echo request to the SID final that an ICMPv6 error quotes.
+func quotedToken(quote packet.IPv6, final packet.IP) (token uint32, ok bool) {
 	c := walkChain(quote)
 	rest := quote[c.at:]
 	if c.next == packet.ProtoICMPv6 && len(rest) >= icmpHeader {
 		return packet.ICMPv6(rest).Rest(), packet.ICMPv6(rest).Type() == packet.ICMPv6Echo
-	}
-	final := quote.Destination()
-	if srh := packet.SRH(quote[packet.IPv6Len:]); quote.NextHeader() == packet.ProtoRouting && srh.Valid() {
-		final = srh.Segment(0)
 	}
 	// The ICMPv6 error quotes the packet that caused it. Accept that packet as a probe only if its SID has
 	// network ID 0. A workload can imitate a probe's inner frame, but cannot send with that network ID.

@@ -128,8 +128,12 @@ func TestProbeLooksLikeData(t *testing.T) {
 			if a, ok := ParseEchoAnswer(errorAbout(b, packet.ICMPv6PacketTooBig, 0, 1400, 1232)); !ok || a.Token != token || a.MTU != 1400 {
 				t.Errorf("%s, %d bytes: error: %+v, %t", name, size, a, ok)
 			}
-			if _, ok := ParseEchoAnswer(errorAbout(pushed(e, b[e.overhead:], 1, 0, hash, 0), packet.ICMPv6PacketTooBig, 0, 1400, 1232)); ok {
+			imitation := pushed(e, b[e.overhead:], 1, 0, hash, 0)
+			if _, ok := ParseEchoAnswer(errorAbout(imitation, packet.ICMPv6Unreachable, 0, 0, 1232)); ok {
 				t.Errorf("%s: an error about a workload's frame was taken", name)
+			}
+			if a, ok := ParseEchoAnswer(errorAbout(imitation, packet.ICMPv6PacketTooBig, 0, 1400, 1232)); !ok || a.Token != 0 || !peer.Contains(a.To.Hi) {
+				t.Errorf("%s: Packet Too Big about a workload's frame: %+v, %t", name, a, ok)
 			}
 			if via != nil { // as the last SID on the path leaves it
 				srh := packet.SRH(b[BaseOverhead:])

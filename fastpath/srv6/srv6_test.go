@@ -191,9 +191,6 @@ func TestEntropyAndLabelAreNeverZero(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !fixed.FixedSource() || encap(t, "2001:db8:0:1::/64", "2001:db8:0:2::/64").FixedSource() {
-		t.Error("FixedSource")
-	}
 	for _, hash := range []uint64{0, 1 << 33, ^uint64(0)} {
 		ip := packet.IPv6(pushed(fixed, inner(60), 1, 1, hash, 0)[14:])
 		if ip.Source().Lo != 1 || ip.FlowLabel() != FlowLabel(hash) {

@@ -62,7 +62,7 @@ type Node struct {
 	Name     string
 	Locator  srv6.Locator
 	NextHops []NextHop // the paths to the node; empty while no next hop's MAC is resolved
-	PathMTU  int       // the MTU of the underlay path to the node, as a router reported it; 0 if none did
+	PathMTU  int       // the longest SRv6 packet that reaches the node; 0 unless the probes have found a limit
 	// UDP is the address to which the UDP transport sends packets for this node. It is also set while
 	// NextHops are native, so that the node's UDP probes get an answer.
 	UDP       netip.AddrPort

@@ -153,14 +153,14 @@ func attach(fd, kind int, program ...unix.SockFilter) error {
 	return nil
 }
 
-// openSenders opens the sockets that send. They forbid fragments, and a filter drops every packet that
-// arrives at their ports.
+// openSenders opens the sockets that send. They forbid fragments, and ignore the kernel's cached path MTU,
+// which anyone can lower by an ICMP error. A filter drops every packet that arrives at their ports.
 func (s *Sockets) openSenders() error {
 	port := FirstSourcePort
 	for range SourcePorts {
 		fd, err := s.add(&s.Send,
-			option{"IP_MTU_DISCOVER", unix.SOL_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_DO},
-			option{"IPV6_MTU_DISCOVER", unix.SOL_IPV6, unix.IPV6_MTU_DISCOVER, unix.IPV6_PMTUDISC_DO})
+			option{"IP_MTU_DISCOVER", unix.SOL_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_PROBE},
+			option{"IPV6_MTU_DISCOVER", unix.SOL_IPV6, unix.IPV6_MTU_DISCOVER, unix.IPV6_PMTUDISC_PROBE})
 		if err != nil {
 			return err
 		}

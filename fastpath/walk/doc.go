@@ -17,7 +17,7 @@
 // A feature attaches at three places. [Frame.Next] tells the worker where a buffer goes. Every frame for a local
 // port passes admit.go, from wherever it came. Every frame for the agent passes punt.go.
 //
-// loops.go stops forwarding loops, pathmtu.go and echo.go read ICMPv6 messages and probes, icmp.go and
+// loops.go stops forwarding loops, echo.go reads ICMPv6 messages and probes, icmp.go and
 // errorback.go send ICMP errors, and observe.go reports source addresses to learning. bandwidth.go applies
 // the ports' rate limits to frames that have passed all other checks. outbound.go decides which frames leave
 // through an external port, mss.go lowers the TCP segment size for guests behind a bridge, and congestion.go

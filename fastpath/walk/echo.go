@@ -9,7 +9,7 @@ import (
 )
 
 // EchoAnswer tells the agent that a packet for checking the path between nodes has arrived. The packet is
-// either a reply to this node's probe or echo request, or another node's probe.
+// a reply to this node's probe or echo request, another node's probe, or an ICMPv6 error.
 type EchoAnswer struct {
 	srv6.EchoAnswer
 	At int64 // the monotonic time (Walk.Now) at which the probe or answer arrived, in nanoseconds
@@ -31,8 +31,8 @@ const queryRate, queryBurst = 50000, 10000
 // queue has room for the answers to this node's own probes.
 const heardRate, heardBurst = 250, 250
 
-// echoErrorRate and echoErrorBurst limit how many ICMPv6 errors about this node's probes each Walk reports to
-// the agent. Anyone can send such errors, and the agent uses them only to explain a lost probe.
+// echoErrorRate and echoErrorBurst limit how many ICMPv6 errors of the underlay each Walk reports to the agent.
+// Anyone can send such errors, and the agent uses them only to explain a lost probe or to send an early one.
 const echoErrorRate, echoErrorBurst = 100, 100
 
 // answerProbe handles a reachability probe from a known node, or the reply to a probe from this node. It
@@ -64,7 +64,7 @@ func (w *Walk) answerProbe(s *table.Snapshot, f *Frame, o *srv6.Outer) {
 	}
 }
 
-// noteEcho reports whether b is an ICMPv6 echo reply, or an ICMPv6 error about a probe or an echo request. It
+// noteEcho reports whether b is an ICMPv6 echo reply, a Packet Too Big, or another error about a probe. It
 // also queues such a message for the agent. A reply is queued only if it comes from a known node. Errors are
 // rate-limited, so that a flood of them cannot fill the queue.
 func (w *Walk) noteEcho(s *table.Snapshot, b []byte) bool {

@@ -4,7 +4,6 @@ package walk_test
 
 import (
 	"encoding/binary"
-	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -18,10 +17,8 @@ import (
 
 // The limits that docs/arp-ndp.md and docs/drop-reasons.md name.
 const (
-	movingBurst                       = 100
-	echoErrorBurst                    = 100
-	tooBigRate, tooBigBurst           = 100, 100
-	tooBigFixedRate, tooBigFixedBurst = 1, 10
+	movingBurst    = 100
+	echoErrorBurst = 100
 )
 
 // scene is a walk on the full node, which a test may change between frames.
@@ -108,36 +105,40 @@ func TestNewLimitsApplyToPortsInUse(t *testing.T) {
 	}
 }
 
+// tooBigAboutAFrame returns a router's Packet Too Big about a frame that A has sent to D.
+func (x scene) tooBigAboutAFrame() []byte {
+	sent := x.fromPort(UDPTo(x.T, MACD, IPD, 9))
+	return UnderlayICMP(x.T, Addr("2001:db8:ff::1"), ownSID, 2, append([]byte{0, 0, 5, 0}, sent.Bytes()[14:]...))
+}
+
 // What is taken too late is lost beyond a bound, and what is taken comes once.
 func TestReportsAreBounded(t *testing.T) {
-	x := newTooBigs(t, IPD, false)
-	tooBig := UnderlayICMP(t, Addr("2001:db8:ff::1"), srv6.SID(x.quote[8:24]).Addr(), 2, append([]byte{0, 9, 0, 0}, x.quote...))
+	x := newScene(t)
+	tooBig := x.tooBigAboutAFrame()
 	reply := UnderlayICMP(t, Addr("2001:db8:0:2::1"), ownSID, 129, make([]byte, 4))
 	for range 3000 {
-		Run(t, x.s, table.Port{}, x.w, Case{Frame: tooBig, Uplink: true})
-		Run(t, x.s, table.Port{}, x.w, Case{Frame: reply, Uplink: true})
+		x.fromUplink(tooBig)
+		x.fromUplink(reply)
 	}
-	mtus, echoes := map[int]int{}, 0
-	for range 2 {
-		for _, m := range x.w.PathMTUs.Take() {
-			mtus[m.MTU]++
+	reports, aboutNode2 := slices.Concat(x.w.Echoes.Take(), x.w.Echoes.Take()), 0
+	for _, a := range reports {
+		if OtherLocator.Contains(a.To.Hi) {
+			aboutNode2++
 		}
-		echoes += len(x.w.Echoes.Take())
 	}
-	if !maps.Equal(mtus, map[int]int{65536: 256}) || echoes != 2048 {
-		t.Errorf("path MTUs %v and %d echoes, want 256 of 65536 and 2048", mtus, echoes)
+	if len(reports) != 2048 || aboutNode2 != echoErrorBurst {
+		t.Errorf("%d reports, of which %d are errors; want 2048 and %d", len(reports), aboutNode2, echoErrorBurst)
 	}
 }
 
 // Messages that the walk reads itself do not use up the rate of its answers.
 func TestReportsCostNoAnswers(t *testing.T) {
-	x := newTooBigs(t, IPD, false)
+	x := newScene(t)
 	from := func(kind uint8) walk.Frame {
-		return Run(t, x.s, table.Port{}, x.w, Case{Frame: UnderlayICMP(t, Addr("2001:db8:ff::1"), ownSID, kind, make([]byte, 4)), Uplink: true})
+		return x.fromUplink(UnderlayICMP(t, Addr("2001:db8:ff::1"), ownSID, kind, make([]byte, 4)))
 	}
 	for range 60 {
-		x.take(x.quote, 1400)
-		x.take(x.forged(3, 1), 1400)
+		x.fromUplink(x.tooBigAboutAFrame())
 		from(129)
 	}
 	if f := from(128); f.Verdict != walk.Answered {

@@ -92,7 +92,6 @@ const (
 	ReasonOuterICMP
 	ReasonOuterProbe
 	ReasonOuterRate
-	ReasonTooBigRefused
 	ReasonOuterECN
 	ReasonInner
 	ReasonInnerGroup
@@ -207,11 +206,11 @@ func ParseReason(name string) (DropReason, bool) {
 // These texts tell the user what to check after a drop (see ReasonInfo.Check). Several drop reasons share
 // them.
 const (
-	checkMTU      = "the MTU of the pods' devices and of the underlay: SRv6 adds 54 bytes (40 and the inner Ethernet header), the UDP transport another 40 (IPv4) or 60 (IPv6), 4 more per VLAN tag, 24 or more with spec.via"
+	checkMTU      = "the MTU of the pods' devices and of the underlay: SRv6 adds 54 bytes (40 and the inner Ethernet header), the UDP transport another 62 (IPv4) or 82 (IPv6), 4 more per VLAN tag, 24 or more with spec.via"
 	checkBindings = "picot show fdb and picot show neigh; with an API server: kubectl get fdb,neigh"
 	checkSecurity = "the pod's device; spec.portSecurity and spec.grants of the Network"
 	checkDown     = "that the interface in the target pod is up, and picot show ports"
-	checkLimit    = "the limits in picot show ports; spec.bandwidth of the Network and of the NetworkEndpoint, and the bandwidth that the pod asks for"
+	checkLimit    = "the limits in picot show ports; spec.bandwidth and spec.grants of the Network, and the bandwidth that the pod asks for"
 	checkNothing  = "nothing: this is expected, picot does not forward broadcast and multicast"
 	checkGroup    = "whether the application can use unicast; picot pcap --dropped shows its frames"
 	checkSender   = "the sender: no working network stack sends this"
@@ -303,7 +302,6 @@ var reasonTable = [NumReasons]ReasonInfo{
 	ReasonOuterICMP:         {"outer_icmp", StageUplink, Expected, "an ICMPv6 message to a SID that needs no answer", "nothing: echo replies and ICMPv6 errors of the underlay are counted here"},
 	ReasonOuterProbe:        {"outer_probe", StageUplink, Expected, "another node's answer to a probe, which ends at the agent", "nothing: this is expected"},
 	ReasonOuterRate:         {"outer_rate_limit", StageUplink, Notable, "a probe, a handshake or an ICMPv6 message to a SID exceeds the rate at which picot answers", "picot pcap for the host or node that sends so many"},
-	ReasonTooBigRefused:     {"invalid_packet_too_big", StageUplink, Fault, "a Packet Too Big about a packet that this node did not send, or beyond the rate limit: the path MTU stays as it is", "the sender: a forged message would shrink this node's packets; a few are expected after the key of the flow hash changed"},
 	ReasonOuterECN:          {"ecn_congestion", StageUplink, Fault, "the underlay marked congestion and the inner packet does not support ECN, so it must be dropped (RFC 6040)", "the load of the underlay"},
 	ReasonInner:             {"inner_malformed", StageUplink, Fault, "the inner frame is malformed", checkNode},
 	ReasonInnerGroup:        {"inner_multicast", StageUplink, Fault, "the inner frame is broadcast or multicast", checkNode},

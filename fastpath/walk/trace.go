@@ -42,9 +42,6 @@ type Trace struct {
 
 	// Outer holds the outer headers of a packet from an uplink, as far as the walk parsed them.
 	Outer srv6.Outer
-	// If the traced packet is a valid ICMPv6 Packet Too Big, PathMTUs holds the path MTU that a worker would
-	// report to the agent.
-	PathMTUs []PathMTU
 	// Claims holds the frame's source addresses that a worker would report for address learning. A real
 	// worker would skip those that it has reported recently.
 	Claims []observe.Observation
@@ -103,7 +100,7 @@ func (w *Walk) trace(f *Frame) Trace {
 	t := Trace{
 		Verdict: f.Verdict, Reason: f.Reason, ToAgent: f.ToAgent(), Router: w.router,
 		Outside: w.outside, Asks: f.SendsRequest(),
-		Outer: w.outers[0], PathMTUs: w.PathMTUs.Take(), Claims: w.Observations.Take(),
+		Outer: w.outers[0], Claims: w.Observations.Take(),
 		Message: w.ingress.message,
 		MAC:     packet.MACFromUint64(w.keys[0]), FDB: w.targets[0], Net: table.NetIndex(w.keys[0] >> 48),
 	}

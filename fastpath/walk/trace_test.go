@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"picot.dev/picot/arpnd"
-	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
 	"picot.dev/picot/internal/packet"
@@ -95,14 +94,6 @@ func TestTraceReportsWhatTheWalkDoes(t *testing.T) {
 				t.Errorf("%s: lookups %+v", c.Name, got)
 			}
 		}
-	}
-}
-
-func TestTraceReportsThePathMTU(t *testing.T) {
-	x := newTooBigs(t, IPD, false)
-	frame := UnderlayICMP(t, Addr("2001:db8:ff::1"), srv6.SID(x.quote[8:24]).Addr(), 2, append([]byte{0, 0, 5, 0}, x.quote...))
-	if got, err := walk.TraceUplink(x.s, 0, walk.DefaultLimits(), frame); err != nil || len(got.PathMTUs) != 1 || got.PathMTUs[0].MTU != 1280 {
-		t.Errorf("%+v, %v", got.PathMTUs, err)
 	}
 }
 

@@ -113,7 +113,7 @@ func (w *Walk) answerOuter(s *table.Snapshot, f *Frame, o *srv6.Outer) {
 	case ReasonOuterProbe:
 		w.answerProbe(s, f, o)
 	case ReasonOuterICMP:
-		if w.noteEcho(s, b) || w.noteTooBig(s, f, b) {
+		if w.noteEcho(s, b) {
 			return
 		}
 		rate := &w.uplinks

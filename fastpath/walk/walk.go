@@ -24,7 +24,6 @@ const (
 // These constants are the capacities of the queues through which a Walk reports events to the agent.
 const (
 	maxObservations = 4096 // enough for the source addresses that are reported to learning in several seconds
-	maxPathMTUs     = 256
 	maxEchoes       = 2048 // the queue of probe answers is large, because the agent may read it only once per second
 )
 
@@ -95,10 +94,9 @@ type Walk struct {
 	// batch.
 	Now int64
 
-	// These queues carry events from the Walk to the agent: source addresses for learning, path MTUs,
+	// These queues carry events from the Walk to the agent: source addresses for learning,
 	// answers to probes, and the frames of each kind that the agent handles.
 	Observations *outbox.Box[observe.Observation]
-	PathMTUs     *outbox.Box[PathMTU]
 	Echoes       *outbox.Box[EchoAnswer]
 	Punts        [NumPunts]*outbox.Box[Punted]
 
@@ -109,12 +107,7 @@ type Walk struct {
 	queries arpnd.Bucket // limits the rate at which queries from known nodes are answered
 	heard   arpnd.Bucket // limits the rate at which probes from other nodes are reported to the agent
 
-	echoErrors arpnd.Bucket // limits the rate at which ICMPv6 errors about this node's probes are reported to the agent
-
-	// tooBigs limits the rate of attempts to forge a Packet Too Big message, so that an attacker cannot find
-	// a valid one by guessing. tooBigsFixed is a stricter limit. It applies instead if all flows use the same
-	// outer source address, which makes guessing easier.
-	tooBigs, tooBigsFixed arpnd.Bucket
+	echoErrors arpnd.Bucket // limits the rate at which ICMPv6 errors of the underlay are reported to the agent
 
 	// These fields hold the results of parsing and table lookups for the current batch of frames. TracePort
 	// and TraceUplink read them afterwards to explain a verdict.
@@ -174,8 +167,8 @@ type portLimits struct {
 func New(ports int, l Limits) *Walk {
 	w := &Walk{
 		Observations: outbox.New[observe.Observation](maxObservations),
-		PathMTUs:     outbox.New[PathMTU](maxPathMTUs), Echoes: outbox.New[EchoAnswer](maxEchoes),
-		ports: make([]portLimits, ports), learn: &learningState{ports: make([]observer, ports)},
+		Echoes:       outbox.New[EchoAnswer](maxEchoes),
+		ports:        make([]portLimits, ports), learn: &learningState{ports: make([]observer, ports)},
 		copies: make([]copied, 0, maxCopied),
 	}
 	for kind := range w.Punts {
@@ -187,8 +180,6 @@ func New(ports int, l Limits) *Walk {
 	w.queries = arpnd.NewBucket(queryRate, queryBurst, 0)
 	w.heard = arpnd.NewBucket(heardRate, heardBurst, 0)
 	w.echoErrors = arpnd.NewBucket(echoErrorRate, echoErrorBurst, 0)
-	w.tooBigs = arpnd.NewBucket(tooBigRate, tooBigBurst, 0)
-	w.tooBigsFixed = arpnd.NewBucket(tooBigFixedRate, tooBigFixedBurst, 0)
 	return w
 }
 

@@ -85,16 +85,16 @@ func TestNoManagerWritesTheFieldsOfAnother(t *testing.T) {
 func TestFieldRuleCanFail(t *testing.T) {
 	c := newOwnership(t)
 	for code, allowed := range map[string]bool{
-		`type Manager struct{ Dirty bool }`:                            false,
-		`type Manager struct{ *tables.Tables }`:                        false,
-		`var Shared int`:                                               false,
-		`func f(t *tables.Tables) { delete(t.State().Nodes, "n") }`:    false,
-		`func f(t *tables.Tables) { s := t.State(); s.Nodes = nil }`:   false,
-		`func f(t *tables.Tables) { t.Last().Ports[0].Down = true }`:   false,
-		`func f(t *tables.Tables) { t.Path("n").NextHops[0].MTU = 0 }`: false,
-		`func f(u *manager.Update) { u.Refresh = true }`:               false,
-		`func f(t *tables.Tables) { p := t.Path("n"); p.PathMTU = 0 }`: true,
-		`func f(inv *manager.Inventory) { inv.Ports = nil }`:           true,
+		`type Manager struct{ Dirty bool }`:                               false,
+		`type Manager struct{ *tables.Tables }`:                           false,
+		`var Shared int`:                                                  false,
+		`func f(t *tables.Tables) { delete(t.State().Nodes, "n") }`:       false,
+		`func f(t *tables.Tables) { s := t.State(); s.Nodes = nil }`:      false,
+		`func f(t *tables.Tables) { t.Last().Ports[0].Down = true }`:      false,
+		`func f(t *tables.Tables) { t.Path("n").NextHops[0].MTU = 0 }`:    false,
+		`func f(u *manager.Update) { u.Refresh = true }`:                  false,
+		`func f(t *tables.Tables) { p := t.Path("n"); p.NextHops = nil }`: true,
+		`func f(inv *manager.Inventory) { inv.Ports = nil }`:              true,
 	} {
 		src := fmt.Sprintf("package ports; import (%q; %q); %s", module+"/agent/tables", module+"/agent/manager", code)
 		f, err := parser.ParseFile(c.files, "example.go", src, 0)

@@ -76,8 +76,6 @@ const (
 	PathLoops Code = "PathLoops"
 	// PathDropsLongPackets means that short packets reach another node, but those of the Networks' MTU do not.
 	PathDropsLongPackets Code = "PathDropsLongPackets"
-	// PathMTULowered is a note: the agent sends shorter packets to another node, because it got a Packet Too Big.
-	PathMTULowered Code = "PathMTULowered"
 )
 
 // Package internal/mtu makes the findings of this code, for the agent and the controller.

@@ -134,14 +134,10 @@ func (l Limit) oversized(workloads []Workload) (largest Workload, count int) {
 	return largest, count
 }
 
-// Remedy tells the operator how to make packets of the given size fit. It advises no MTU below minimum. If the
-// limit has only an Overhead, the real MTU of the path is unknown.
+// Remedy tells the operator how to make packets of the given size fit. It advises no MTU below minimum.
 func (l Limit) Remedy(size, minimum int) string {
 	raise := fmt.Sprintf("raise the MTU of the underlay to %d, on the nodes and between them", size+l.Overhead)
-	switch {
-	case l.MTU == 0 && size > minimum:
-		return raise + ", or lower mtu in the Network and recreate its pods"
-	case l.MaxPacket() < minimum:
+	if l.MaxPacket() < minimum {
 		return raise
 	}
 	return fmt.Sprintf("set mtu: %d in the Network and recreate its pods with that MTU, or %s", l.MaxPacket(), raise)

@@ -93,7 +93,7 @@ func parseInner(p []byte, etherType uint16, in *Layout) []byte {
 	case EtherTypeIPv6:
 		ok = parseIPv6(p, in, false)
 	case etherTypeTEB:
-		ok = parse(p, in, false)
+		ok = parse(p, in)
 	}
 	if !ok || in.L4 == 0 {
 		return nil

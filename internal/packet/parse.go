@@ -90,7 +90,7 @@ func Parse(frame []byte, l *Layout) bool {
 	// This fast path reads the most common frames a word at a time. All other frames are passed to parse,
 	// which checks each field separately.
 	if len(frame) < plain4+udpLen {
-		return parse(frame, l, false)
+		return parse(frame, l)
 	}
 	h := (*[plain4 + udpLen]byte)(frame)
 	// Read the EtherType and the first 6 bytes of the IP header with a single load.
@@ -117,13 +117,13 @@ func Parse(frame []byte, l *Layout) bool {
 	size := total - (l4 - EthernetLen) // length of the transport header and its data
 	switch {
 	case total > len(frame)-EthernetLen:
-		return parse(frame, l, false)
+		return parse(frame, l)
 	case proto == ProtoUDP && size >= udpLen && size == int(transport>>16&0xffff):
 	case proto == ProtoTCP && size >= tcpLen:
 	// ICMPv6 is parsed on the fast path too, because it carries Neighbor Discovery.
 	case proto == ProtoICMPv6 && l4 == plain6 && size > 0:
 	default:
-		return parse(frame, l, false)
+		return parse(frame, l)
 	}
 	l.L3, l.Len, l.L4, l.L3Len = EthernetLen, len(frame), l4, total
 	l.Source = source
@@ -141,12 +141,7 @@ const (
 	udpLen = 8
 )
 
-// ParseQuote is like Parse for the truncated frame that an ICMP error quotes, so the IP lengths may exceed
-// the available bytes. L3Len is the length in the IP header, and End may lie beyond the quote. The caller
-// must compare L4 with len(quote) before using it.
-func ParseQuote(quote []byte, l *Layout) bool { return parse(quote, l, true) }
-
-func parse(frame []byte, l *Layout, quote bool) bool {
+func parse(frame []byte, l *Layout) bool {
 	if len(frame) < EthernetLen {
 		return false
 	}
@@ -164,9 +159,9 @@ func parse(frame []byte, l *Layout, quote bool) bool {
 	*l = Layout{L3: l3, Len: len(frame), EtherType: etherType, Tags: tags}
 	switch etherType {
 	case EtherTypeIPv4:
-		return parseIPv4(frame[l3:], l, quote)
+		return parseIPv4(frame[l3:], l, false)
 	case EtherTypeIPv6:
-		return parseIPv6(frame[l3:], l, quote)
+		return parseIPv6(frame[l3:], l, false)
 	}
 	return true
 }

@@ -78,20 +78,6 @@ func TestParse(t *testing.T) {
 	}
 }
 
-func TestParseQuoteAllowsCutPacket(t *testing.T) {
-	for _, v6 := range []bool{false, true} {
-		frame := flow{v6: v6, proto: layers.IPProtocolUDP, payload: make([]byte, 100)}.build(t)
-		var whole, cut Layout
-		if !Parse(frame, &whole) || !ParseQuote(frame[:70], &cut) || Parse(frame[:70], new(Layout)) {
-			t.Fatal("parse")
-		}
-		k := HashKey{1, 2}
-		if FlowHash(&k, frame, &whole) != FlowHash(&k, frame[:70], &cut) {
-			t.Error("a quote hashes otherwise than its packet")
-		}
-	}
-}
-
 func TestFlowHash(t *testing.T) {
 	k := HashKey{0x0123456789abcdef, 0xfedcba9876543210}
 	hash := func(frame []byte) uint64 { return FlowHash(&k, frame, mustParse(t, frame)) }

@@ -35,7 +35,7 @@ func TestPlainFramesAreReadAlike(t *testing.T) {
 
 			var got, want Layout
 			ok := Parse(frame, &got)
-			if parse(frame, &want, false) != ok {
+			if parse(frame, &want) != ok {
 				t.Fatalf("% x: ok = %v", frame, ok)
 			}
 			if !ok {
@@ -91,7 +91,7 @@ func TestICMPv6IsReadAlike(t *testing.T) {
 		}
 		var got, want Layout
 		ok := Parse(frame, &got)
-		if parse(frame, &want, false) != ok {
+		if parse(frame, &want) != ok {
 			t.Fatalf("% x: ok = %v", frame, ok)
 		}
 		if !ok {

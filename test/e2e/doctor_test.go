@@ -110,16 +110,6 @@ func TestDoctorBesideAnAgent(t *testing.T) {
 	want(got, 2, finding.AgentSilent, "restart")
 	c.well(node)
 
-	// The agent remembers a Packet Too Big after the path is repaired.
-	c.on(c.Underlay(), "ip link set r2 mtu 1400")
-	testnet.Until(t, "the path MTU is lowered", func() bool {
-		c.on(c.Pods()[0], "ping -c1 -W0.2 -s1400 "+c.Pods()[1].IP4().String()+" || true")
-		return c.status(node).Nodes[0].PathMTU > 0
-	})
-	c.on(c.Underlay(), "ip link set r2 mtu 1500")
-	testnet.Until(t, "the agent notes the path MTU", func() bool { return len(c.status(node).Findings.WithCode(finding.PathMTULowered)) > 0 })
-	want(c.doctor(node), 1, finding.PathMTULowered, "1400")
-
 	c.must(node.Kill())
 	want(c.examine(node), 1, finding.Leftovers, c.Pods()[0].Device)
 	c.must(node.Start(c.ctx))

@@ -101,8 +101,8 @@ func TestSendersSettleOnTheWaysMTU(t *testing.T) {
 	}
 }
 
-// TestUnderlayLowersThePathMTU: a router with a narrow link says Packet Too Big
-// to our outer source; the pods are then told the smaller size.
+// TestUnderlayLowersThePathMTU: a router with a narrow link says Packet Too Big.
+// The probes confirm that, and the pods are then told the smaller size.
 func TestUnderlayLowersThePathMTU(t *testing.T) {
 	t.Parallel()
 	d := newDuo(t, "", nil)
@@ -113,7 +113,7 @@ func TestUnderlayLowersThePathMTU(t *testing.T) {
 	full := fmt.Sprint(1446 - 28)
 	// The first ones are lost: the router drops them and reports why.
 	_, _ = d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-M", "do", "-c", "3", "-i", "0.3", "-W", "1", "-s", full, d.c.IP4().String())
-	_, err = d.n1.WaitStatus(testnet.Within(t, 10*time.Second), func(s status.Status) error {
+	_, err = d.n1.WaitStatus(testnet.Within(t, patience), func(s status.Status) error {
 		for _, n := range s.Nodes {
 			if n.Node == d.n2.Name && n.PathMTU == 1400 {
 				return nil

@@ -217,6 +217,9 @@ func (k *Kernel) PathFrom(source netip.Addr, to netip.AddrPort) routes.Path {
 	return p
 }
 
+// TooBig implements routes.Kernel. This kernel receives no ICMP errors.
+func (*Kernel) TooBig() map[netip.AddrPort]bool { return nil }
+
 // Link implements routes.Kernel.
 func (k *Kernel) Link(index int) (routes.Link, error) {
 	k.mu.Lock()

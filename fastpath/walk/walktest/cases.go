@@ -232,7 +232,7 @@ func UplinkCases(t testing.TB) []Case {
 		{Name: "padding", Frame: WithOption(good, 1), Verdict: walk.Local},
 		{Name: "upper layer", Frame: edit(func(b []byte) { b[20] = 17 }), Reason: walk.ReasonOuterUpper, Reply: true},
 		{Name: "unasked ICMP", Frame: UnderlayICMP(t, Addr("2001:db8:ff::1"), sid, 129, make([]byte, 4)), Verdict: walk.Consumed, Reason: walk.ReasonOuterICMP},
-		{Name: "another node's packet too big", Frame: UnderlayICMP(t, Addr("2001:db8:ff::1"), sid, 2, append([]byte{0, 0, 5, 0x78}, good[14:]...)), Reason: walk.ReasonTooBigRefused},
+		{Name: "another node's packet too big", Frame: UnderlayICMP(t, Addr("2001:db8:ff::1"), sid, 2, append([]byte{0, 0, 5, 0x78}, good[14:]...)), Verdict: walk.Consumed, Reason: walk.ReasonOuterICMP},
 		{Name: "echo to a SID", Frame: UnderlayICMP(t, Addr("2001:db8:ff::1"), sid, 128, make([]byte, 12)), Verdict: walk.Answered},
 		{Name: "congestion on Not-ECT", Frame: ce, Reason: walk.ReasonOuterECN},
 		{Name: "inner source is a group", Frame: srcGroup, Reason: walk.ReasonInner},

@@ -207,8 +207,9 @@ type Node struct {
 	// NextHops lists the next hops of the transport in use. A native next hop is an uplink device and a MAC
 	// address. The next hop of the UDP transport is "udp" and the other node's address and port.
 	NextHops []string `json:"nextHops"`
-	PathMTU  int      `json:"pathMTU,omitempty"`
-	Error    string   `json:"error,omitempty"`
+	// PathMTU is the MTU of the underlay on the path, if the probes have found that it is too small for a port.
+	PathMTU int    `json:"pathMTU,omitempty"`
+	Error   string `json:"error,omitempty"`
 	// The agent sends probes to the other node, with the same outer headers as workload frames have. RTT is
 	// the round-trip time of the last answered probe in seconds. RecentLoss is the fraction of the recent
 	// probes that were lost, from 0 to 1. Only the probes on the transport in use count.

@@ -1,0 +1,78 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package agent
+
+import (
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/fastpath/walk"
+	"picot.dev/picot/internal/packet"
+)
+
+// narrow makes the underlay silently drop packets above mtu, and the given percentage of the others.
+func (w *world) narrow(mtu, loss int) {
+	random := rand.New(rand.NewPCG(1, 2))
+	w.fault(func(frame []byte) *srv6.EchoAnswer {
+		if len(frame) > packet.EthernetLen+mtu || random.IntN(100) < loss {
+			return &srv6.EchoAnswer{}
+		}
+		return nil
+	})
+}
+
+// tooBig reports a Packet Too Big about a workload's frame for node2.
+func (w *world) tooBig() {
+	w.ask(func() {
+		w.underlay.echoes.Put(walk.EchoAnswer{EchoAnswer: srv6.EchoAnswer{Type: packet.ICMPv6PacketTooBig, MTU: 1280, To: packet.IP{Hi: 0x20010db8_00000002}}})
+	})
+}
+
+func TestPathMTUFollowsThePath(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.started()
+		for _, step := range []struct{ mtu, want int }{{1400, 1400}, {1399, 1399}, {601, 601}, {1553, 1553}, {9000, 0}, {1280, 1280}} {
+			w.narrow(step.mtu, 0)
+			w.pass(21 * time.Second)
+			if s := w.node2(); s.PathMTU != step.want || step.want != 0 && s.MTU != step.want-54 {
+				t.Errorf("a path of %d bytes: %+v", step.mtu, s)
+			}
+		}
+	})
+}
+
+func TestLostProbesDoNotLowerThePathMTU(t *testing.T) {
+	for mtu, want := range map[int]int{9000: 0, 1400: 1400} {
+		inWorld(t, func(w *world) {
+			w.started()
+			w.narrow(mtu, 0)
+			w.pass(time.Minute)
+			for _, loss := range []int{5, 100, 0} {
+				w.narrow(mtu, loss)
+				for range 300 {
+					if w.pass(time.Second); w.node2().PathMTU != want {
+						t.Fatalf("a path of %d bytes that loses %d%%: %+v", mtu, loss, w.node2())
+					}
+				}
+			}
+		})
+	}
+}
+
+func TestPacketTooBigOnlyStartsAProbe(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.started()
+		w.pass(time.Minute)
+		w.underlay.sent.Store(0)
+		for range 600 {
+			w.tooBig()
+			w.pass(100 * time.Millisecond)
+		}
+		// Without the errors, a minute has at most 16 probes.
+		if s, n := w.node2(), w.underlay.sent.Load(); s.PathMTU != 0 || s.Error != "" || n < 30 || n > 62 {
+			t.Errorf("%d probes in a minute, want a short and a long one every two or three seconds: %+v", n, s)
+		}
+	})
+}
