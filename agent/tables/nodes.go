@@ -61,6 +61,14 @@ func (t *Tables) SetPathMTU(name string, mtu int) {
 	}
 }
 
+// AcceptNative sets whether the workers accept native SRv6 from a node. At first they do not.
+func (t *Tables) AcceptNative(name string, accept bool) {
+	if _, known := t.state.Nodes[name]; known && accept != t.native[name] {
+		t.native[name] = accept
+		t.setNode(name)
+	}
+}
+
 // SetLiveness records the results of probing a node, and programs them if they have changed.
 func (t *Tables) SetLiveness(name string, l Liveness) {
 	if _, known := t.state.Nodes[name]; known && l != t.liveness[name] {
@@ -91,6 +99,6 @@ func (t *Tables) setNode(name string) {
 	p := t.paths[name]
 	t.setFailure(nodeRef(name), t.builder.SetNode(table.Node{
 		Name: name, Locator: l, NextHops: p.NextHops, PathMTU: t.pathMTUs[name], UDP: p.UDP, UDPSource: p.UDPSource,
-		Alive: t.Alive(name), Unreachable: t.liveness[name].Unreachable,
+		UDPOnly: !t.native[name], Alive: t.Alive(name), Unreachable: t.liveness[name].Unreachable,
 	}))
 }

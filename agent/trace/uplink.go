@@ -150,7 +150,7 @@ func (x *run) explainOuter(frame []byte) {
 			return // the packet is a probe or echo request for a SID, and has no inner frame to deliver
 		}
 	case walk.ReasonInner, walk.ReasonInnerGroup, walk.ReasonNotLocal, walk.ReasonPortDown, walk.ReasonSegment,
-		walk.ReasonTooBig, walk.ReasonOuterECN, walk.ReasonExternalHolder, walk.ReasonExternalTagged:
+		walk.ReasonTooBig, walk.ReasonOuterECN, walk.ReasonExternalHolder, walk.ReasonExternalTagged, walk.ReasonExternalLocator:
 	default:
 		return
 	}

@@ -63,7 +63,7 @@ func (n *nodes) updatePath(now time.Time, name string, res routes.Result, known 
 	}
 	if p.transport == model.Native {
 		hops, nativeFault := n.nativeHops(&node, p, res)
-		if n.staysOnUDP(now, name, len(hops) > 0 && n.transport.announced(&node)) {
+		if _, answered := n.transport.answers[name]; n.staysOnUDP(now, name, len(hops) > 0 && answered) {
 			path.Transport, path.Reason, path.Changing = model.UDP, "the path is changing to native SRv6", true
 		} else {
 			path.NextHops, fault = hops, nativeFault

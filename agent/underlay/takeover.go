@@ -19,6 +19,7 @@ func (m *Manager) Offer(inventory *manager.Inventory) {
 		inventory.Uplinks = append(inventory.Uplinks, manager.OpenUplink{Device: x.name, IfIndex: x.link.Index})
 	}
 	inventory.OnUDP = slices.Collect(maps.Keys(m.nodes.onUDP))
+	inventory.Native = slices.Collect(maps.Keys(m.transport.accepted))
 }
 
 // Release implements [manager.Takeover].
@@ -48,6 +49,9 @@ func (m *Manager) Inherit(inventory manager.Inventory) {
 	}
 	for _, name := range inventory.OnUDP {
 		m.nodes.onUDP[name], m.nodes.changed[name] = time.Time{}, true
+	}
+	for _, name := range inventory.Native {
+		m.transport.accepted[name], m.transport.dirty = time.Time{}, true
 	}
 	m.Find(time.Now())
 	ups := inventory.Uplinks

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"time"
 
+	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/internal/model"
 )
@@ -14,8 +15,10 @@ import (
 // node always receives UDP. A change of the setting loses no packet, because it has this order:
 //
 //	to native   The node attaches its uplink, and then announces native SRv6. It and each other native node
-//	            keep sending UDP to each other until the next hop is resolved, for at most changeWithin.
-//	to udp      The node sends UDP at once, and announces that. It detaches its uplink after nativeLinger.
+//	            keep sending UDP to each other until the next hop is resolved and the receiver has answered
+//	            that it accepts the sender. Without an answer, they wait for at most changeWithin.
+//	to udp      The node sends UDP at once, and announces that. After nativeLinger it detaches its uplink, and
+//	            the other nodes refuse native SRv6 from its locator.
 //
 // A node announces its transport in the status of its SRv6Node. It also answers the question
 // [srv6.AskTransport], for agents that read manifests or have lost the API server.
@@ -40,13 +43,41 @@ type transport struct {
 	*inputs
 	native  bool              // true while this node announces native SRv6
 	answers map[string]uint32 // the latest answer of each node that answers [srv6.AskTransport]
+	// accepted has an entry for each node from which this one accepts native SRv6. It is the time at which that ends,
+	// or zero while the node is set to native SRv6.
+	accepted map[string]time.Time
+	dirty    bool      // true if accepted may be out of date
+	next     time.Time // the earliest time in accepted
 }
 
 // onDesired forgets the answers of changed nodes, because they may be older than the change.
 func (t *transport) onDesired(d model.Delta) {
 	for name := range d.Nodes {
 		delete(t.answers, name)
+		t.dirty = true
 	}
+}
+
+// accept tells the tables from which nodes they accept native SRv6. It returns the time at which to call it again.
+func (t *transport) accept(now time.Time) time.Time {
+	if !t.dirty && !manager.Reached(now, t.next) {
+		return t.next
+	}
+	before := t.accepted
+	t.accepted, t.dirty, t.next = map[string]time.Time{}, false, time.Time{}
+	for name, node := range t.tables.State().Nodes {
+		until, accept := before[name]
+		if node.Transport == model.Native || t.isNative(&node) {
+			until, accept = time.Time{}, true
+		} else if accept {
+			until = manager.Earliest(until, now.Add(nativeLinger))
+			accept = now.Before(until)
+		}
+		if t.tables.AcceptNative(name, accept); accept {
+			t.accepted[name], t.next = until, manager.Earliest(t.next, until)
+		}
+	}
+	return t.next
 }
 
 // update decides which transport this node announces, and reports whether that has changed. Once the node
@@ -62,35 +93,37 @@ func (t *transport) update(ups *uplinks) (changed bool) {
 	if native == t.native {
 		return false
 	}
-	t.native = native
+	t.native, t.dirty = native, true
 	clear(t.answers)
 	return true
 }
 
-// between returns the transport between this node and another one, and the reason for it. A node that has
-// announced nothing is assumed to have this node's --transport, unless its SRv6Node names one.
-func (t *transport) between(node *model.Node) (_ model.Transport, reason string) {
-	native := cmp.Or(node.Transport, t.config.Transport) == model.Native
-	if answer, answered := t.answers[node.Name]; node.Receives != nil {
-		native = node.Receives.Native && answer != answerUDP
-	} else if answered {
-		native = answer == answerNative
+// isNative reports whether another node announces native SRv6. A node that has announced nothing is assumed to have
+// this node's --transport, unless its SRv6Node names one.
+func (t *transport) isNative(node *model.Node) bool {
+	answer, answered := t.answers[node.Name]
+	switch answer &^= srv6.RefusesNative; {
+	case node.Receives != nil:
+		return node.Receives.Native && answer != answerUDP
+	case answered:
+		return answer == answerNative
 	}
+	return cmp.Or(node.Transport, t.config.Transport) == model.Native
+}
+
+// between returns the transport between this node and another one, and the reason for it.
+func (t *transport) between(node *model.Node) (_ model.Transport, reason string) {
 	switch {
 	case t.setting() != model.Native:
 		return model.UDP, "this node is set to udp"
 	case !t.native:
 		return model.UDP, "this node does not receive native SRv6 yet"
-	case !native:
+	case !t.isNative(node):
 		return model.UDP, "the other node does not receive native SRv6"
+	case t.answers[node.Name]&srv6.RefusesNative != 0:
+		return model.UDP, "the other node does not know yet that this one is set to native"
 	}
 	return model.Native, "both nodes are set to native"
-}
-
-// announced reports whether the transport of another node is known, and not only assumed.
-func (t *transport) announced(node *model.Node) bool {
-	_, answered := t.answers[node.Name]
-	return answered || node.Receives != nil
 }
 
 // asks reports whether another node's answer to [srv6.AskTransport] could change the transport to it.
@@ -107,6 +140,6 @@ func (m *Manager) OnTransportAnswer(node string, answer uint32, answered bool) b
 	if delete(m.transport.answers, node); answered {
 		m.transport.answers[node] = answer
 	}
-	m.nodes.changed[node] = true
+	m.nodes.changed[node], m.transport.dirty = true, true
 	return true
 }

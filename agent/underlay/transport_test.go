@@ -12,6 +12,7 @@ import (
 	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/fastpath"
+	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 )
@@ -34,6 +35,7 @@ func TestTwoNodesUseNativeOnlyIfBothAreSetToIt(t *testing.T) {
 		{name: "its status is out of date", flag: native, published: native, answers: []uint32{answerUDP}, want: udp},
 		{name: "an older agent has published native", flag: native, published: native, answers: []uint32{0}, want: native},
 		{name: "manifests, the same flag", flag: native, want: native},
+		{name: "it has not seen this node's status yet", flag: native, published: native, answers: []uint32{answerNative | srv6.RefusesNative}, want: udp},
 		{name: "manifests, another flag", flag: native, answers: []uint32{answerUDP}, want: udp},
 		{name: "manifests, an older agent on UDP", flag: native, answers: []uint32{0}, want: udp},
 		{name: "manifests, only this node's spec", flag: udp, self: native, want: udp},
@@ -96,6 +98,10 @@ func TestChangeToNativeWaitsBrieflyForTheNextHop(t *testing.T) {
 		wait := changeWithin
 		if resolves {
 			p.toLocator(routes.Hop{Link: uplinkIndex, Gateway: router})
+			if got := p.after(0); got.Transport != model.UDP {
+				t.Errorf("before the other node has answered: %+v", got)
+			}
+			p.OnTransportAnswer(p.peer.Name, answerNative, true)
 			wait = 0
 		}
 		got := p.after(wait)
@@ -115,6 +121,7 @@ func TestBrokenNativePathDoesNotReturnToUDP(t *testing.T) {
 	} {
 		p := pairOnUDP(t)
 		p.lookUp()
+		p.after(changeWithin)
 		fault(p)
 		got, faults := p.after(0), p.Findings().AtLeast(finding.Problem)
 		if len(got.NextHops) > 0 || !p.Receives().Native || len(faults) != 1 || faults[0].Code != code || faults.Ready() {
@@ -145,4 +152,34 @@ func TestNodeReceivesNativeUntilTheOthersKnowOfUDP(t *testing.T) {
 		t.Errorf("got %v, want one note that says to wait, because the node is already set to udp", notes)
 	}
 	wantProgram(time.Second, false)
+}
+
+func TestNativeIsAcceptedOnlyFromNativeNodes(t *testing.T) {
+	p := newPair(t, model.Native)
+	want := func(when string, after time.Duration, want bool) {
+		t.Helper()
+		p.after(after)
+		l, _ := srv6.LocatorFrom(p.peer.Locator)
+		if udpOnly, _ := p.tables.Last().Sender(l.Hi); udpOnly == want {
+			t.Errorf("%s: accepted is %t", when, !want)
+		}
+	}
+	publish := func(native bool) {
+		p.peer.Receives = &model.Receives{Native: native, UDP: p.peer.Receives.UDP}
+		p.lookUp()
+	}
+	publish(false)
+	want("the other node is set to udp", 0, false)
+	publish(true)
+	want("it announces native", 0, true)
+	p.OnTransportAnswer(p.peer.Name, answerNative|srv6.RefusesNative, true)
+	want("it refuses this node", 0, true)
+	want("it keeps refusing this node", time.Hour, true)
+	publish(false)
+	want("it has just announced udp", nativeLinger-time.Second, true)
+	want("its last native packets have arrived", time.Second, false)
+	p.now = time.Now() // Inherit reads the clock
+	p.Inherit(manager.Inventory{Native: []string{p.peer.Name}})
+	want("the old agent has accepted it", 0, true)
+	want("long after the upgrade", time.Hour, false)
 }

@@ -72,7 +72,7 @@ func New(c manager.Config, t *tables.Tables, links manager.Links, p Ports) *Mana
 	m := &Manager{inputs: in, udp: &udpTransport{inputs: in, wanted: c.Learns}}
 	m.locators.refused, m.locators.watched = map[string]refusal{}, map[string][]netip.Prefix{}
 	m.ups = newUplinks(in, m.udp)
-	m.transport = &transport{inputs: in, answers: map[string]uint32{}}
+	m.transport = &transport{inputs: in, answers: map[string]uint32{}, accepted: map[string]time.Time{}}
 	m.nodes = newNodes(in, m.ups, m.udp, m.transport)
 	return m
 }
@@ -129,15 +129,15 @@ func (m *Manager) WatchRoutes(ctx context.Context, changed chan<- struct{}) erro
 	return routes.Watch(ctx, nil, interest, changed)
 }
 
-// Find assigns a device to each uplink, and writes the uplinks into the tables. It must run before the ports are
-// attached, so that no port takes an uplink.
+// Find assigns a device to each uplink, and writes the uplinks and the nodes that may send to them into the tables.
+// It must run before the ports are attached, so that no port takes an uplink.
 func (m *Manager) Find(now time.Time) manager.Result {
 	lackedIPv6 := m.ups.lacksIPv6()
 	next := m.ups.find(now, m.tables.Self())
 	m.nodes.dirty = m.nodes.dirty || lackedIPv6 != m.ups.lacksIPv6()
 	macs, again := m.ups.macs(now)
 	m.tables.SetUplinks(m.ups.names(), macs)
-	return manager.Result{Next: manager.Earliest(next, again)}
+	return manager.Result{Next: manager.Earliest(manager.Earliest(next, again), m.transport.accept(now))}
 }
 
 // Opening reports whether the next Apply may open sockets. The workers should get the new tables first: opening

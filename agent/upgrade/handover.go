@@ -57,6 +57,7 @@ type offer struct {
 	Ports    []manager.OpenPort
 	Uplinks  []manager.OpenUplink
 	OnUDP    []string // the nodes to which the old agent sends by the UDP transport
+	Native   []string // the nodes from which it accepts native SRv6
 	PathMTUs map[string]int
 }
 
@@ -249,7 +250,7 @@ func (a *Server) offer(h hello) offer {
 		return o
 	}
 	inv := a.Node.Inventory()
-	o.Ports, o.Uplinks, o.OnUDP, o.PathMTUs = inv.Ports, inv.Uplinks, inv.OnUDP, inv.PathMTUs
+	o.Ports, o.Uplinks, o.OnUDP, o.Native, o.PathMTUs = inv.Ports, inv.Uplinks, inv.OnUDP, inv.Native, inv.PathMTUs
 	return o
 }
 

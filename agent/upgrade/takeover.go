@@ -181,7 +181,7 @@ func (a *Owner) restartTakeover(cause error) error {
 // takeSockets takes over the old agent's sockets. If it succeeds, this agent's workers are running and the
 // old agent is about to exit.
 func (a *successor) takeSockets(t *takeover) (*ready, error) {
-	inv := manager.Inventory{Ports: t.offer.Ports, Uplinks: t.offer.Uplinks, OnUDP: t.offer.OnUDP, PathMTUs: t.offer.PathMTUs}
+	inv := manager.Inventory{Ports: t.offer.Ports, Uplinks: t.offer.Uplinks, OnUDP: t.offer.OnUDP, Native: t.offer.Native, PathMTUs: t.offer.PathMTUs}
 	a.node.Inherit(inv)
 	// Wait until the old agent's frame memory is mapped in this process. Waiting later would prolong the
 	// pause of the old agent's event loop.

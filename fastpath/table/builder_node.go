@@ -64,11 +64,11 @@ func (b *Builder) SetNode(c Node) error {
 		return err
 	}
 	c.NextHops = slices.Clone(c.NextHops)
+	b.sourcesDirty = b.sourcesDirty || moved || c.UDPOnly != n.spec.UDPOnly
 	b.indexLocator(n, false)
 	n.known, n.spec = true, c
 	b.indexLocator(n, true)
 	b.nodesDirty = true
-	b.sourcesDirty = b.sourcesDirty || moved
 	return nil
 }
 

@@ -69,7 +69,7 @@ type Snapshot struct {
 	Self     srv6.Locator
 	Function uint16
 	HashKey  packet.HashKey
-	Uplinks  []packet.MAC  // the MAC of each uplink; a zero MAC means that it is unknown
+	Uplinks  []packet.MAC  // the MAC of each uplink except the UDP transport, which follows them; zero if unknown
 	Ports    []Port        // the workload ports, indexed by PortID.Index; unused elements have ID 0
 	Networks []NetworkView // the networks, indexed by NetIndex
 	Nodes    []NodeView    // the nodes, indexed by NodeIndex
@@ -185,11 +185,21 @@ func (s *Snapshot) NetworkByID(id NetworkID) (NetIndex, bool) {
 // address. It returns false for addresses in the local node's locator.
 func (s *Snapshot) NodeBySource(hi uint64) (NodeIndex, bool) {
 	for i := range s.sources {
-		if n := s.sources[i].get(hi); n != 0 {
+		if n, _ := s.sources[i].get(hi); n != 0 {
 			return n, true
 		}
 	}
 	return 0, false
+}
+
+// Sender is like NodeBySource, but returns the node's field UDPOnly in place of its index.
+func (s *Snapshot) Sender(hi uint64) (udpOnly, known bool) {
+	for i := range s.sources {
+		if n, udpOnly := s.sources[i].get(hi); n != 0 {
+			return udpOnly, true
+		}
+	}
+	return false, false
 }
 
 // Allows reports whether segment from may send to segment to. In a network with isolation rules, the unknown

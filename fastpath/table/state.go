@@ -67,7 +67,9 @@ type Node struct {
 	// NextHops are native, so that the node's UDP probes get an answer.
 	UDP       netip.AddrPort
 	UDPSource netip.Addr // the source address of those packets; if it is zero, the kernel chooses one
-	Alive     bool
+	// UDPOnly is true if the workers refuse native SRv6 from the node's locator.
+	UDPOnly bool
+	Alive   bool
 	// Unreachable is true if the node does not answer this node's probes. An external port then answers no ARP
 	// or ND request for the node's hosts.
 	Unreachable bool

@@ -29,7 +29,7 @@ func (w *Walk) admit(s *table.Snapshot, from *table.Port, f *Frame, b []byte, ta
 		return
 	}
 	if target.External() {
-		if r := w.checkLeaving(in.network, to, b); r != ReasonNone {
+		if r := w.checkLeaving(s, in.network, to, b); r != ReasonNone {
 			f.Drop(r)
 			return
 		}

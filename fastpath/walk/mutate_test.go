@@ -26,7 +26,8 @@ func TestMutatedFrames(t *testing.T) {
 	outside, elsewhere := newWire(t), newWire(t)
 	elsewhere.Must(elsewhere.SetHolder(Red, table.Holder{}))
 	snapshots = append(snapshots, outside.Snapshot(), elsewhere.Snapshot())
-	cases := append(AllCases(t), Case{Frame: Tagged(datagram(t, macX, MACA, IPA, ipX), 5)}, Case{Frame: datagram(t, macX, macY, ipY, ipX)})
+	cases := append(AllCases(t), Case{Frame: Tagged(datagram(t, macX, MACA, IPA, ipX), 5)}, Case{Frame: datagram(t, macX, macY, ipY, ipX)},
+		Case{Frame: datagram(t, macX, MACA, IP6A, ownSID)})
 	seed := uint64(20261130)
 	r := rand.New(rand.NewPCG(seed, seed))
 	w := walk.New(16, walk.Limits{AnswerRate: 1000, AnswerBurst: 100, ErrorRate: 1000, ErrorBurst: 100})

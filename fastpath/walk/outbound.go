@@ -115,11 +115,16 @@ func (w *Walk) resolveForGateway(s *table.Snapshot, p *table.Port, f *Frame, in 
 }
 
 // checkLeaving returns the reason why the frame b must not leave through the external port "to", or ReasonNone.
-func (w *Walk) checkLeaving(n *table.NetworkView, to *table.Port, b []byte) DropReason {
+func (w *Walk) checkLeaving(s *table.Snapshot, n *table.NetworkView, to *table.Port, b []byte) DropReason {
 	const etherTypeOldQinQ = 0x9100 // some switches still accept this tag
 	switch binary.BigEndian.Uint16(b[12:]) {
 	case packet.EtherTypeVLAN, packet.EtherTypeQinQ, etherTypeOldQinQ:
 		return ReasonExternalTagged // the tag would let a workload choose any VLAN of the link
+	case packet.EtherTypeIPv6:
+		// The link may be the nodes' own, or lead to it. A router there could also change the destination.
+		if ip := packet.IPv6(b[packet.EthernetLen:]); len(ip) >= packet.IPv6Len && (inLocator(s, ip.Source()) || inLocator(s, ip.Destination())) {
+			return ReasonExternalLocator
+		}
 	}
 	if b[0]&1 == 0 {
 		return ReasonNone
@@ -141,6 +146,12 @@ func (w *Walk) checkLeaving(n *table.NetworkView, to *table.Port, b []byte) Drop
 		to.Questions.Note(m.Target, 0, w.Now)
 	}
 	return ReasonNone
+}
+
+// inLocator reports whether an address is in the locator of any node, including this one.
+func inLocator(s *table.Snapshot, a packet.IP) bool {
+	_, other := s.NodeBySource(a.Hi)
+	return other || s.Self.Bits != 0 && s.Self.Contains(a.Hi)
 }
 
 // relaysRequest reports whether b is a DHCP request or Router Solicitation that the network leaves to its hosts.

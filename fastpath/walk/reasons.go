@@ -72,6 +72,7 @@ const (
 	ReasonExternalGroup
 	ReasonExternalSource
 	ReasonExternalTagged
+	ReasonExternalLocator
 	ReasonExternalHolder
 	ReasonExternalResolving
 	ReasonExternalRate
@@ -85,6 +86,7 @@ const (
 	ReasonOuter
 	ReasonOuterSID
 	ReasonOuterSource
+	ReasonOuterNotNative
 	ReasonOuterNetwork
 	ReasonOuterSegments
 	ReasonOuterOption
@@ -282,6 +284,7 @@ var reasonTable = [NumReasons]ReasonInfo{
 	ReasonExternalGroup:     {"external_not_flooded", StageGroup, Expected, "broadcast or multicast of the hosts on the link of an external port, which picot overhears", "nothing, unless a workload needs it: DHCP and Router Advertisements pass if spec.dhcp of the Network allows them"},
 	ReasonExternalSource:    {"external_inside_source", StageValidate, Fault, "a frame from the link of an external port has the MAC or address of a workload or of the network's gateway as its source", "picot pcap for the sender: a physical host or router with an address of spec.gateway or spec.allocation.ranges, a loop in the physical network, or a second active node"},
 	ReasonExternalTagged:    {"external_vlan_tag", StageLookup, Fault, "a frame for the external port has a VLAN tag, with which it could reach another VLAN of the link", "the sender: give each VLAN its own Network with spec.external.vlan"},
+	ReasonExternalLocator:   {"external_locator", StageLookup, Fault, "a packet for the external port is from or to a node's locator, so it could enter any Network as native SRv6", "the sender: only picot uses the locators"},
 	ReasonExternalHolder:    {"external_not_active", StageLookup, Fault, "the network's external port has no active node, or the frame entered at another node than the active one", "status.external and the condition ExternalPort of the Network; a few drops are normal during a takeover"},
 	ReasonExternalResolving: {"external_resolving", StageLookup, Notable, "picot must first ask the hosts behind the external port for the MAC of an address; the sender repeats the frame", "nothing, unless it continues: then that the outside host exists, and that the API server is reachable"},
 	ReasonExternalRate:      {"external_rate_limit", StageLookup, Notable, "a port sends more than 100 ARP or ND requests per second to the outside, or all ports more than 2000, or the outside broadcasts more than 100 DHCP answers or 2 Router Advertisements per second", "which host scans the network or sends so many frames"},
@@ -295,6 +298,7 @@ var reasonTable = [NumReasons]ReasonInfo{
 	ReasonOuter:             {"outer_malformed", StageUplink, Fault, "the outer header is malformed", checkNode},
 	ReasonOuterSID:          {"outer_sid_unknown", StageUplink, Fault, "the outer destination is in this node's locator, but is not one of its SIDs", "that all nodes run with the same --sid-function, and the bits between the locator and bit 64"},
 	ReasonOuterSource:       {"outer_source_unknown", StageUplink, Fault, "the outer source is not in the locator of any known node, or not of the node that sealed the UDP packet", "picot show nodes, and the locator in the sender's SRv6Node"},
+	ReasonOuterNotNative:    {"outer_source_not_native", StageUplink, Fault, "a native SRv6 packet comes from the locator of a node that is set to udp", "picot pcap --dropped for a host on the link that poses as that node; otherwise the transport in picot show nodes on both nodes"},
 	ReasonOuterNetwork:      {"outer_network_unknown", StageUplink, Fault, "the SID has the ID of a network that this node does not know", "spec.id of the Network, on both nodes"},
 	ReasonOuterSegments:     {"outer_segments_left", StageUplink, Fault, "Segments Left is not 0 in the Routing header", "spec.via of this node's SRv6Node: its SIDs must come before the node's own"},
 	ReasonOuterOption:       {"outer_unknown_option", StageUplink, Fault, "an unknown IPv6 option that must not be skipped (RFC 8200 section 4.2)", checkNode},

@@ -20,10 +20,10 @@ var outerReasons = [srv6.NumReasons]DropReason{
 // decapsulated and delivered to a local port, answered, or dropped. It is never forwarded to an uplink; only
 // answers and ICMP errors go back there.
 func (w *Walk) FromUplink(s *table.Snapshot, uplink int, frames []Frame) {
-	mac := s.UplinkMAC(uplink)
+	mac, native := s.UplinkMAC(uplink), uplink < len(s.Uplinks)
 	n := min(len(frames), table.Batch)
 	for i := range frames[:n] {
-		w.keys[i], w.reasons[i] = checkOuter(s, mac, &frames[i], &w.outers[i])
+		w.keys[i], w.reasons[i] = checkOuter(s, mac, native, &frames[i], &w.outers[i])
 	}
 	s.FDBBatch(&w.keys, n, &w.targets)
 	for i := range frames[:n] {
@@ -47,7 +47,7 @@ func (w *Walk) Decapsulated(i int) (inner int, network table.NetworkID) {
 }
 
 // checkOuter checks the outer headers and returns the FDB key of the inner frame.
-func checkOuter(s *table.Snapshot, uplinkMAC uint64, f *Frame, o *srv6.Outer) (uint64, DropReason) {
+func checkOuter(s *table.Snapshot, uplinkMAC uint64, native bool, f *Frame, o *srv6.Outer) (uint64, DropReason) {
 	b := f.Bytes()
 	// Drop frames that are not addressed to the uplink's MAC. An uplink in promiscuous mode receives frames
 	// for other hosts when a switch floods them (RFC 894, IEEE 802.3 section 3.2.4).
@@ -57,8 +57,10 @@ func checkOuter(s *table.Snapshot, uplinkMAC uint64, f *Frame, o *srv6.Outer) (u
 	if r := srv6.Decap(b, s.Self, s.Function, o); r != srv6.OK {
 		return 0, outerReasons[r]
 	}
-	if _, ok := s.NodeBySource(o.Src.Hi()); !ok {
+	if udpOnly, known := s.Sender(o.Src.Hi()); !known {
 		return 0, ReasonOuterSource
+	} else if udpOnly && native {
+		return 0, ReasonOuterNotNative
 	}
 	net, ok := s.NetworkByID(table.NetworkID(o.Network))
 	if !ok {
