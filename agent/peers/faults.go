@@ -104,8 +104,9 @@ func probedLimit(s *session, path underlay.Path) mtu.Limit {
 	if s.mtu == 0 {
 		return mtu.Limit{}
 	}
-	overhead := path.Limit().Overhead
-	return mtu.Limit{MTU: s.mtu - path.NextHops[0].Encap.Overhead() + overhead, Overhead: overhead}
+	limit := path.Limit()
+	limit.MTU = s.mtu - path.NextHops[0].Encap.Overhead() + limit.Overhead
+	return limit
 }
 
 // longProbesLost describes a path that is too narrow for the Networks' MTU.

@@ -18,7 +18,7 @@ func (p Path) Limit() (narrowest mtu.Limit) {
 		outer = model.UDPOverhead(p.UDP.Addr())
 	}
 	for _, h := range p.NextHops {
-		narrowest = narrowest.Narrower(mtu.Limit{MTU: h.MTU + outer, Overhead: h.Encap.Overhead() + outer})
+		narrowest = narrowest.Narrower(mtu.Limit{MTU: h.MTU + outer, Overhead: h.Encap.Overhead() + outer, Padded: outer != 0})
 	}
 	return narrowest
 }

@@ -46,6 +46,7 @@ type Builder struct {
 	portView                             []Port
 	networkView                          []NetworkView
 	nodeView                             []NodeView
+	fitsAllPaths                         int
 	sources                              []sourceTable
 	portsDirty, nodesDirty, sourcesDirty bool
 	dirtyNetworks                        []*network // the networks that changed since the last snapshot, in the order of their changes
@@ -92,6 +93,7 @@ func (b *Builder) Snapshot() *Snapshot {
 	b.version++
 	if b.nodesDirty {
 		b.nodeView = b.compileNodes()
+		b.fitsAllPaths = fitsAllPaths(b.nodeView)
 	}
 	if b.sourcesDirty {
 		b.sources = compileSources(b.nodeView, b.self)
@@ -105,7 +107,7 @@ func (b *Builder) Snapshot() *Snapshot {
 	b.portsDirty, b.nodesDirty, b.sourcesDirty, b.dirtyNetworks = false, false, false, nil
 	return &Snapshot{
 		Version: b.version, Self: b.self, Function: b.function, HashKey: b.hashKey,
-		Uplinks: b.uplinks, Ports: b.portView, Networks: b.networkView, Nodes: b.nodeView,
+		Uplinks: b.uplinks, Ports: b.portView, Networks: b.networkView, Nodes: b.nodeView, FitsAllPaths: b.fitsAllPaths,
 		seed: b.seed, fdb: b.fdb.publish(), neighbor4: b.neighbor4.publish(), neighbor6: b.neighbor6.publish(),
 		ids: b.ids.publish(), sources: b.sources,
 		Answers: b.answers.publish(),

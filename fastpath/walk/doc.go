@@ -20,7 +20,7 @@
 // loops.go stops forwarding loops, echo.go reads ICMPv6 messages and probes, icmp.go and
 // errorback.go send ICMP errors, and observe.go reports source addresses to learning. bandwidth.go applies
 // the ports' rate limits to frames that have passed all other checks. outbound.go decides which frames leave
-// through an external port, mss.go lowers the TCP segment size for guests behind a bridge, and congestion.go
+// through an external port, mss.go lowers the TCP segment size where long packets would be lost, and congestion.go
 // marks or drops frames that have waited too long.
 //
 // Every frame gets exactly one [Verdict], and every dropped or consumed frame exactly one [DropReason]

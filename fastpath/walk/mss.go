@@ -6,12 +6,16 @@ import (
 	"encoding/binary"
 	"math/bits"
 
+	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/packet"
 )
 
 // KubeVirt connects a guest to its pod's interface by a bridge, which silently drops frames above that interface's
 // MTU (br_dev_queue_push_xmit in net/bridge/br_forward.c). picot never sees them, so a guest that keeps a higher MTU
 // gets no ICMP error. To keep TCP working, the walk lowers the segment size that other hosts offer to such a guest.
+//
+// It does the same for a workload whose MTU exceeds the path to the other host's node, because that workload may
+// ignore ICMP errors.
 
 // These constants describe the TCP header and its options (RFC 9293 sections 3.1 and 3.2).
 const (
@@ -20,17 +24,40 @@ const (
 	optionMSSLen                    = 4
 )
 
+// synOf returns the TCP header of a SYN or SYN-ACK, or nil for any other frame. It stores the frame's layout in l.
+func synOf(b []byte, l *packet.Layout) packet.TCP {
+	if !packet.Parse(b, l) || l.Proto != packet.ProtoTCP || l.L4 == 0 {
+		return nil
+	}
+	if t := packet.TCP(b[l.L4:l.End()]); t.Valid() && t[tcpFlags]&tcpSYN != 0 {
+		return t
+	}
+	return nil
+}
+
+// clampToPath is clampMSS for a frame from the node whose locator has the address "source". The limit is the path
+// back to that node.
+func clampToPath(s *table.Snapshot, b []byte, source uint64) {
+	var l packet.Layout
+	if t := synOf(b, &l); t != nil {
+		i, _ := s.NodeBySource(source)
+		node := &s.Nodes[i]
+		for i := range node.NextHops {
+			lowerMSS(t, &l, pathLimit(node, &node.NextHops[i], &l))
+		}
+	}
+}
+
 // clampMSS lowers the maximum segment size in a TCP SYN or SYN-ACK, so that its receiver sends no IP packet above
 // mtu. It changes no other frame. The frame's checksum must be complete.
 func clampMSS(b []byte, mtu int) {
 	var l packet.Layout
-	if !packet.Parse(b, &l) || l.Proto != packet.ProtoTCP || l.L4 == 0 {
-		return
+	if t := synOf(b, &l); t != nil {
+		lowerMSS(t, &l, mtu)
 	}
-	t := packet.TCP(b[l.L4:l.End()])
-	if !t.Valid() || t[tcpFlags]&tcpSYN == 0 {
-		return
-	}
+}
+
+func lowerMSS(t packet.TCP, l *packet.Layout, mtu int) {
 	limit := mtu - tcpLen - packet.IPv6Len
 	if l.IsIPv4() {
 		limit = mtu - tcpLen - packet.IPv4MinLen

@@ -101,7 +101,10 @@ func (w *Walk) deliverInner(s *table.Snapshot, uplink int, f *Frame, o *srv6.Out
 	in := &w.ingress
 	in.network, in.segment, in.outerTOS = &s.Networks[net], table.Segment(o.Arg), o.TOS
 	w.admit(s, nil, f, b, target)
-	if f.Verdict == Dropped && f.Reason == ReasonTooBig {
+	switch {
+	case f.Verdict == Local && s.Ports[f.Port].MTU > s.FitsAllPaths:
+		clampToPath(s, b, o.Src.Hi())
+	case f.Verdict == Dropped && f.Reason == ReasonTooBig:
 		w.replyTooBigToNode(s, uplink, f, &in.layout, o, net, target.Segment(), portLimit(s.Port(target), f, &in.layout))
 	}
 }

@@ -11,6 +11,8 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
+	"slices"
+	"strings"
 
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
@@ -48,6 +50,7 @@ type Limit struct {
 	Where    string // the part, for use in a sentence, such as "the path to node a"
 	MTU      int    // its MTU in bytes
 	Overhead int    // the bytes that picot adds to a workload's IP packet there
+	Padded   bool   // true for the UDP transport, whose packets have a length that is a multiple of 4
 }
 
 // Published returns the narrowest limit among the MTUs that the living nodes have published. The headers of UDP
@@ -61,14 +64,15 @@ func Published(nodes iter.Seq[*model.Node]) (narrowest Limit) {
 		if n.Dead || n.UnderlayMTU == 0 {
 			continue
 		}
-		extra := 0
+		extra, padded := 0, false
 		if n.Receives == nil || n.Receives.Native {
 			extra = srhLength(n)
 		}
 		if usesUDP && n.Receives != nil && len(n.Receives.UDP) > 0 {
-			extra = max(extra, model.UDPOverhead(n.Receives.UDP[0].Addr())+model.UDPPadding(n.UnderlayMTU))
+			udp := model.UDPOverhead(n.Receives.UDP[0].Addr()) + model.UDPPadding(n.UnderlayMTU)
+			extra, padded = max(extra, udp), udp >= extra
 		}
-		narrowest = narrowest.Narrower(Limit{"node " + n.Name, n.UnderlayMTU, model.SRv6Overhead + extra})
+		narrowest = narrowest.Narrower(Limit{"node " + n.Name, n.UnderlayMTU, model.SRv6Overhead + extra, padded})
 	}
 	return narrowest
 }
@@ -97,48 +101,62 @@ type Workload struct {
 // Check returns a finding if the packets of a network, or of the given workloads in it, do not fit the limit.
 // A workload's MTU exceeds that of its network if it started before the network's MTU was lowered.
 func (l Limit) Check(n *model.Network, workloads ...Workload) (f finding.Finding, found bool) {
-	largest, count := l.oversized(workloads)
+	names, largest := l.oversized(workloads)
 	need := cmp.Or(n.MTU, n.MinMTU())
 	f = finding.Finding{
 		Code: finding.MTUTooLarge, Object: model.Ref{Kind: "Network", Name: n.Name}, Severity: finding.Problem,
-		Remedy: l.Remedy(max(need, largest.MTU), n.MinMTU()),
+		Remedy: l.Remedy(max(need, largest), n.MinMTU()),
 	}
 	switch {
 	case !l.Fits(need) && n.MTU == 0:
 		f.Cause = fmt.Sprintf("its prefixes need an MTU of %d", need)
 	case !l.Fits(need):
 		f.Cause = fmt.Sprintf("its MTU is %d", need)
-	case count == 1:
-		f.Cause = fmt.Sprintf("its endpoint %s has the MTU %d", largest.Endpoint, largest.MTU)
-	case count > 1:
-		f.Cause = fmt.Sprintf("%d of its endpoints, such as %s, have an MTU of up to %d", count, largest.Endpoint, largest.MTU)
+	case len(names) == 1:
+		f.Cause = fmt.Sprintf("its endpoint %s has the MTU %d", names[0], largest)
+	case len(names) > 1:
+		if len(names) > maxNames+1 {
+			names = append(names[:maxNames], fmt.Sprintf("and %d more", len(names)-maxNames))
+		}
+		f.Cause = fmt.Sprintf("its endpoints %s have an MTU of up to %d", strings.Join(names, ", "), largest)
 	default:
 		return finding.Finding{}, false
+	}
+	if n.MTU != 0 && l.Fits(n.MTU) {
+		f.Remedy = fmt.Sprintf("recreate those pods with the Network's MTU of %d, or %s", n.MTU, l.raise(largest))
 	}
 	f.Cause += fmt.Sprintf(", but %s carries packets of at most %d bytes (MTU %d less %d bytes of headers)",
 		l.Where, l.MaxPacket(), l.MTU, l.Overhead)
 	return f, true
 }
 
-// oversized counts the workloads that do not fit the limit, and returns the one with the largest MTU.
-func (l Limit) oversized(workloads []Workload) (largest Workload, count int) {
+// maxNames is the number of endpoints after which a finding shortens its list.
+const maxNames = 20
+
+// oversized returns the sorted names of the workloads that do not fit the limit, and their largest MTU.
+func (l Limit) oversized(workloads []Workload) (names []string, largest int) {
 	for _, w := range workloads {
-		if l.Fits(w.MTU) {
-			continue
-		}
-		count++
-		if w.MTU > largest.MTU || w.MTU == largest.MTU && w.Endpoint.String() < largest.Endpoint.String() {
-			largest = w
+		if !l.Fits(w.MTU) {
+			names, largest = append(names, w.Endpoint.String()), max(largest, w.MTU)
 		}
 	}
-	return largest, count
+	slices.Sort(names)
+	return names, largest
+}
+
+// raise returns the advice to widen the underlay for packets of the given size.
+func (l Limit) raise(size int) string {
+	need := size + l.Overhead
+	if l.Padded {
+		need = (need - model.UDPPadding(l.MTU) + 3) &^ 3
+	}
+	return fmt.Sprintf("raise the MTU of the underlay to %d, on the nodes and between them", need)
 }
 
 // Remedy tells the operator how to make packets of the given size fit. It advises no MTU below minimum.
 func (l Limit) Remedy(size, minimum int) string {
-	raise := fmt.Sprintf("raise the MTU of the underlay to %d, on the nodes and between them", size+l.Overhead)
 	if l.MaxPacket() < minimum {
-		return raise
+		return l.raise(size)
 	}
-	return fmt.Sprintf("set mtu: %d in the Network and recreate its pods with that MTU, or %s", l.MaxPacket(), raise)
+	return fmt.Sprintf("set mtu: %d in the Network and recreate its pods with that MTU, or %s", l.MaxPacket(), l.raise(size))
 }

@@ -30,12 +30,16 @@ type mtuSummary struct {
 	known      bool      // false while the lists of Nodes and SRv6Nodes are incomplete
 	defaultMTU int       // the MTU for a Network that has none yet; 0 while it is too early to choose one
 	narrowest  mtu.Limit // the node that carries the shortest packets
+	// replacement is the MTU for a Network whose default no longer fits. Unlike defaultMTU, it assumes nothing about
+	// nodes that are dead or have published no MTU.
+	replacement int
 }
 
 // summarizeMTUs computes the summary of the given nodes. If wait is true, it chooses no default MTU until
 // every node has published its underlay MTU. Otherwise one such node is enough.
 func summarizeMTUs(all []*model.Node, wait bool) mtuSummary {
 	s, published := mtuSummary{known: true, narrowest: mtu.Published(slices.Values(all))}, 0
+	s.replacement = mtu.Default(slices.Values(slices.DeleteFunc(slices.Clone(all), func(n *model.Node) bool { return n.Dead || n.UnderlayMTU == 0 })))
 	for _, n := range all {
 		if n.UnderlayMTU != 0 {
 			published++
@@ -88,13 +92,16 @@ func (m *mtus) get() mtuSummary {
 }
 
 // setMTU sets the fields mtu and defaultMTU in next, the new status of the Network x. A default MTU that is
-// already in the status stays there, unless the Network has a spec.mtu.
+// already in the status stays there, unless the Network has a spec.mtu or a node cannot carry that default.
 func (s mtuSummary) setMTU(x *source.NetworkObject, next *v1alpha1.NetworkStatus) {
 	if x.SpecMTU != 0 {
 		next.MTU, next.DefaultMTU = x.SpecMTU, 0
 		return
 	}
 	next.MTU = 0
+	if next.DefaultMTU != 0 && !s.narrowest.Fits(int(next.DefaultMTU)) {
+		next.DefaultMTU = int32(max(s.replacement, 1))
+	}
 	if chosen := cmp.Or(int(next.DefaultMTU), s.defaultMTU); chosen != 0 {
 		network := model.Network{Prefixes: x.Prefixes}
 		next.MTU = int32(max(chosen, network.MinMTU()))

@@ -16,6 +16,7 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apisim"
 	"picot.dev/picot/k8s/resolve"
+	"picot.dev/picot/k8s/source"
 )
 
 func TestDefaultMTUFitsEveryTransport(t *testing.T) {
@@ -25,14 +26,15 @@ func TestDefaultMTUFitsEveryTransport(t *testing.T) {
 		wait            bool
 		want, maxPacket int
 	}{
-		"IPv4 nodes leave room for IPv6 nodes": {[]*model.Node{{UnderlayMTU: 1500, Receives: udp4}}, true, 1386, 1406},
-		"no UDP address is published yet":      {[]*model.Node{{UnderlayMTU: 1500, Receives: &model.Receives{Native: true}}}, true, 1386, 1446},
-		"native only":                          {[]*model.Node{{UnderlayMTU: 1500, Receives: &model.Receives{Native: true, UDP: udp4.UDP}}}, true, 1386, 1446},
-		"another node uses UDP":                {[]*model.Node{{UnderlayMTU: 1500}, {UnderlayMTU: 9000, Receives: udp4}}, true, 1386, 1446},
-		"a segment list":                       {[]*model.Node{{UnderlayMTU: 1500, Via: make([]netip.Addr, 3)}}, true, 1374, 1374},
-		"the smallest node decides":            {[]*model.Node{{UnderlayMTU: 9000}, {UnderlayMTU: 1460, Receives: udp4}}, true, 1346, 1366},
+		"IPv4 nodes leave room for IPv6 nodes": {[]*model.Node{{UnderlayMTU: 1500, Receives: udp4}}, true, 1364, 1384},
+		"no UDP address is published yet":      {[]*model.Node{{UnderlayMTU: 1500, Receives: &model.Receives{Native: true}}}, true, 1364, 1446},
+		"native only":                          {[]*model.Node{{UnderlayMTU: 1500, Receives: &model.Receives{Native: true, UDP: udp4.UDP}}}, true, 1364, 1446},
+		"another node uses UDP":                {[]*model.Node{{UnderlayMTU: 1500}, {UnderlayMTU: 9000, Receives: udp4}}, true, 1364, 1446},
+		"a segment list":                       {[]*model.Node{{UnderlayMTU: 1500, Via: make([]netip.Addr, 4)}}, true, 1358, 1358},
+		"the smallest node decides":            {[]*model.Node{{UnderlayMTU: 9000}, {UnderlayMTU: 1460, Receives: udp4}}, true, 1324, 1344},
+		"ESP pads its packets":                 {[]*model.Node{{UnderlayMTU: 1450, Receives: udp4}}, true, 1312, 1332},
 		"only a jumbo node has published":      {[]*model.Node{{UnderlayMTU: 9000}, {}}, true, 0, 8946},
-		"a node never publishes":               {[]*model.Node{{UnderlayMTU: 9000}, {}}, false, 1386, 8946},
+		"a node never publishes":               {[]*model.Node{{UnderlayMTU: 9000}, {}}, false, 1364, 8946},
 		"no node has published":                {[]*model.Node{{}}, false, 0, 0},
 	} {
 		if s := summarizeMTUs(c.nodes, c.wait); s.defaultMTU != c.want || s.narrowest.MaxPacket() != c.maxPacket {
@@ -41,7 +43,28 @@ func TestDefaultMTUFitsEveryTransport(t *testing.T) {
 	}
 }
 
-func TestDefaultMTUIsChosenOnce(t *testing.T) {
+func TestStoredDefaultMTUIsReplacedOnlyIfItDoesNotFit(t *testing.T) {
+	udp4 := &model.Receives{UDP: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:4754")}}
+	for name, c := range map[string]struct {
+		nodes        []*model.Node
+		stored, want int32
+	}{
+		"from before the encryption":       {[]*model.Node{{UnderlayMTU: 1500, Receives: udp4}}, 1386, 1364},
+		"native nodes still carry it":      {[]*model.Node{{UnderlayMTU: 1500, Receives: &model.Receives{Native: true}}}, 1386, 1386},
+		"nodes without an agent":           {[]*model.Node{{UnderlayMTU: 9000, Receives: udp4}, {}, {UnderlayMTU: 1500, Dead: true}}, 8886, 8864},
+		"no node has published":            {[]*model.Node{{}}, 8886, 8886},
+		"the underlay has become larger":   {[]*model.Node{{UnderlayMTU: 9000, Receives: udp4}}, 1364, 1364},
+		"a node publishes an absurd value": {[]*model.Node{{UnderlayMTU: 68, Receives: udp4}}, 1364, 576},
+	} {
+		status := v1alpha1.NetworkStatus{MTU: c.stored, DefaultMTU: c.stored}
+		summarizeMTUs(c.nodes, true).setMTU(&source.NetworkObject{}, &status)
+		if status.MTU != c.want || status.DefaultMTU != c.want {
+			t.Errorf("%s: got %d and the default %d, want %d", name, status.MTU, status.DefaultMTU, c.want)
+		}
+	}
+}
+
+func TestDefaultMTUStaysWhileItFits(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		server := apisim.New()
 		server.Put(&v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red"},
@@ -75,17 +98,15 @@ func TestDefaultMTUIsChosenOnce(t *testing.T) {
 		resign := elect()
 		want("while a node has not published", 0, false)
 		publish(2, 4000)
-		want("after all nodes have published", 3886, false)
+		want("after all nodes have published", 3864, false)
 		publish(3, 1500)
-		want("after a smaller node has joined", 3886, true)
+		want("after a smaller node has joined", 1364, false)
+		publish(3, 1600)
 		resign()
 		defer elect()()
-		want("after another election", 3886, true)
-		if list := active.Findings(); len(list) != 1 || list[0].Code != finding.MTUTooLarge {
-			t.Errorf("the findings are %v, want only MTUTooLarge", list)
-		}
+		want("after that node has grown, and another election", 1364, false)
 		edit(func(n *v1alpha1.Network) { n.Status.DefaultMTU = 0 })
-		want("after the default was removed", 1386, false)
+		want("after the default was removed", 1464, false)
 		edit(func(n *v1alpha1.Network) { n.Spec.MTU = 1400 })
 		want("with spec.mtu", 1400, false)
 		publish(3, 1300)
@@ -95,5 +116,8 @@ func TestDefaultMTUIsChosenOnce(t *testing.T) {
 		want("after spec.mtu was removed, while a new node has not published", 0, false)
 		time.Sleep(waitForMTUs)
 		want("after the wait, on an underlay that is too small for IPv6", 1280, true)
+		if list := active.Findings(); len(list) != 1 || list[0].Code != finding.MTUTooLarge {
+			t.Errorf("the findings are %v, want only MTUTooLarge", list)
+		}
 	})
 }

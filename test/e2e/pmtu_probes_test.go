@@ -13,6 +13,7 @@ import (
 
 	"picot.dev/picot/fastpath/udp"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
@@ -31,16 +32,18 @@ func forgedTooBig(from, to netip.Addr) (network string, message []byte, mtu int)
 	return "ip4:icmp", message, 552
 }
 
-// pathMTU waits until node1 has the given path MTU to node2.
+// pathMTU waits until each node has the given path MTU to the other.
 func (p *pair) pathMTU(want int) {
 	p.t.Helper()
-	_, err := p.n1.WaitStatus(testnet.Within(p.t, patience), func(s status.Status) error {
-		if s.Nodes[0].PathMTU != want {
-			return fmt.Errorf("want the path MTU %d: %+v", want, s.Nodes[0])
-		}
-		return nil
-	})
-	p.must(err)
+	for _, n := range p.Nodes() {
+		_, err := n.WaitStatus(testnet.Within(p.t, patience), func(s status.Status) error {
+			if s.Nodes[0].PathMTU != want {
+				return fmt.Errorf("want the path MTU %d: %+v", want, s.Nodes[0])
+			}
+			return nil
+		})
+		p.must(err)
+	}
 }
 
 // pingOfSize sends one IPv4 packet of the given size from pod a, which has forgotten its path MTUs, to pod b.
@@ -121,11 +124,56 @@ func TestProbesFindANarrowPath(t *testing.T) {
 			p.carriesTCP()
 			repair()
 			p.pathMTU(0)
-			testnet.Eventually(t, patience, "a packet of full size arrives again", func() error {
-				p.on(p.b, "ip route flush cache")
-				_, err := p.pingOfSize(anyTransportMTU)
-				return err
-			})
+			p.on(p.b, "ip route flush cache")
+			if out, err := p.pingOfSize(anyTransportMTU); err != nil {
+				t.Errorf("after the repair: %v\n%s", err, out)
+			}
+		})
+	}
+}
+
+// Pods have the MTU 1386, which stops fitting. A connection that exists goes on, and new ones work without ICMP.
+func TestPodsWithTooLargeAnMTUKeepTCP(t *testing.T) {
+	t.Parallel()
+	for driver, offloads := range map[string]bool{"af_xdp": false, "af_packet": true} {
+		t.Run(driver, func(t *testing.T) {
+			t.Parallel()
+			const old = 1386
+			p := newPair(t, lab.Options{Transport: model.UDP, Families: lab.IPv6, Underlay: lab.Shared, Offloads: offloads, ExtraMTU: 24})
+			for _, pod := range p.Pods() {
+				p.on(pod, fmt.Sprintf("ip link set %s mtu %d", lab.PodDevice, old))
+				p.on(pod.Node, fmt.Sprintf("ip link set %s mtu %d", pod.Device, old))
+			}
+			p.start(1)
+			p.bothUse(model.UDP, "")
+			var existing [][2]net.Conn
+			for _, to := range p.b.Addresses {
+				client, server, err := lab.Connect(p.ctx, p.a, p.b, to)
+				p.must(err)
+				existing = append(existing, [2]net.Conn{client, server})
+			}
+			for _, pod := range p.Pods() {
+				p.on(pod.Node, "ip link set "+lab.UplinkDevice+" mtu 1500")
+				testnet.Until(t, "a finding names the pod", func() bool {
+					found := p.status(pod.Node).Findings.WithCode(finding.MTUTooLarge)
+					return len(found) == 1 && strings.Contains(found[0].Cause, fmt.Sprintf("/%s has the MTU %d", pod.Name, old))
+				})
+			}
+			for _, c := range existing {
+				p.must(lab.Transfer(testnet.Within(t, patience), c[0], c[1], 1<<20))
+			}
+			for _, pod := range p.Pods() {
+				p.on(pod, "ip route flush cache", "ip -6 route flush cache", `nft 'table inet deaf { chain in { type filter hook input priority 0; `+
+					`icmp type destination-unreachable drop; icmpv6 type packet-too-big drop; }; }'`)
+			}
+			for _, to := range p.b.Addresses {
+				for sender := range 2 {
+					client, server, err := lab.Connect(p.ctx, p.a, p.b, to)
+					p.must(err)
+					ends := [2]net.Conn{client, server}
+					p.must(lab.Transfer(testnet.Within(t, patience), ends[sender], ends[1-sender], 1<<20))
+				}
+			}
 		})
 	}
 }

@@ -28,7 +28,7 @@ func faultsOverUDP() []plantedFault {
 			name:  "a pod's MTU is too large",
 			plant: `pod_mtu 1446`,
 			code:  finding.MTUTooLarge, object: "Network red",
-			remedy: `set mtu: (\d+) in the Network and recreate its pods`, follow: `network_mtu $1; pod_mtu $1`,
+			remedy: `recreate those pods with the Network's MTU of (\d+)`, follow: `pod_mtu $1`,
 		},
 		{
 			name:  "the route's MTU is one byte too small",
@@ -166,7 +166,7 @@ func faultsOverNativeSRv6() []plantedFault {
 			name:  "a pod's MTU is too large",
 			plant: `pod_mtu 1500`,
 			code:  finding.MTUTooLarge, object: "Network red",
-			remedy: `set mtu: (\d+) in the Network and recreate its pods`, follow: `network_mtu $1; pod_mtu $1`,
+			remedy: `recreate those pods with the Network's MTU of (\d+)`, follow: `pod_mtu $1`,
 		},
 		{
 			name:  "IPv6 does not fit",

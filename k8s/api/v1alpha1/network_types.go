@@ -341,8 +341,8 @@ type NetworkStatus struct {
 	// +optional
 	MTU int32 `json:"mtu,omitempty"`
 
-	// defaultMTU is the MTU in bytes that picot chose for a network without spec.mtu. Nodes
-	// that join or change later do not change it. Remove it to let picot choose again.
+	// defaultMTU is the MTU in bytes that picot chose for a network without spec.mtu. picot
+	// lowers it if a node cannot carry it, and never raises it. Remove it to let picot choose again.
 	// +kubebuilder:validation:Minimum=68
 	// +kubebuilder:validation:Maximum=65535
 	// +optional
