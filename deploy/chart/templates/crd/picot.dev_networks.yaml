@@ -934,8 +934,8 @@ spec:
                 x-kubernetes-list-type: map
               defaultMTU:
                 description: |-
-                  defaultMTU is the MTU in bytes that picot chose for a network without spec.mtu. Nodes
-                  that join or change later do not change it. Remove it to let picot choose again.
+                  defaultMTU is the MTU in bytes that picot chose for a network without spec.mtu. picot
+                  lowers it if a node cannot carry it, and never raises it. Remove it to let picot choose again.
                 format: int32
                 maximum: 65535
                 minimum: 68
