@@ -83,8 +83,8 @@ func (m *Manager) receive(now time.Time, msg *esp.Message) {
 	}
 	var err error
 	switch {
-	case msg.Session != nil:
-		if s := p.find(func(s *session) bool { return s.Session == msg.Session }); s != nil && !s.initiated {
+	case msg.SPI != 0:
+		if s := p.find(func(s *session) bool { in, _ := s.Directions(); return in.SPI == msg.SPI }); s != nil && !s.initiated {
 			m.sendDummy(p, s)
 		}
 	case msg.Body[0] == initiation:

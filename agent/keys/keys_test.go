@@ -12,6 +12,7 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"weak"
 
 	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/fastpath/esp"
@@ -63,6 +64,24 @@ func TestKeysChangeWithoutLoss(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Otherwise a later theft of the memory would open recorded packets, and a peer could fill the memory with sessions.
+func TestEndedSessionsLeaveTheMemory(t *testing.T) {
+	c, a, b := connectedPair(t, time.Second)
+	used := map[weak.Pointer[esp.Session]]bool{}
+	for range 20 {
+		used[weak.Make(a.ring.SessionTo(b.name))] = true
+		c.run(time.Second, true)
+	}
+	c.run(10*time.Second, true)
+	runtime.GC()
+	for s := range used {
+		if s.Value() != nil {
+			t.Fatal("an ended session is still in memory")
+		}
+	}
+	c.wantConnected(a, b)
 }
 
 func TestKeysChangeByVolume(t *testing.T) {

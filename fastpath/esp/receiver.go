@@ -21,9 +21,10 @@ const (
 // Message is an authentic datagram for the agent: a handshake message, or a dummy packet.
 type Message struct {
 	Peer *Peer
-	// Session is the session of a dummy packet. If it is nil, Body holds a handshake message.
-	Session *Session
-	Body    [BodyLen]byte
+	// SPI names the session of a dummy packet. If it is 0, Body holds a handshake message. A pointer would keep an
+	// ended session and its keys in memory, because the queue to the agent does not clear its slots.
+	SPI  uint32
+	Body [BodyLen]byte
 }
 
 // Receiver opens the datagrams of the lanes whose number modulo Workers is Worker.
@@ -77,6 +78,6 @@ func (r *Receiver) Open(k *Keyring, b []byte, now int64) (packet []byte, from *P
 	case !s.peer.new.Take(now):
 		return nil, nil, Limited
 	}
-	r.Message = Message{Peer: s.peer, Session: s}
+	r.Message = Message{Peer: s.peer, SPI: spi}
 	return nil, nil, Control
 }
