@@ -48,6 +48,7 @@ type node struct {
 	address  netip.AddrPort
 	id       Identity
 	skew     time.Duration // the error of its clock
+	busy     time.Duration // the real time that its Manager has worked in run
 	ring     *esp.Keyring
 	receiver esp.Receiver
 	box      *outbox.Box[esp.Message]
@@ -159,7 +160,9 @@ func (c *cluster) run(d time.Duration, traffic bool) {
 		}
 		for i, n := range c.nodes {
 			n.OnUpdate(&manager.Update{Probe: c.elapsed%time.Second == 0})
+			began := time.Now()
 			n.Apply(c.now.Add(n.skew))
+			n.busy += time.Since(began)
 			n.tables.Compile()
 			if !traffic || i > 1 {
 				continue

@@ -270,52 +270,61 @@ func FuzzMessage(f *testing.F) {
 	})
 }
 
-// BenchmarkPeers measures one node with 500 peers. The time of the peers does not count.
+// BenchmarkPeers measures the event loop of one node with 500 peers, each with one worker. Neither the time of the
+// peers nor that of the workers and system calls counts.
 func BenchmarkPeers(b *testing.B) {
 	const peers = 500
 	c := newCluster(b, 1+peers, DefaultLifetime)
-	c.run(time.Second, false)
 	n := c.nodes[0]
-	heap := func() float64 {
-		var m runtime.MemStats
-		c.recorded = nil
-		runtime.GC()
-		runtime.ReadMemStats(&m)
-		return float64(m.HeapAlloc)
-	}
-	b.Run("restart", func(b *testing.B) {
-		var took time.Duration
-		for b.Loop() {
-			n.restart()
-			for began := time.Now(); ; began = time.Now() {
-				n.Apply(c.now)
-				if took += time.Since(began); !n.lacksSession() {
-					break
-				}
-				busy := n.Manager
-				n.Manager = New(n.config, n.tables, n.id) // it has no data path, so run leaves the work to the loop above
-				c.run(step, false)
-				n.Manager, busy.due = busy, true
-			}
+	connect := func() {
+		for c.run(step, false); len(c.inFlight) > 0 || n.due || n.lacksSession(); {
+			c.run(step, false)
 		}
-		b.ReportMetric(float64(took.Nanoseconds())/float64(b.N), "ns/op")
-	})
-	c.run(2*linger, false)
+		c.recorded = nil
+	}
+	connect()
+	// settle leaves the node with one new session for each peer.
+	settle := func() { n.restart(); connect() }
+	for _, x := range []struct {
+		name      string
+		restarted *node
+	}{{"restart", n}, {"one handshake", c.nodes[1]}} {
+		b.Run(x.name, func(b *testing.B) {
+			settle()
+			n.busy = 0
+			for b.Loop() {
+				x.restarted.restart()
+				connect()
+			}
+			b.ReportMetric(float64(n.busy)/float64(b.N), "ns/op")
+		})
+	}
 	b.Run("idle second", func(b *testing.B) {
+		settle()
 		for b.Loop() {
 			n.OnUpdate(&manager.Update{Probe: true})
 			n.Apply(c.now)
 		}
 	})
 	b.Run("pause of an upgrade", func(b *testing.B) {
+		settle()
 		state := make([]byte, n.ring.StateLen())
 		for b.Loop() {
 			n.ring.Save(state)
 			n.ring.Restore(state)
 		}
+	})
+	b.Run("memory", func(b *testing.B) {
+		heap := func() float64 {
+			var m runtime.MemStats
+			runtime.GC()
+			runtime.ReadMemStats(&m)
+			return float64(m.HeapAlloc)
+		}
+		settle()
 		with := heap()
-		n.restart()
+		n.Manager, n.ring = New(n.config, n.tables, n.id), nil
 		b.ReportMetric((with-heap())/peers, "bytes/peer")
-		runtime.KeepAlive(state)
+		b.ReportMetric(0, "ns/op")
 	})
 }
