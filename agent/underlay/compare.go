@@ -47,7 +47,7 @@ func (m *Manager) CanReplace(old *status.Status, function uint16) error {
 	return m.tryNewUplinks(old)
 }
 
-// checkTransports returns an error if this agent's --transport or --udp-port would cut off a node that the
+// checkTransports returns an error if this agent's --transport, --udp-port or key would cut off a node that the
 // old agent reaches.
 func (m *Manager) checkTransports(old *status.Status) error {
 	for _, n := range old.Nodes {
@@ -58,6 +58,10 @@ func (m *Manager) checkTransports(old *status.Status) error {
 		if m.setting() == model.UDP && n.Transport == string(model.Native) && n.Standby != string(model.UDP) {
 			return fmt.Errorf("transport udp: only native SRv6 is known to reach node %s: run this version with the transport native "+
 				"on all nodes first, give them addresses and public keys, and allow UDP port %d between them", n.Node, m.config.UDPPort)
+		}
+		if key := m.tables.Self().PublicKey; n.Encrypted && !key.IsZero() && key != m.config.PublicKey {
+			return fmt.Errorf("--state-dir holds another key than SRv6Node %s, so no node would accept this agent: "+
+				"keep the running agent's directory, or set spec.publicKey to %s", m.config.NodeName, m.config.PublicKey)
 		}
 		// A node that publishes no port is assumed to use this node's port.
 		at := strings.Join(n.NextHops, ", ")
