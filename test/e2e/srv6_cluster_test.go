@@ -146,6 +146,7 @@ type dump struct {
 	File   string
 	cmd    *exec.Cmd
 	stderr *lockedBuffer
+	decode []string // further arguments of tshark
 }
 
 // lockedBuffer may be read while a command still writes to it.
@@ -228,6 +229,7 @@ func (k *dump) tshark(filter string, fields ...string) [][]string {
 	k.stop()
 	args := []string{"-r", k.File, "-n", "-o", "sctp.checksum:CRC 32c", "-o", "ip.check_checksum:TRUE",
 		"-o", "tcp.check_checksum:TRUE", "-o", "udp.check_checksum:TRUE", "-d", "udp.port==4754,udpencap", "-T", "fields"}
+	args = append(args, k.decode...)
 	if filter != "" {
 		args = append(args, "-Y", filter)
 	}

@@ -19,10 +19,11 @@ import (
 func TestOverUDP(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]func(*testing.T){
-		"accounting":   TestEveryFrameIsAccountedForByItsReason,
-		"isolation":    TestIsolationOnTheSendingSide,
-		"pcap":         TestPcapTellsWhatBecameOfFrames,
-		"jumbo frames": func(t *testing.T) { checksumsOfJumboFrames(t, 9000, 8900) },
+		"aborted upgrade": TestUpgradeThatBreaksOffChangesNothing,
+		"accounting":      TestEveryFrameIsAccountedForByItsReason,
+		"isolation":       TestIsolationOnTheSendingSide,
+		"pcap":            TestPcapTellsWhatBecameOfFrames,
+		"jumbo frames":    func(t *testing.T) { checksumsOfJumboFrames(t, 9000, 8900) },
 	} {
 		t.Run(name, test)
 	}
@@ -153,25 +154,31 @@ func (p *pair) checkPathMTU() {
 	}
 }
 
-// Ten upgrades lose no frame of the UDP transport, in either direction. PICOT_UPGRADE_RATE=50000 runs this
-// test at 50,000 frames per second, which needs an idle machine.
+// Ten upgrades, each followed by a change of keys, lose no frame of the UDP transport in either direction.
+// PICOT_UPGRADE_RATE=50000 runs this test at 50,000 frames per second, which needs an idle machine.
 func TestUpgradesOverUDP(t *testing.T) {
 	t.Parallel()
-	p := newPair(t, lab.Options{Transport: model.UDP, Families: lab.IPv4})
-	// Several pods share the rate. Otherwise the ring of a single port would overflow when a worker waits
-	// for a CPU, which has nothing to do with the transport.
-	const podsPerNode = 4
-	for len(p.Pods()) < 2*podsPerNode {
-		p.addPod()
+	for _, workers := range []int{1, 4} {
+		t.Run(fmt.Sprint("workers=", workers), func(t *testing.T) {
+			t.Parallel()
+			o := lab.NodeOptions{Workers: workers, Args: []string{"--key-lifetime=1s"}}
+			p := newPair(t, lab.Options{Transport: model.UDP, Families: lab.IPv4}, o, o)
+			// Several pods share the rate. Otherwise the ring of a single port would overflow when a worker waits
+			// for a CPU, which has nothing to do with the transport.
+			const podsPerNode = 4
+			for len(p.Pods()) < 2*podsPerNode {
+				p.addPod()
+			}
+			p.start(podsPerNode)
+			p.carriesTCP()
+			s := p.site()
+			var streams []*numbered
+			for i, from := range p.Pods() {
+				streams = append(streams, s.numbered(families[i/2%2], from, p.Pods()[i^1]))
+			}
+			s.upgradeUnder(streams, func(n *lab.Node) { p.awaitNewKeys(n, 1, func() {}) })
+		})
 	}
-	p.start(podsPerNode)
-	p.carriesTCP()
-	s := &site{cluster: *p.cluster, n1: p.n1, n2: p.n2}
-	var streams []*numbered
-	for i, from := range p.Pods() {
-		streams = append(streams, s.numbered(families[i/2%2], from, p.Pods()[i^1]))
-	}
-	s.upgradeUnder(streams...)
 }
 
 // With the UDP transport, an agent changes neither the uplink nor the routing tables, and picot cleanup

@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/fastpath/esp"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 )
@@ -117,7 +118,7 @@ func (p *pretender) descriptors() (fds []int) {
 }
 
 // format is agent.takeoverFormat.
-const format = 5
+const format = 6
 
 type greeting struct {
 	Format         int
@@ -150,6 +151,45 @@ func (s *site) dialTakeover() (conn *net.UnixConn) {
 
 var geometryPattern = regexp.MustCompile(`this agent has (.*)$`)
 
+// oldSockets is the part of the old agent's list of sockets that the tests read.
+type oldSockets struct {
+	Ports    []struct{ Device string }
+	Sessions []struct{ In, Out esp.Direction }
+}
+
+// breakOff begins a takeover of node1, and hangs up after 0, 1 or 2 further steps.
+func (s *site) breakOff(steps int) (ready oldSockets) {
+	s.t.Helper()
+	_, no := s.greet(greeting{Format: format, Node: s.n1.Name, Always: true})
+	m := geometryPattern.FindStringSubmatch(no)
+	if m == nil {
+		s.t.Fatalf("no geometry: %q", no)
+	}
+	p, no := s.greet(greeting{Format: format, Node: s.n1.Name, Geometry: m[1], Always: true})
+	if no != "" {
+		s.t.Fatalf("refused: %s", no)
+	}
+	p.skip()
+	var fds []int
+	if steps > 0 {
+		p.say("prepare")
+		p.hear(&ready)
+		fds = p.descriptors()
+	}
+	if steps > 1 {
+		p.say("go")
+		written := []unix.PollFd{{Fd: int32(fds[len(fds)-1]), Events: unix.POLLIN}}
+		testnet.Eventually(s.t, patience, "the workers stand still", func() error {
+			if n, err := unix.Poll(written, 1000); n != 1 {
+				return fmt.Errorf("%d ready: %w", n, err)
+			}
+			return nil
+		})
+	}
+	s.must(p.conn.Close())
+	return ready
+}
+
 // An upgrade that breaks off at any step leaves the old agent forwarding: of
 // another version, before the sockets went over, with them, and when its workers
 // stood still already.
@@ -161,38 +201,10 @@ func TestUpgradeThatBreaksOffChangesNothing(t *testing.T) {
 	if _, no := s.greet(greeting{Format: format + 1, Node: s.n1.Name}); !strings.Contains(no, "takeover format") {
 		t.Errorf("another format: %q", no)
 	}
-	_, no := s.greet(greeting{Format: format, Node: s.n1.Name, Always: true})
-	m := geometryPattern.FindStringSubmatch(no)
-	if m == nil {
-		t.Fatalf("no geometry: %q", no)
-	}
 	for _, steps := range []int{0, 1, 2} {
-		p, no := s.greet(greeting{Format: format, Node: s.n1.Name, Geometry: m[1], Always: true})
-		if no != "" {
-			t.Fatalf("refused: %s", no)
+		if ready := s.breakOff(steps); steps > 0 && len(ready.Ports) != 2 {
+			t.Errorf("ports: %+v", ready.Ports)
 		}
-		p.skip()
-		var fds []int
-		if steps > 0 {
-			var ready struct{ Ports []struct{ Device string } }
-			p.say("prepare")
-			p.hear(&ready)
-			fds = p.descriptors()
-			if len(ready.Ports) != 2 {
-				t.Errorf("ports: %+v", ready)
-			}
-		}
-		if steps > 1 {
-			p.say("go")
-			written := []unix.PollFd{{Fd: int32(fds[len(fds)-1]), Events: unix.POLLIN}}
-			testnet.Eventually(t, patience, "the workers stand still", func() error {
-				if n, err := unix.Poll(written, 1000); n != 1 {
-					return fmt.Errorf("%d ready: %w", n, err)
-				}
-				return nil
-			})
-		}
-		s.must(p.conn.Close())
 		s.reachAll()
 	}
 	if after := ids(s.pins(s.n1)); fmt.Sprint(after) != fmt.Sprint(before) {

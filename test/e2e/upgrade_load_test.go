@@ -94,16 +94,16 @@ func TestUpgradesUnderNumberedFrames(t *testing.T) {
 	if pins := s.pins(s.n1); len(pins) != 5+s.pinnedUplinks() {
 		t.Fatalf("pins: %v", ids(pins))
 	}
-	s.upgradeUnder(streams...)
+	s.upgradeUnder(streams, func(*lab.Node) {})
 }
 
-// upgradeUnder upgrades the agents ten times, and checks that the streams lose nothing.
-func (s *site) upgradeUnder(streams ...*numbered) {
+// upgradeUnder upgrades the agents ten times, and checks that the streams lose nothing. It calls upgraded each time.
+func (s *site) upgradeUnder(streams []*numbered, upgraded func(*lab.Node)) {
 	t, before := s.t, ids(s.pins(s.n1))
 	rate, attempts := upgradeRate(t, len(streams))
 	for attempt := range attempts {
 		full := s.socketLosses()
-		missing := s.upgradeTenTimes(streams, rate)
+		missing := s.upgradeTenTimes(streams, rate, upgraded)
 		full = s.socketLosses() - full
 		if after := ids(s.pins(s.n1)); fmt.Sprint(after) != fmt.Sprint(before) {
 			t.Errorf("link and program IDs after the upgrades: %v, were %v", after, before)
@@ -131,7 +131,7 @@ func (s *site) upgradeUnder(streams ...*numbered) {
 }
 
 // upgradeTenTimes reports how many frames got lost meanwhile.
-func (s *site) upgradeTenTimes(streams []*numbered, rate float64) (missing uint64) {
+func (s *site) upgradeTenTimes(streams []*numbered, rate float64, upgraded func(*lab.Node)) (missing uint64) {
 	s.t.Helper()
 	ctx, stop := context.WithCancel(s.ctx)
 	defer stop()
@@ -154,6 +154,7 @@ func (s *site) upgradeTenTimes(streams []*numbered, rate float64) (missing uint6
 		}
 		s.must(n.TakeOver(s.ctx))
 		s.ready()
+		upgraded(n)
 	}
 	stop()
 	sending.Wait()

@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"bytes"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+	"time"
+
+	"picot.dev/picot/agent/checkpoint"
+	"picot.dev/picot/agent/keys"
+	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/apitest"
+)
+
+// wantKeyInCheckpoint waits until a node's checkpoint has the present key of another node, and the bindings of two
+// pods. The checkpoint must not have the node's private key.
+func (c *cluster) wantKeyInCheckpoint(n, of *lab.Node) {
+	c.t.Helper()
+	id, err := keys.LoadIdentity(keys.Path(c.StateDir(), of.Name))
+	testnet.Must(c.t, err)
+	c.eventually(20*time.Second, "the checkpoint of "+n.Name, func() error {
+		s, _, err := checkpoint.New(n.RunDir(), n.Name).Load()
+		if other := s.Nodes[of.Name]; err == nil && (other.Key() != id.Public || len(s.FDB) < 2 || len(s.Neighbors) < 4) {
+			err = fmt.Errorf("%+v", s)
+		}
+		return err
+	})
+	text, err := os.ReadFile(keys.Path(c.StateDir(), n.Name))
+	private, undecoded := base64.StdEncoding.DecodeString(string(text))
+	file, unread := os.ReadFile(checkpoint.Path(n.RunDir()))
+	testnet.Must(c.t, err, undecoded, unread)
+	// In an array, gob writes 0xff before each byte above 127.
+	strip := func(b []byte) []byte { return bytes.ReplaceAll(b, []byte{0xff}, nil) }
+	if file = strip(file); !bytes.Contains(file, strip(id.Public[:])) || bytes.Contains(file, strip(private)) {
+		c.t.Errorf("the checkpoint of %s lacks a public key, or has the private key", n.Name)
+	}
+}
+
+// A reinstalled node rejoins by itself, a killed agent needs no API server, and a deleted node is refused.
+func TestKeysThroughANodesLife(t *testing.T) {
+	t.Parallel()
+	c := newClusterOn(t, lab.Options{Transport: model.UDP, Families: lab.IPv4, Discover: true}, apitest.Options{})
+	c.register(c.n1)
+	c.register(c.n2)
+	c.addRed()
+	small := func(o *lab.PodOptions) { o.MTU = 1280 }
+	a, b := c.addPod(c.n1, "a", small), c.addPod(c.n2, "b", small)
+	c.start(1)
+	c.reaches(a, b)
+	restart := func(n *lab.Node, without ...string) {
+		t.Helper()
+		testnet.Must(t, n.Kill())
+		for _, file := range without {
+			testnet.Must(t, os.Remove(file))
+		}
+		testnet.Must(t, n.Start(testnet.Within(t, time.Minute)))
+	}
+
+	t.Log("node2 is reinstalled")
+	c.wantKeyInCheckpoint(c.n2, c.n1)
+	restart(c.n2, keys.Path(c.StateDir(), c.n2.Name), checkpoint.Path(c.n2.RunDir()))
+	c.reaches(a, b)
+	c.wantKeyInCheckpoint(c.n1, c.n2)
+	c.wantKeyInCheckpoint(c.n2, c.n1)
+
+	t.Log("the agents are killed while the API server is down")
+	c.server.Kill(t)
+	for _, n := range c.Nodes() {
+		restart(n)
+		c.reaches(a, b)
+	}
+	// Like a compromised node, node2 will not act on its deletion.
+	c.way[2].Cut()
+	c.server.Restart(t)
+	testnet.Must(t, c.n1.WaitReady(testnet.Within(t, time.Minute), 1))
+	c.reaches(b, a)
+
+	t.Log("node2 is deleted")
+	c.server.Delete(t, "/api/v1/nodes/node2")
+	c.server.Delete(t, "/apis/picot.dev/v1alpha1/srv6nodes/node2")
+	before, err := c.n1.WaitStatus(testnet.Within(t, time.Minute), func(s status.Status) error {
+		if len(s.Nodes) > 0 || s.UDP == nil || s.UDP.Ended("udp_unknown_session") == 0 {
+			return fmt.Errorf("nodes %+v, UDP %+v", s.Nodes, s.UDP)
+		}
+		return nil
+	})
+	testnet.Must(t, err)
+	wantRefused := func(reason string) {
+		t.Helper()
+		_, err := c.n1.WaitStatus(testnet.Within(t, time.Minute), func(s status.Status) error {
+			if _, err := b.Run(t.Context(), "ping", "-c5", "-i0.01", "-W0.1", a.IP4().String()); err == nil || s.UDP.Local != before.UDP.Local {
+				t.Fatalf("node1 accepts frames of the deleted node: %+v", s.UDP)
+			}
+			if s.UDP.Ended(reason) < before.UDP.Ended(reason)+5 {
+				return errors.New("too few packets are counted as " + reason)
+			}
+			return nil
+		})
+		testnet.Must(t, err)
+	}
+	wantRefused("udp_unknown_session")
+	restart(c.n2)
+	wantRefused("udp_unknown_key")
+}
