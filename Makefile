@@ -9,6 +9,7 @@ NFPM = $(GO) run -modfile=scripts/tools/packages.mod github.com/goreleaser/nfpm/
 LINT ?= $(GO) run -modfile=scripts/tools/go.mod github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 SBOM ?= $(GO) run github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0
 ACTIONLINT ?= $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
+WIREGUARD = golang.zx2c4.com/wireguard@v0.0.0-20261024220952-b3bc704ef0ee
 
 # The settings of a release (CONTRIBUTING.md). Without a VERSION the image has the tag dev.
 VERSION =
@@ -245,7 +246,8 @@ check-workflows:
 	$(ACTIONLINT) .github/workflows/*.yaml
 
 bench: needs-bench build-release
-	bin/picot-bench
+	GOBIN=$(CURDIR)/bin $(GO) install $(WIREGUARD)
+	bin/picot-bench --wireguard-go bin/wireguard
 
 bench-check:
 	scripts/bench-check $(BASE)

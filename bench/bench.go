@@ -27,6 +27,8 @@ type Config struct {
 	Pairs    int           // how many times a comparison runs each of its two forwarders
 	Duration time.Duration // the duration of one run of one forwarder
 	Binary   string        // the path of the picot program, for the benchmarks that start an agent
+	// WireGuard is the path of the program wireguard-go. If it is empty, the comparison with it is skipped.
+	WireGuard string
 	// Progress, if set, is called with a line of text before each benchmark.
 	Progress func(string)
 }
@@ -43,7 +45,7 @@ func List() []Benchmark {
 	return []Benchmark{
 		podBenchmark("stream", "one TCP stream between two pods of a node, against a bridge"),
 		podBenchmark("streams", "four TCP streams and the segments sent again, against a bridge and against one stream"),
-		podBenchmark("nodes", "one TCP stream between two nodes by both transports, against a bridge with VXLAN"),
+		podBenchmark("nodes", "one TCP stream between two nodes by both transports, against a bridge with VXLAN and against wireguard-go"),
 		podBenchmark("datagrams", "64-byte UDP datagrams from a socket, against a bridge"),
 		podBenchmark("ping", "round trips on an idle node with a sleeping and with a polling worker, against a bridge"),
 		{"overload", "rate at three times the peak load; latency at 10, 50 and 90 % of it, against a bridge", benchOverload},

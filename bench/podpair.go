@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"time"
 
@@ -21,10 +22,10 @@ const (
 	uplinkMTU = 1600 // the MTU of the link between two nodes, which is enough for every transport
 )
 
-// These are the port drivers and the transports of picot, and the kernel's equivalents.
+// These are the port drivers and the transports of picot, and their peers.
 const (
-	afXDP, afPacket, bridge  = "af_xdp", "af_packet", "bridge"
-	byUDP, byNative, byVXLAN = "udp", "native", "vxlan"
+	afXDP, afPacket, bridge, routed       = "af_xdp", "af_packet", "bridge", "routed"
+	byUDP, byNative, byVXLAN, byWireGuard = "udp", "native", "vxlan", "wireguard-go"
 )
 
 // connection describes how two pods are connected.
@@ -47,8 +48,9 @@ func (c connection) String() string {
 // podPair is two connected pods, each in its own network namespace.
 type podPair struct {
 	connection
-	nodes []*liveAgent // one or two nodes, whose agents are not started if a bridge connects the pods
-	pods  [2]*netns.Namespace
+	nodes   []*liveAgent // one or two nodes, whose agents are started only if picot connects the pods
+	pods    [2]*netns.Namespace
+	tunnels []*exec.Cmd // the processes of wireguard-go
 }
 
 // connect creates the nodes and the pods, and waits until the pods reach each other. The caller must call
@@ -58,8 +60,11 @@ func (p *podPair) connect(ctx context.Context, s *session) error {
 		return err
 	}
 	start := p.startAgents
-	if p.driver == bridge {
+	switch p.driver {
+	case bridge:
 		start = p.createBridges
+	case routed:
+		start = func(ctx context.Context) error { return p.startWireGuard(ctx, s.WireGuard) }
 	}
 	if err := start(ctx); err != nil {
 		return err
@@ -101,6 +106,9 @@ func (p *podPair) measure(ctx context.Context, t traffic, d time.Duration) (r re
 
 func (p *podPair) close() error {
 	err := p.pause(false)
+	for _, cmd := range p.tunnels {
+		_, _ = cmd.Process.Kill(), cmd.Wait()
+	}
 	for _, a := range p.nodes {
 		err = errors.Join(err, a.close())
 	}

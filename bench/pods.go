@@ -41,6 +41,7 @@ func against(t traffic, ours connection, g Goal) comparison {
 // podComparisons returns the rows of the benchmark with the given name.
 func podComparisons(benchmark string) []comparison {
 	packet, xdp := connection{driver: afPacket}, connection{driver: afXDP}
+	sealed := connection{driver: afPacket, transport: byUDP}
 	four := against(fourStreams, packet, atLeast(0.45))
 	four.retransmits = atMost(5)
 	return map[string][]comparison{
@@ -50,7 +51,8 @@ func podComparisons(benchmark string) []comparison {
 			{ours: trial{fourStreams, xdp}, peer: trial{oneStream, xdp}, goal: atLeast(0.9)},
 		},
 		"nodes": {
-			against(oneStream, connection{driver: afPacket, transport: byUDP}, atLeast(0.55)),
+			against(oneStream, sealed, atLeast(0.55)),
+			{ours: trial{oneStream, sealed}, peer: trial{oneStream, connection{driver: routed, transport: byWireGuard}}, goal: atLeast(1.5)},
 			against(oneStream, connection{driver: afPacket, transport: byNative}, Goal{}),
 			against(oneStream, connection{driver: afXDP, transport: byUDP}, Goal{}),
 			against(oneStream, connection{driver: afXDP, transport: byNative}, Goal{}),
@@ -82,10 +84,14 @@ func podBenchmark(name, about string) Benchmark {
 		if len(rows) == 0 {
 			return fmt.Errorf("%w: no row has %q in its name", ErrUnknown, s.filter)
 		}
-		if why := s.missingProgram(); why != "" {
-			for _, c := range rows {
+		rows = slices.DeleteFunc(rows, func(c comparison) bool {
+			why := s.missingProgram(c)
+			if why != "" {
 				s.add(skipped(name, c.name(), why))
 			}
+			return why != ""
+		})
+		if len(rows) == 0 {
 			return nil
 		}
 		s.setup("iperf3 and ping: MTU %d, TCP congestion control %s, default offloads in the pods, no process bound to a CPU; "+
@@ -102,8 +108,11 @@ func podBenchmark(name, about string) Benchmark {
 	}}
 }
 
-// missingProgram returns the reason why the benchmarks between pods cannot run, or "" if they can.
-func (s *session) missingProgram() string {
+// missingProgram returns the reason why a comparison cannot run, or "" if it can.
+func (s *session) missingProgram(c comparison) string {
+	if c.peer.transport == byWireGuard && s.WireGuard == "" {
+		return "--wireguard-go is not set"
+	}
 	for _, program := range []string{"iperf3", "ping", "ethtool"} {
 		if _, err := exec.LookPath(program); err != nil {
 			return program + " is not installed"

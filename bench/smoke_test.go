@@ -16,7 +16,8 @@ import (
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 
 // smoke runs one benchmark as shortly as it goes. It holds that it runs, that
-// frames arrive and that all rows are there; never a figure.
+// frames arrive and that all rows are there; never a figure. The row of wireguard-go runs
+// only if PICOT_WIREGUARD_GO names that program.
 func smoke(t *testing.T, name, binary string, rows int) *Report {
 	t.Helper()
 	testnet.RequireRoot(t)
@@ -27,7 +28,7 @@ func smoke(t *testing.T, name, binary string, rows int) *Report {
 		t.Fatal(err)
 	}
 	s := &session{
-		Config: Config{Pairs: 1, Duration: 50 * time.Millisecond, Binary: binary},
+		Config: Config{Pairs: 1, Duration: 50 * time.Millisecond, Binary: binary, WireGuard: os.Getenv("PICOT_WIREGUARD_GO")},
 		report: &Report{}, pins: testnet.BPFFS(t), idlePorts: 20, livePorts: 8, upgrades: 2, upgradeRate: 10_000,
 		agentArgs: []string{"--max-ports=32"}, // an agent with less memory starts faster
 	}
@@ -74,7 +75,7 @@ func TestAgent(t *testing.T) {
 	testnet.RequireTool(t, "iperf3")
 	smoke(t, "stream", binary, 2)
 	smoke(t, "streams", binary, 4)
-	smoke(t, "nodes", binary, 4)
+	smoke(t, "nodes", binary, 5)
 	smoke(t, "datagrams", binary, 2)
 	smoke(t, "ping", binary, 3)
 	smoke(t, "ping/af_packet", binary, 1)
