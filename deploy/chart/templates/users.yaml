@@ -10,7 +10,7 @@ rules:
   resources: [networks, networkendpoints, fdbentries, neighbors, srv6nodes]
   verbs: [get, list, watch]
 ---
-# A user who may edit a namespace may release its reservations. The policy picot-endpoints protects
+# A user who may edit a namespace may release its reservations. The policy picot-interface protects
 # the other endpoints.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
