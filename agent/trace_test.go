@@ -50,6 +50,9 @@ func TestTraceIsOfTheAgentsOwnTablesAndChangesNothing(t *testing.T) {
 				s = w.agent.status()
 				rows = []any{fdbStatus(w.agent.node.Snapshot()), neighborStatus(w.agent.node.Snapshot()), w.agent.node.Snapshot()}
 			})
+			for i := range s.Nodes {
+				s.Nodes[i].RTT, s.Nodes[i].Answered = 0, 0 // the probes leave at random times
+			}
 			return s, rows
 		}
 		before, rows := state()
