@@ -2376,15 +2376,16 @@ metadata:
     helm.sh/resource-policy: keep
 ---
 # Source: picot/templates/rbac/policy.yaml
-# picot-endpoints: an endpoint names a device of a node and an identity in a network, and its status
+# picot-interface: an endpoint names a device of a node and an identity in a network, and its status
 # says that it has joined. So no right within one namespace is enough to write any part of it, not
 # even a RoleBinding to cluster-admin. Tenants ask by their pods, and may release a reservation.
 #
 # An uninstall keeps this policy with the CRDs, because the next agents trust all endpoints that exist.
+# It has the name of an earlier policy, which would refuse every new pod unless an upgrade replaced it.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
-  name: picot-endpoints
+  name: picot-interface
   annotations:
     helm.sh/resource-policy: keep
 spec:
@@ -2442,11 +2443,11 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
-  name: picot-endpoints
+  name: picot-interface
   annotations:
     helm.sh/resource-policy: keep
 spec:
-  policyName: picot-endpoints
+  policyName: picot-interface
   validationActions: [Deny]
 ---
 # Source: picot/templates/uninstall-warning.yaml

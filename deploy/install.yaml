@@ -169,7 +169,7 @@ rules:
   verbs: [get, list, watch]
 ---
 # Source: picot/templates/users.yaml
-# A user who may edit a namespace may release its reservations. The policy picot-endpoints protects
+# A user who may edit a namespace may release its reservations. The policy picot-interface protects
 # the other endpoints.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
