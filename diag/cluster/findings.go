@@ -50,8 +50,8 @@ func (f *facts) withLog(cause, pod string) string {
 	return cause
 }
 
-// nodesWithoutAgent reports nodes that have no agent: as a problem if their pods use picot, and otherwise as a
-// note.
+// nodesWithoutAgent reports nodes that have no agent: as a problem if they have endpoints, and otherwise as a
+// note. Waiting pods do not count, because a tenant can bind a pod to any node.
 func (f *facts) nodesWithoutAgent() (all finding.List) {
 	served, needed := map[string]bool{}, map[string]bool{}
 	for _, a := range f.answers {
@@ -59,9 +59,6 @@ func (f *facts) nodesWithoutAgent() (all finding.List) {
 	}
 	for _, e := range f.endpoints {
 		needed[e.Spec.NodeName] = true
-	}
-	for _, p := range f.pending {
-		needed[p.Spec.NodeName] = needed[p.Spec.NodeName] || len(waitingPod(&p, f.failures[string(p.UID)])) > 0
 	}
 	for _, n := range f.nodes {
 		// picot cannot run on another operating system, so such a node is not even worth a note.

@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"picot.dev/picot/internal/cli"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -40,7 +41,7 @@ func waitingPod(p *corev1.Pod, failure string) finding.List {
 	}
 	return finding.List{{
 		Code: finding.PodNotAttached, Object: podRef(p), Severity: finding.Workload,
-		Cause:  strings.TrimSuffix(fmt.Sprintf("it is not attached to %q yet: %s", networks, failure), ": "),
+		Cause:  strings.TrimSuffix(fmt.Sprintf("it is not attached to %.200q yet: %.2000s", networks, cli.OneLine(failure)), ": "),
 		Remedy: fmt.Sprintf("remove the cause that kubectl -n %s describe pod %s shows", p.Namespace, p.Name),
 	}}
 }

@@ -86,6 +86,10 @@ func TestStatusNamesTheCause(t *testing.T) {
 		}, false, "node2: the Node is not Ready"},
 		{"agent missing", func(f *facts, _ *status.Status) { f.agentPods, f.endpoints[0] = f.agentPods[:1], webEndpoint("node2") }, false, "node2: the node has no agent, and its pods need one"},
 		{"node that needs no agent", func(f *facts, _ *status.Status) { f.agentPods = f.agentPods[:1] }, true, "notes:\n  Node node2: the node has no agent"},
+		{"a tenant's pod waits on a node without an agent", func(f *facts, s *status.Status) {
+			stuck("picot.dev/networks")(f, s)
+			f.agentPods, f.pending[0].Spec.NodeName = f.agentPods[:1], "node2"
+		}, true, `Pod shop/db: it is not attached.*notes:\n  Node node2: the node has no agent`},
 		{"picot was just removed from a node", func(f *facts, s *status.Status) {
 			f.agentPods, s.Findings = f.agentPods[:1], finding.List{{Code: finding.NodeSilent, Object: finding.Node("node2"), Severity: finding.Problem}}
 		}, true, `notes:\n[^\n]*\[NoAgent\]\n$`},
@@ -102,6 +106,10 @@ func TestStatusNamesTheCause(t *testing.T) {
 		}, false, "the rollout waits.*pod new cannot be scheduled: Insufficient cpu"},
 		{"version skew", func(f *facts, _ *status.Status) { f.agentPods[1].Spec.Containers[0].Image = "picot:v2" }, true, `versions differ \(picot:v1 on node1; picot:v2 on node2\)`},
 		{"pod without a sandbox", stuck("picot.dev/networks"), true, `Pod shop/db: it is not attached to .*wset.* yet: plugin type=.*no Network wset`},
+		{"a tenant writes the Event", func(f *facts, s *status.Status) {
+			stuck("picot.dev/networks")(f, s)
+			f.failures["7"] = "\x1b[2J\r\u009bproblems" + strings.Repeat("x", 1<<20)
+		}, true, `yet:  \[2J  problemsx{0,1000}x{0,1000}: remove the cause`},
 		{"a port without security beside pods", func(f *facts, _ *status.Status) {
 			pod := webEndpoint("node1")
 			pod.Name, pod.Labels = "other.net1", map[string]string{"picot.dev/attachment": "x"}

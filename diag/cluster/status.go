@@ -38,7 +38,7 @@ func statusCommand(o *options) *cobra.Command {
 		Short: "Show nodes, networks and endpoints, and what is wrong with them",
 		Long: `Show the agent of every node, count Networks and NetworkEndpoints, name each problem with its
 cause, and list the frames that were dropped in the last minute by pod and reason. The exit status
-is 0 if everything is ready and there is no problem, 1 otherwise. Notes and drops do not change it.
+is 1 if there is a problem. Notes, drops and findings about single pods leave it at 0.
 
 The command needs only the ClusterRole picot-status. It waits for each agent's next report, which
 takes up to 10 s (the agents' --lease-interval).`,

@@ -14,8 +14,7 @@ const (
 	// FindingsOmitted means that a node has more findings than fit into its Lease. It has the severity of the most
 	// severe one that is left out.
 	FindingsOmitted Code = "FindingsOmitted"
-	// NoAgent means that a node has no agent's pod. It is only a note unless pods of that node ask for picot's
-	// networks.
+	// NoAgent means that a node has no agent's pod. It is only a note unless the node has NetworkEndpoints.
 	NoAgent Code = "NoAgent"
 	// RolloutWaits means that a new agent's pod is not ready to replace the old one.
 	RolloutWaits Code = "RolloutWaits"
