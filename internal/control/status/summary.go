@@ -66,12 +66,11 @@ func (r *Recent) dropped() (frames uint64) {
 	return frames
 }
 
-// someFindings returns the findings that fit into a summary, and one that counts the others. The codes take turns,
-// so that many findings with one code do not hide another code.
-func (s *Status) someFindings() finding.List {
+// inTurns reorders findings so that their codes take turns. Many findings with one code then hide no other code.
+func inTurns(list finding.List) finding.List {
 	var turns []finding.List
 	seen := map[finding.Code]int{}
-	for _, f := range s.Findings.Sorted() {
+	for _, f := range list {
 		turn := seen[f.Code]
 		seen[f.Code]++
 		if turn == len(turns) {
@@ -79,7 +78,15 @@ func (s *Status) someFindings() finding.List {
 		}
 		turns[turn] = append(turns[turn], f)
 	}
-	kept, omitted := fit(slices.Concat(turns...), maxFindingBytes)
+	return slices.Concat(turns...)
+}
+
+// someFindings returns the findings that fit into a summary, and one that counts the others. All problems come
+// first, because a tenant can cause any number of the less severe findings.
+func (s *Status) someFindings() finding.List {
+	all := s.Findings.Sorted()
+	problems := len(all.AtLeast(finding.Problem))
+	kept, omitted := fit(slices.Concat(inTurns(all[:problems]), inTurns(all[problems:])), maxFindingBytes)
 	if len(omitted) == 0 {
 		return kept
 	}

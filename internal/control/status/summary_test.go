@@ -33,3 +33,16 @@ func TestSummaryIsBounded(t *testing.T) {
 		t.Errorf("the first drops are %+v, want the most", got.Drops[0])
 	}
 }
+
+func TestTenantsFindingsHideNoProblem(t *testing.T) {
+	var s Status
+	for i := range 10 {
+		name := fmt.Sprint(i)
+		s.Findings = append(s.Findings, finding.Finding{Code: finding.NodeSilent, Object: finding.Node(name), Severity: finding.Problem},
+			finding.Finding{Code: finding.NetworkInterfaceMissing, Object: model.Ref{Kind: "Pod", Name: name}, Severity: finding.Workload, Cause: strings.Repeat("<", 600)})
+	}
+	got := s.Summary().Findings
+	if len(got.WithCode(finding.NodeSilent)) != 10 || len(got.WithCode(finding.FindingsOmitted).Only(finding.Workload)) != 1 {
+		t.Errorf("want all 10 problems, and only findings of workloads omitted: %.80q", got.Strings())
+	}
+}
