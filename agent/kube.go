@@ -147,7 +147,7 @@ func (k *kube) run(ctx context.Context, send func(update)) {
 		u.findings = k.source.WatchFindings(opened)
 		for _, list := range k.source.Problems() {
 			for _, p := range list {
-				u.findings, u.rejected = append(u.findings, k.findingOf(p)), true
+				u.findings, u.rejected = append(u.findings, findingOf(p, k.source.Endpoint)), true
 			}
 		}
 		u.findings = u.findings.Sorted()
@@ -275,11 +275,12 @@ func (b *portStates) closed(k model.EndpointKey) bool {
 	return !b.states[k].Open
 }
 
-// findingOf converts the problem of an object. A pod that asks for a MAC or address that it cannot have harms only itself.
-func (k *kube) findingOf(p model.Problem) finding.Finding {
+// findingOf converts the problem of an object. A starting pod that asks for a MAC or address that it cannot have
+// harms only itself. A running pod's endpoint is kept, and only a change by someone else gives it a problem.
+func findingOf(p model.Problem, endpoint func(model.EndpointKey) (resolve.Endpoint, bool)) finding.Finding {
 	f := finding.Of(p)
-	if f.Code == finding.ObjectConflict || f.Code == finding.AddressOutsideNetwork {
-		if e, _ := k.source.Endpoint(model.EndpointKey{Namespace: p.Object.Namespace, Name: p.Object.Name}); e.Attachment != "" && !e.Kept {
+	if f.Code == finding.ObjectConflict || f.Code == finding.AddressOutsideNetwork || f.Code == finding.ObjectInvalid {
+		if e, _ := endpoint(model.EndpointKey{Namespace: p.Object.Namespace, Name: p.Object.Name}); e.Attachment != "" && !e.Kept {
 			f.Severity = finding.Workload
 		}
 	}
