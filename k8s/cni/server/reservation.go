@@ -83,6 +83,10 @@ func (s *Server) reservationOf(ctx context.Context, r *cniapi.Request, o *podObj
 	if claim != nil {
 		res.owner = metav1.OwnerReference{APIVersion: claimVersion, Kind: claimKind, Name: claim.Name, UID: claim.UID}
 	}
+	// Kubernetes limits no field of an owner reference, and the controller keeps all reservations in memory.
+	if max(len(res.owner.APIVersion), len(res.owner.Name), len(res.owner.UID)) > cniapi.MaxName {
+		return nil, refuse("the owner reference of Pod %s/%s has a field of more than %d bytes: correct it", o.pod.Namespace, o.pod.Name, cniapi.MaxName)
+	}
 	res.owner.Controller, res.owner.BlockOwnerDeletion = nil, nil
 	res.key = types.NamespacedName{Namespace: o.pod.Namespace, Name: reservationName(prefix, name, r, a)}
 	res.seed = cmp.Or(res.seed, res.key.Name)

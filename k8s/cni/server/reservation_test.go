@@ -116,3 +116,18 @@ func TestRefusedReservationHoldsNoAddress(t *testing.T) {
 		})
 	}
 }
+
+func TestReservationStoresNoLargeOwner(t *testing.T) {
+	long := strings.Repeat("a", 1<<20)
+	for _, c := range []struct {
+		name, version, uid string
+		refused            bool
+	}{{"StatefulSet", "apps/v1", "7", false}, {"long API version", long + "/v1", "7", true}, {"long UID", "apps/v1", long, true}} {
+		pod := &metav1.ObjectMeta{Name: "db-0", Annotations: map[string]string{keepKey: "true"}, OwnerReferences: []metav1.OwnerReference{
+			{APIVersion: c.version, Kind: "StatefulSet", Name: "db", UID: types.UID(c.uid), Controller: new(true)}}}
+		_, err := new(Server).reservationOf(t.Context(), &cniapi.Request{}, &podObjects{pod: pod}, &cniapi.Attachment{Network: "red"})
+		if (err != nil) != c.refused {
+			t.Errorf("%s: got %v, want refused: %t", c.name, err, c.refused)
+		}
+	}
+}
