@@ -39,7 +39,14 @@ type Inventory struct {
 	OnUDP   []string // the nodes to which the old agent sends by the UDP transport
 	Native  []string // the nodes from which it accepts native SRv6
 	// PathMTUs holds, by node, the limits that the probes have found.
-	PathMTUs map[string]int
+	PathMTUs map[string]PathMTU
+}
+
+// PathMTU is a limit that the probes have found, with the one of several equal-cost paths that has it.
+type PathMTU struct {
+	MTU  int    // the length of the longest SRv6 packet
+	Hop  int    // the index of the next hop
+	Flow uint64 // the flow hash
 }
 
 // OpenPort describes a port whose sockets are open. During an upgrade the old agent sends it to the

@@ -95,7 +95,9 @@ func (m *Manager) searchMTU(now time.Time, p *probes, hop table.NextHop) {
 		return
 	}
 	r := x.next(hop.Encap.EchoLen()-packet.EthernetLen, p.size)
-	for _, size := range r.sizes {
+	// Send the longest probe first. In a queue that is nearly full, a shorter one would take the room of the next,
+	// and that would look like a limit of the path.
+	for _, size := range slices.Backward(r.sizes) {
 		done := func(_ time.Time, a walk.EchoAnswer, sentAt int64) {
 			if a.Type == packet.ICMPv6EchoReply {
 				r.longest = max(r.longest, size)
@@ -136,7 +138,7 @@ func (m *Manager) readUDPErrors() {
 func (m *Manager) programMTU(s *session) {
 	mtu := s.mtu
 	if s.probes != nil {
-		mtu = s.probes.search.mtu
+		mtu, s.hop, s.flow = s.probes.search.mtu, s.probes.hop, s.probes.flow
 	}
 	if mtu != s.mtu {
 		m.config.Log.Info("path MTU changed", "node", s.name, "longestSRv6Packet", mtu, "limited", mtu != 0)
@@ -147,20 +149,20 @@ func (m *Manager) programMTU(s *session) {
 
 // Offer adds the path MTUs to the inventory for a new agent, which would need seconds to find them again.
 func (m *Manager) Offer(inventory *manager.Inventory) {
-	inventory.PathMTUs = map[string]int{}
+	inventory.PathMTUs = map[string]manager.PathMTU{}
 	for name, s := range m.sessions {
 		if s.mtu != 0 {
-			inventory.PathMTUs[name] = s.mtu
+			inventory.PathMTUs[name] = manager.PathMTU{MTU: s.mtu, Hop: s.hop, Flow: s.flow}
 		}
 	}
 }
 
 // Inherit adopts the old agent's path MTUs, until this agent's own probes contradict them.
 func (m *Manager) Inherit(inventory manager.Inventory) {
-	for name, mtu := range inventory.PathMTUs {
+	for name, found := range inventory.PathMTUs {
 		if s := m.sessions[name]; s != nil {
-			s.mtu, s.probes, s.due = mtu, nil, time.Time{}
-			m.tables.SetPathMTU(name, mtu)
+			s.mtu, s.hop, s.flow, s.probes, s.due = found.MTU, found.Hop, found.Flow, nil, time.Time{}
+			m.tables.SetPathMTU(name, found.MTU)
 		}
 	}
 }

@@ -76,6 +76,9 @@ type session struct {
 	asked          results
 	answered, lost uint64 // the short probes on all transports that were ever in use
 	mtu            int    // the path MTU in the tables, or 0
+	// hop and flow select the path on which mtu was found. They outlast the field probes.
+	hop  int
+	flow uint64
 
 	stale    bool     // true while the node's Lease is stale
 	liveness liveness // meaningful only while stale is true

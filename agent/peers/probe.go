@@ -53,7 +53,7 @@ func (s *session) follow(path underlay.Path) {
 	case len(path.NextHops) == 0:
 		s.probes = nil
 	case s.probes == nil:
-		s.probes = &probes{transport: path.Transport, search: search{mtu: s.mtu}}
+		s.probes = &probes{transport: path.Transport, search: search{mtu: s.mtu}, hop: s.hop, flow: s.flow}
 	case s.probes.transport != path.Transport:
 		s.probes, s.due = &probes{transport: path.Transport}, time.Time{}
 	}

@@ -51,8 +51,11 @@ func (p *probes) unconfirmedLoss() bool {
 // Each call normally selects another path. The path stays while a probe is unanswered and after a loss, so
 // that a broken path shows up as consecutive losses. If the node's Lease is stale, the path changes even
 // then, because an answer on any path proves that the node still forwards.
+//
+// A narrow path stays while it carries short probes, because an answer on a wider one would remove the limit.
 func (p *probes) nextPath(hops []table.NextHop, stale bool) table.NextHop {
-	if stale || !p.losing() && p.pending == 0 {
+	narrow := p.short.lostInARow == 0 && (p.search.mtu != 0 || p.long.lostInARow > 0)
+	if !narrow && (stale || !p.losing() && p.pending == 0) {
 		p.hop, p.flow = (p.hop+1)%len(hops), rand.Uint64()
 	}
 	return hops[p.hop%len(hops)]

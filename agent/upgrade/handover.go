@@ -58,7 +58,7 @@ type offer struct {
 	Uplinks  []manager.OpenUplink
 	OnUDP    []string // the nodes to which the old agent sends by the UDP transport
 	Native   []string // the nodes from which it accepts native SRv6
-	PathMTUs map[string]int
+	PathMTUs map[string]manager.PathMTU
 }
 
 // The type ready is the message in which the old agent lists its sockets. The list does not change until the
