@@ -49,6 +49,19 @@ func LoadIdentity(path string) (Identity, error) {
 	if err != nil {
 		return Identity{}, fmt.Errorf("load the node's private key: %w: give --state-dir a directory that root can write", err)
 	}
+	return parseIdentity(path, text)
+}
+
+// ReadIdentity is like LoadIdentity, but never creates the file.
+func ReadIdentity(path string) (Identity, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return Identity{}, fmt.Errorf("read the node's private key: %w", err)
+	}
+	return parseIdentity(path, text)
+}
+
+func parseIdentity(path string, text []byte) (Identity, error) {
 	raw, err := base64.StdEncoding.DecodeString(string(text))
 	k, invalid := ecdh.X25519().NewPrivateKey(raw)
 	if err != nil || invalid != nil {

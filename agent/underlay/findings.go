@@ -3,6 +3,7 @@
 package underlay
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -140,11 +141,16 @@ func (m *Manager) wrongKey() (_ finding.Finding, found bool) {
 	if self == nil || self.PublicKey == m.config.PublicKey || m.config.Learns && self.PublicKey.IsZero() || len(m.nodes.onUDP) == 0 {
 		return finding.Finding{}, false
 	}
+	return WrongKey(self.Name, m.config.PublicKey), true
+}
+
+// WrongKey returns the finding for a node whose SRv6Node lacks its key. The key is zero if the node has none yet.
+func WrongKey(node string, key model.PublicKey) finding.Finding {
 	return finding.Finding{
-		Code: finding.NodeKeyWrong, Object: finding.Node(self.Name), Severity: finding.Problem,
+		Code: finding.NodeKeyWrong, Object: finding.Node(node), Severity: finding.Problem,
 		Cause:  "its SRv6Node does not have this node's public key, so no node accepts its UDP packets",
-		Remedy: "set spec.publicKey to " + m.config.PublicKey.String(),
-	}, true
+		Remedy: "set spec.publicKey to " + cmp.Or(key.String(), "the output of picot key"),
+	}
 }
 
 // foreignAddress returns a finding if no device of this node has an address of its SRv6Node. That alone is no

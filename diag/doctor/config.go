@@ -13,6 +13,7 @@ import (
 
 	"picot.dev/picot/agent"
 	"picot.dev/picot/agent/cpus"
+	"picot.dev/picot/agent/keys"
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/agent/upgrade"
 	"picot.dev/picot/internal/control"
@@ -47,6 +48,9 @@ func NewConfig(ctx context.Context, a agent.Config, workloads []string, given fu
 	}
 	c.MaxPorts, c.HugePages, c.Polling, c.FixedSource = a.MaxPorts, a.HugePages, a.Polling, a.FixedSource
 	c.AllowGeneric, c.Transport, c.UDPPort = a.AllowGeneric, a.Transport, a.UDPPort
+	if a.StateDir != "" {
+		c.keyFile = keys.Path(a.StateDir, a.NodeName)
+	}
 	// Do not look for leftovers in the agent's state directory, because its files are meant to outlive the
 	// agent.
 	a.StateDir = ""

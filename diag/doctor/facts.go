@@ -51,6 +51,7 @@ type Config struct {
 	Corrected []string
 
 	api          *client.Client // the client of the API server that has picot's objects, or nil
+	keyFile      string         // the file with the node's private key, or "" if it is unknown
 	uplinkQueues []int          // the number of queues for which an agent would reserve memory, for each uplink
 	tryCPUs      bool           // true if CPUs are not those of a running agent, so that doctor must try them itself
 	// leftovers reports each item that "picot cleanup" would remove. It returns [ErrElsewhere] if an agent runs.

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"slices"
 
@@ -16,6 +17,7 @@ import (
 
 	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/external"
+	"picot.dev/picot/agent/keys"
 	"picot.dev/picot/agent/linkmon"
 	"picot.dev/picot/agent/ports"
 	"picot.dev/picot/agent/routes"
@@ -57,6 +59,7 @@ func (f *Facts) preview(ctx context.Context, c *Config) {
 		p.report(underlay.PortUnavailable(c.Node, c.UDPPort, fmt.Errorf("UDP port %d: %w", c.UDPPort, udp.ErrPortInUse)))
 	}
 	f.PreviewErr = p.checkNodes()
+	p.checkKey()
 	p.checkUplinks()
 	p.checkPorts()
 	p.checkExternalPorts()
@@ -88,6 +91,26 @@ func (p *previewer) checkNodes() error {
 		}
 	}
 	return err
+}
+
+// checkKey checks that spec.publicKey is this node's key, if the node needs the UDP transport. With an API server the
+// field may be empty.
+func (p *previewer) checkKey() {
+	c := p.config
+	self, exists := p.objects.Nodes[c.Node]
+	if !exists || c.keyFile == "" || c.Manifests == "" && self.PublicKey.IsZero() {
+		return
+	}
+	id, err := keys.ReadIdentity(c.keyFile)
+	if err == nil && id.Public == self.PublicKey || err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return // a user without root may not read the key
+	}
+	for name, n := range p.objects.Nodes {
+		if name != c.Node && (!p.Native || n.Transport == model.UDP) {
+			p.report(underlay.WrongKey(c.Node, id.Public))
+			return
+		}
+	}
 }
 
 // checkUplinks checks each entry of --uplink that leaves the agent no choice between devices.

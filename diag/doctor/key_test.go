@@ -1,0 +1,43 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"picot.dev/picot/agent/keys"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
+)
+
+func TestWrongKeyIsReportedWithoutAnAgent(t *testing.T) {
+	file, missing := keys.Path(t.TempDir(), "node1"), keys.Path(t.TempDir(), "node1")
+	id, err := keys.LoadIdentity(file)
+	testnet.Must(t, err)
+	for name, c := range map[string]struct {
+		manifests, file string
+		spec            model.PublicKey
+		native          bool
+		remedy          string
+	}{
+		"the right key":           {"dir", file, id.Public, false, ""},
+		"no key in the manifest":  {"dir", file, model.PublicKey{}, false, id.Public.String()},
+		"another key":             {"dir", file, model.PublicKey{1}, false, id.Public.String()},
+		"no private key":          {"dir", missing, id.Public, false, "picot key"},
+		"only native nodes":       {"dir", file, model.PublicKey{}, true, ""},
+		"the agent publishes it":  {"", file, model.PublicKey{}, false, ""},
+		"another key, in the API": {"", file, model.PublicKey{1}, false, id.Public.String()},
+	} {
+		p := previewer{Facts: &Facts{Native: c.native}, config: &Config{Node: "node1", Manifests: c.manifests, keyFile: c.file}}
+		p.objects.Nodes = map[string]model.Node{"node1": {PublicKey: c.spec}, "node2": {}}
+		p.checkKey()
+		if got := p.Reported; (len(got) > 0) != (c.remedy != "") || len(got) > 0 && !strings.HasSuffix(got[0].Remedy, c.remedy) {
+			t.Errorf("%s: got %q, want the remedy %q", name, got, c.remedy)
+		}
+	}
+	if _, err := os.Stat(missing); err == nil {
+		t.Error("doctor has created a key")
+	}
+}
