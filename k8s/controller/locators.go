@@ -203,7 +203,7 @@ func (p *allocator) decide(name string, stored map[string]srv6Node) writer.Op {
 func (n *nodes) findings() finding.List {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	list := slices.Collect(maps.Values(n.allocator.unplaced))
+	list := slices.AppendSeq(n.stillTrusted(), maps.Values(n.allocator.unplaced))
 	for _, x := range n.stored {
 		list = append(list, findingsOf(x.problems)...)
 	}

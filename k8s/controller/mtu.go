@@ -4,6 +4,7 @@ package controller
 
 import (
 	"cmp"
+	"fmt"
 	"math"
 	"slices"
 	"sync"
@@ -107,6 +108,19 @@ func (s mtuSummary) setMTU(x *source.NetworkObject, next *v1alpha1.NetworkStatus
 		next.MTU = int32(max(chosen, network.MinMTU()))
 	}
 	next.DefaultMTU = next.MTU
+}
+
+// lowDefault returns a note if a Network would now get a higher default MTU than the one in its status. That is the
+// only trace that remains of a narrow node which has lowered the default.
+func (s mtuSummary) lowDefault(name string, status *v1alpha1.NetworkStatus) finding.List {
+	if status.DefaultMTU == 0 || int(status.DefaultMTU) >= s.defaultMTU {
+		return nil
+	}
+	return finding.List{{
+		Code: finding.DefaultMTULow, Object: networkRef(name), Severity: finding.Note,
+		Cause:  fmt.Sprintf("its default MTU is %d, although all nodes can now carry %d", status.DefaultMTU, s.defaultMTU),
+		Remedy: "to raise it for new pods, run kubectl patch pnet " + name + ` --subresource status --type merge -p '{"status":{"defaultMTU":null}}'`,
+	}}
 }
 
 // tooLarge returns the condition MTUTooLarge and its finding for a Network with the given MTU. If every node can

@@ -105,8 +105,14 @@ func TestDefaultMTUStaysWhileItFits(t *testing.T) {
 		resign()
 		defer elect()()
 		want("after that node has grown, and another election", 1364, false)
+		if list := active.Findings(); len(list) != 1 || list[0].Code != finding.DefaultMTULow {
+			t.Errorf("the findings are %v, want only DefaultMTULow", list)
+		}
 		edit(func(n *v1alpha1.Network) { n.Status.DefaultMTU = 0 })
 		want("after the default was removed", 1464, false)
+		if list := active.Findings(); len(list) > 0 {
+			t.Errorf("the findings are %v, want none", list)
+		}
 		edit(func(n *v1alpha1.Network) { n.Spec.MTU = 1400 })
 		want("with spec.mtu", 1400, false)
 		publish(3, 1300)

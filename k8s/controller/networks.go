@@ -84,7 +84,7 @@ func (n *networks) Decide(name string) writer.Op {
 	setOrRemove(tooLarge, sizes.known)
 	n.pools.setStatus(name, &x, next)
 	portFindings := n.external.setStatus(name, &x, next, set)
-	n.found.Store(name, slices.Concat(findingsOf(x.Problems), mtuFindings, portFindings, terminating))
+	n.found.Store(name, slices.Concat(findingsOf(x.Problems), mtuFindings, sizes.lowDefault(name, next), portFindings, terminating))
 	if equality.Semantic.DeepEqual(next, &x.Status) {
 		return n.protect(name)
 	}

@@ -65,6 +65,9 @@ type nodes struct {
 	down           map[string]bool // the nodes that the agents find silent, as of the latest check
 	watchErr       error           // why a watch failed at the latest check
 	verdicts       map[string]reclaim.Verdict
+
+	deletedAt    map[string]time.Time // when an SRv6Node was deleted whose Node still existed
+	trustedSince map[string]time.Time // since when an SRv6Node has had a key but no Node
 }
 
 // srv6Node is the cached state of an SRv6Node.
@@ -88,7 +91,7 @@ func newNodes(o Options, api *client.Client) (*nodes, error) {
 		writer:    writer.New[string](writer.Options{API: api, Rate: o.Rate, Burst: 100, Workers: 4, Log: o.Log}),
 		allocator: newAllocator(locators, o.Log), witnesses: reclaim.NewWitnesses(o.Stale),
 		exists: map[string]bool{}, lease: map[string]string{}, stored: map[string]srv6Node{},
-		found: map[string]bool{}, dirty: map[string]bool{}, verdicts: map[string]reclaim.Verdict{},
+		found: map[string]bool{}, dirty: map[string]bool{}, verdicts: map[string]reclaim.Verdict{}, deletedAt: map[string]time.Time{},
 	}
 	times := o.times()
 	times.MayForward = n.mayForward // nodes.check holds n.mu while the detector calls it
@@ -163,13 +166,16 @@ func trimSRv6Node(o *v1alpha1.SRv6Node) *v1alpha1.SRv6Node {
 func (n *nodes) setNode(o *corev1.Node, gone bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.allocator.setHost(o, gone) {
+	if n.allocator.setHost(o, gone) || gone {
 		n.writer.Enqueue(o.Name, writer.Static)
 	}
 	if gone {
 		delete(n.exists, o.Name)
 		n.ranges.setNode(o.Name, nil)
 	} else {
+		if _, existed := n.exists[o.Name]; !existed {
+			delete(n.deletedAt, o.Name)
+		}
 		n.ranges.setNode(o.Name, o)
 		n.checkAbsence(o.Name)
 		n.exists[o.Name] = slices.ContainsFunc(o.Spec.Taints, func(t corev1.Taint) bool { return t.Key == taint })
@@ -182,6 +188,9 @@ func (n *nodes) setSRv6Node(o *v1alpha1.SRv6Node, gone bool) {
 	defer n.mu.Unlock()
 	if gone {
 		delete(n.stored, o.Name)
+		if _, exists := n.exists[o.Name]; exists {
+			n.deletedAt[o.Name] = time.Now()
+		}
 	} else {
 		parsed, problems := resolve.ParseNode(o)
 		n.stored[o.Name] = srv6Node{client.VersionOf(o), o.Generation, o.Status.DeepCopy().Conditions, specOf(o), &parsed, problems}
@@ -203,6 +212,7 @@ func (n *nodes) check(watching [numWatches]bool, watchErr error) {
 	now := n.mono()
 	if n.listed() {
 		n.findAbsent()
+		n.checkRevocations()
 		if !wasListed {
 			// Decide wrote no spec while a list was incomplete, so any SRv6Node may be out of date.
 			for name := range n.stored {
@@ -320,6 +330,9 @@ func (n *nodes) Decide(name string) writer.Op {
 	defer n.mu.Unlock()
 	listed := n.listed()
 	if listed {
+		if op := n.revocation(name); op.Verb != writer.None {
+			return op
+		}
 		if op := n.allocator.decide(name, n.stored); op.Verb != writer.None {
 			return op
 		}
@@ -367,5 +380,5 @@ func (n *nodes) Shows(name string, r writer.Result) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	x, ok := n.stored[name]
-	return !ok || x.version.UID != r.UID || source.NotOlder(x.version.ResourceVersion, r.ResourceVersion)
+	return !ok || x.version.UID != r.UID || !r.Gone && source.NotOlder(x.version.ResourceVersion, r.ResourceVersion)
 }
