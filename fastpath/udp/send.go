@@ -90,7 +90,8 @@ func (s *Sender) seal(lane int, queue []int) []int {
 	s.sealed = s.sealed[:0]
 	kept := queue[:0]
 	for _, i := range queue {
-		p, ok := &s.packets[i], false
+		var ok bool
+		p := &s.packets[i]
 		p.at = len(s.sealed)
 		if s.sealed, ok = p.session.Seal(s.sealed, s.Number, lane, s.parts[p.first:p.end]); ok {
 			p.size, kept = len(s.sealed)-p.at, append(kept, i)
