@@ -157,18 +157,17 @@ func TestForgedPacketsReachNoNetwork(t *testing.T) {
 				p.sendNative(pod.Host, p.srv6Packet(forgedMark))
 			}
 			p.forgeUDP(p.Underlay(), p.n1.RouterIf, forged)
-			// The unchanged datagram does arrive, from any sender, so the victim would see a frame. Native SRv6
-			// trusts the underlay.
-			genuine := 1
-			if transport == model.UDP {
-				p.sendNative(p.Underlay(), p.srv6Packet(forgedMark))
-			} else {
-				p.sendNative(p.Underlay(), p.srv6Packet(genuineMark))
-				genuine++
-			}
+			p.sendNative(p.Underlay(), p.srv6Packet(forgedMark))
+			// The unchanged datagram does arrive, from any sender, so the victim would see a frame.
 			p.sendUDP(p.Underlay(), p.n1.Addresses[0], intercepted)
-			testnet.Until(t, "the genuine frames arrive", func() bool { n, _ := victim.count(genuineMark); return n == genuine })
+			testnet.Until(t, "the genuine frame arrives", func() bool { n, _ := victim.count(genuineMark); return n == 1 })
 			p.carriesTCP()
+			// node1 refuses native SRv6 in the name of node2. The pods' packets must not even get that far.
+			if transport == model.Native {
+				if n := p.status(p.n1).Uplinks[0].Drops["outer_source_not_native"]; n != 1 {
+					t.Errorf("%d native packets reached node1, want only that of the underlay", n)
+				}
+			}
 			if n, _ := victim.count(forgedMark); n > 0 {
 				t.Errorf("%d forged frames reached the pod", n)
 			}
