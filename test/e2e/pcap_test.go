@@ -28,7 +28,9 @@ func pcapCluster(t *testing.T) (c *cluster, n *lab.Node, a, b, far *lab.Pod) {
 	n = c.node(lab.NodeOptions{Workers: 2})
 	other := c.node(lab.NodeOptions{})
 	o := podOptions(n, 1)
-	o.Spec = "portSecurity: mac+ip"
+	c.must(c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"},
+		"mtu: 1446\ngrants: [{namespaces: [default], podLabels: {app: secured}, portSecurity: mac+ip}]"))
+	o.Spec = "podLabels: {app: secured}"
 	a, err := c.AddPod(o)
 	c.must(err)
 	b, far = c.pod(n, 2), c.pod(other, 3)

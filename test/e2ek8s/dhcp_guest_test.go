@@ -68,8 +68,7 @@ func (c *cluster) addDHCPGuest(client dhcpClient, network string, number int) *d
 	g := &dhcpGuest{t: c.t, client: client, dir: c.t.TempDir(), options: lab.PodOptions{
 		Name: name, Node: c.n1, Network: network, MAC: fmt.Sprintf("02:00:00:00:01:%02d", number),
 		Addresses: []string{fmt.Sprint("10.0.0.", number), fmt.Sprint("fd00:10::", number)},
-		Spec: fmt.Sprintf(`portSecurity: mac+ip
-instanceID: %s
+		Spec: fmt.Sprintf(`instanceID: %s
 hostname: %[1]s
 autoconfigureIPv6: true
 routes: [{to: 10.9.0.0/16, via: 10.0.0.9}, {to: "fd09::/48"}]`, name),

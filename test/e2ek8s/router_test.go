@@ -288,6 +288,7 @@ func TestRealDHCPClientsGetTheNetworksRoutes(t *testing.T) {
 	testnet.RequireTool(t, "dhclient", "dhcpcd", "busybox", "/lib/systemd/systemd-networkd", "tcpdump")
 	c := newCluster(t)
 	testnet.Must(t, c.AddNetwork("routed", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, `mtu: 1380
+portSecurity: mac+ip
 dhcp: {dnsServers: [10.96.0.10], searchDomains: [example.test]}
 gateway: {addresses: [10.0.0.1, "fd00:10::1"]}
 routes: [{to: 10.96.0.0/12, via: [10.0.0.2]}, `+manyRoutes(200)+`]`))
