@@ -42,8 +42,11 @@ func TestInstallBreakUninstall(t *testing.T) {
 					t.Errorf("%d packets were sent during the mistakes, and %d arrived", sent, arrived)
 				}
 			}
-			c.streamBetweenPeers(t) // it ends with its network
-			c.run(t, "cd "+c.files+"\n"+way.uninstall+"\n"+readGuide(t).commands["Delete the data"][0])
+			// The stream ends with this subtest. Its receiver would otherwise keep the pod's network namespace.
+			t.Run("uninstall under traffic", func(t *testing.T) {
+				c.streamBetweenPeers(t)
+				c.run(t, "cd "+c.files+"\n"+way.uninstall+"\n"+readGuide(t).commands["Delete the data"][0])
+			})
 
 			c.run(t, "kubectl delete namespace peers --timeout=5m")
 			c.checkUninstalled(t)
