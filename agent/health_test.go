@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
+	"reflect"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -141,5 +142,18 @@ func TestFailingWatchMakesTheAgentNotReady(t *testing.T) {
 		w.agent.desired <- update{synced: true}
 		w.pass(time.Second)
 		w.probes("heard again", good200, good200)
+	})
+}
+
+func TestBriefStatusGivesTheSameSummary(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.started()
+		w.ask(func() {
+			full, brief := w.agent.status(), w.agent.briefStatus()
+			brief.Ready = brief.Findings.Ready()
+			if got, want := brief.Summary(), full.Summary(); !reflect.DeepEqual(got, want) || want.Ports == 0 || want.Peers == 0 {
+				t.Errorf("got %+v, want %+v", got, want)
+			}
+		})
 	})
 }

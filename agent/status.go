@@ -32,6 +32,13 @@ func (a *Agent) completeStatus(ctx context.Context, s *status.Status) {
 	s.Findings, s.GatewayReady = append(s.Findings, others...).Sorted(), gatewayReady
 }
 
+// briefStatus returns the parts of the status that a summary needs. Only the event loop may call it.
+func (a *Agent) briefStatus() status.Status {
+	s := a.node.BriefStatus()
+	s.Findings = slices.Concat(a.loopFindings(), a.concurrentFindings())
+	return s
+}
+
 // summaryWithin limits how long a renewal of the node's Lease waits for the event loop.
 const summaryWithin = time.Second
 
@@ -43,13 +50,13 @@ func (a *Agent) summarizer(ctx context.Context) func() string {
 		wait, cancel := context.WithTimeout(ctx, min(summaryWithin, a.config.Leases.Interval))
 		defer cancel()
 		answer := make(chan status.Status, 1)
-		go func() { _ = a.ask(wait, func() { answer <- a.status() }) }()
+		go func() { _ = a.ask(wait, func() { answer <- a.briefStatus() }) }()
 		select {
 		case s = <-answer:
 		case <-wait.Done():
 			s.Findings = a.findings()
-			s.Ready = s.Findings.Ready()
 		}
+		s.Ready = s.Findings.Ready()
 		others, _ := a.otherPrograms(ctx)
 		s.Findings = append(s.Findings, others...)
 		text, _ := json.Marshal(s.Summary()) // it has no type that can fail

@@ -125,3 +125,15 @@ func (n *Node) Status() status.Status {
 	}
 	return s
 }
+
+// BriefStatus returns only the parts of Status that [status.Status.Summary] uses. Reading the counters of all ports
+// and sockets every few seconds would take a large part of an idle agent's CPU time.
+func (n *Node) BriefStatus() status.Status {
+	s := status.Status{Node: n.config.NodeName}
+	n.ports.ReportNames(&s)
+	n.underlay.ReportNodes(&s)
+	n.keys.Report(&s)
+	n.peers.Report(&s)
+	n.drops.Report(&s)
+	return s
+}

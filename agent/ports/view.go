@@ -128,8 +128,17 @@ func (m *Manager) Report(s *status.Status) {
 	s.PortsUsed, s.MaxPorts = m.used, m.config.MaxPorts
 	s.Repairs += m.repairs
 	sockets, _ := m.engine.Sockets()
+	m.addRows(s, func(name string, a *port) status.Port { return m.row(name, a, sockets) })
+}
+
+// ReportNames adds a row for each port, like Report, but reads no counters.
+func (m *Manager) ReportNames(s *status.Status) {
+	m.addRows(s, func(name string, _ *port) status.Port { return status.Port{Device: name} })
+}
+
+func (m *Manager) addRows(s *status.Status, row func(name string, a *port) status.Port) {
 	for name, a := range m.attached {
-		s.Ports = append(s.Ports, m.row(name, a, sockets))
+		s.Ports = append(s.Ports, row(name, a))
 	}
 	for name, endpoint := range m.missing {
 		s.Ports = append(s.Ports, status.Port{Device: name, Endpoint: endpoint.String(), Error: m.errorOf(name)})

@@ -22,6 +22,11 @@ func (m *Manager) Report(s *status.Status) {
 	sockets, _ := m.engine.Sockets() // the status omits sockets that cannot be read
 	m.uplinkStatus(s, sockets)
 	s.UDP = m.udpStatus()
+	m.ReportNodes(s)
+}
+
+// ReportNodes adds only the rows of the other nodes.
+func (m *Manager) ReportNodes(s *status.Status) {
 	for _, name := range slices.Sorted(maps.Keys(m.tables.State().Nodes)) {
 		if name != m.config.NodeName {
 			s.Nodes = append(s.Nodes, m.nodeStatus(name))
