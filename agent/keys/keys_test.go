@@ -25,7 +25,7 @@ func TestSimultaneousHandshakesEndInOneSession(t *testing.T) {
 		t.Fatalf("%d sessions, want one of each initiator", n)
 	}
 	sent := len(c.recorded)
-	c.run(2*linger, true)
+	c.run(2*keepReplaced, true)
 	if n, m := len(a.peers[b.name].sessions), len(b.peers[a.name].sessions); n != 1 || m != 1 || c.lost > 0 || len(c.recorded) > sent {
 		t.Errorf("%d and %d sessions, %d lost packets, %d further messages", n, m, c.lost, len(c.recorded)-sent)
 	}
@@ -86,7 +86,7 @@ func TestEndedSessionsLeaveTheMemory(t *testing.T) {
 
 func TestKeysChangeByVolume(t *testing.T) {
 	c, a, b := connectedPair(t, DefaultLifetime)
-	c.run(2*linger, true)
+	c.run(2*keepReplaced, true)
 	before, state := a.ring.SessionTo(b.name), make([]byte, a.ring.StateLen())
 	a.ring.Save(state)
 	state[9+4] = maxVolume >> 32 // the volume of the first sender, after the head of the only record
@@ -201,7 +201,7 @@ func TestFailedTakeoverLeavesTheNewAgentNoSession(t *testing.T) {
 	a.upgrade()
 	heir, heirRing := a.Manager, a.ring
 
-	// The new agent has loaded the sequence numbers, but the old one keeps the token and goes on.
+	// The new agent has loaded the sequence numbers, but the old one keeps the token and continues.
 	a.Manager, a.ring = old, oldRing
 	if c.run(time.Second, true); c.lost > 0 {
 		t.Errorf("the old agent lost %d packets", c.lost)

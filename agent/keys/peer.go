@@ -22,8 +22,8 @@ const (
 	// A session that could not be replaced ends at this age, or at this volume.
 	endAge, endVolume = time.Hour, 16 * maxVolume
 
-	// linger is how long a node accepts the packets of a session that it has replaced.
-	linger = 30 * time.Second
+	// keepReplaced is how long a node accepts the packets of a session that it has replaced.
+	keepReplaced = 30 * time.Second
 	// maxSessions limits the sessions with one peer: those in use, and those that wait for their first packet.
 	maxSessions = 4
 )
@@ -122,7 +122,7 @@ func (p *peer) review(now time.Time) (changed bool) {
 		}
 	}
 	for _, s := range p.sessions {
-		if end := now.Add(linger); p.current != nil && s.rank < p.current.rank && end.Before(s.endAt) {
+		if end := now.Add(keepReplaced); p.current != nil && s.rank < p.current.rank && end.Before(s.endAt) {
 			s.endAt = end
 		}
 	}

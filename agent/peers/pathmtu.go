@@ -28,7 +28,7 @@ const (
 
 // search holds the state of the search for a path's MTU. The zero value means that the long probes arrive.
 type search struct {
-	mtu int // the limit that the workers obey, or 0
+	mtu int // the limit that the workers apply, or 0
 	// The size fits has been answered, and tooLong has not. Once they differ by 1, each round still tries both, to
 	// notice a change of the path.
 	fits, tooLong int
