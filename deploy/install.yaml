@@ -830,7 +830,7 @@ spec:
       request.resource.resource != 'srv6nodes' || request.operation != 'UPDATE' ||
       object.?status.?receives == oldObject.?status.?receives
     message: only a node's own agent writes status.receives
-  # Whoever chooses a node's public key can read and forge that node's packets.
+  # An account that can set a node's public key can read and forge that node's packets.
   - expression: >-
       request.resource.resource != 'srv6nodes' || request.operation == 'DELETE' ||
       object.spec.?publicKey.orValue('') == (oldObject == null ? '' : oldObject.spec.?publicKey.orValue(''))

@@ -195,7 +195,7 @@ func TestRefusedUDPPacketsAreOnlyCounted(t *testing.T) {
 		{"from a deleted node", seal(deleted, 1, outer), walk.ReasonUDPUnknownSession},
 		{"from another node's locator", seal(node3, 1, outer), walk.ReasonOuterSource},
 		{"shorter than an IPv6 header", seal(p.session, 1, outer[:30]), walk.ReasonOuter},
-		{"a stranger's handshake", esp.NewPeer("node9", "node1", nil, nil).Wrap(&[esp.BodyLen]byte{}, 1), walk.ReasonUDPUnknownKey},
+		{"a handshake of an unknown node", esp.NewPeer("node9", "node1", nil, nil).Wrap(&[esp.BodyLen]byte{}, 1), walk.ReasonUDPUnknownKey},
 	} {
 		attacker := udpPeer{t: t, conn: p.listen(6000 + i)}
 		attacker.send(ownPort, c.datagram)

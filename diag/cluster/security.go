@@ -12,8 +12,8 @@ import (
 	"picot.dev/picot/k8s/resolve"
 )
 
-// openPorts returns a note for each Network whose pods share it with an endpoint that has no port security only
-// because nobody has set one.
+// openPorts returns a note for each Network whose pods share it with a handwritten endpoint for which no level of
+// port security is set.
 func (f *facts) openPorts() (all finding.List) {
 	hasPods, byHand := map[string]bool{}, map[string][]*v1alpha1.NetworkEndpoint{}
 	for i := range f.endpoints {

@@ -206,8 +206,8 @@ func TestEnvelopeAdmitsOnlyThePeer(t *testing.T) {
 			t.Errorf("accepted a change of bit %d", bit)
 		}
 	}
-	stranger := NewPeer("a", "b", []byte("another key"), nil).Wrap(&body, 1)
-	if a.verdict(good) != UnknownPeer || b.verdict(stranger) != UnknownPeer {
+	otherKey := NewPeer("a", "b", []byte("another key"), nil).Wrap(&body, 1)
+	if a.verdict(good) != UnknownPeer || b.verdict(otherKey) != UnknownPeer {
 		t.Error("accepted a reflected message, or one with another key")
 	}
 	if b.verdict(good) != Control || b.Message != (Message{Peer: b.peer, Body: body}) {

@@ -180,7 +180,7 @@ func TestControllerWritesOnlyItsOwnFields(t *testing.T) {
 	}
 }
 
-// Whoever chooses a node's public key can read and forge that node's packets.
+// An account that can set a node's public key can read and forge that node's packets.
 func TestOnlyItsAgentPublishesTheKeyOfANode(t *testing.T) {
 	t.Parallel()
 	s := server(t)

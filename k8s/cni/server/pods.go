@@ -169,8 +169,8 @@ type attached struct {
 	err error
 }
 
-// stripPod returns a copy of a Pod with only the fields that the checker reads. Its size is bounded, whatever a
-// tenant writes into the Pod or its status.
+// stripPod returns a copy of a Pod with only the fields that the checker reads. A tenant cannot make the copy
+// large by writing into the Pod or its status.
 func stripPod(pod *corev1.Pod) *corev1.Pod {
 	out := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{

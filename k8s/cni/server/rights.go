@@ -70,7 +70,7 @@ func checkChosenAddresses(pod *metav1.ObjectMeta, n *model.Network, res *reserva
 			}
 		case choice == model.ChooseNone:
 			return retryLater("Network %s does not let this pod choose the address %s: ask for none, or ask an administrator for chooseAddress in the Network's spec.grants", n.Name, ip)
-		// With an external port the allocator refuses such an address, whatever the grants say.
+		// With an external port the allocator refuses such an address, even with a grant.
 		case choice != model.ChooseAny && n.Allocation.LeavesOut(ip) && !n.External.Enabled():
 			return retryLater("spec.allocation of Network %s leaves %s out of the pool: ask for another address, or ask an administrator for chooseAddress: any in the Network's spec.grants", n.Name, ip)
 		}
