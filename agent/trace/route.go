@@ -18,7 +18,7 @@ func (x *run) explainRoute(net table.NetIndex, ip packet.IP) {
 	v := &x.snap.Networks[net]
 	r, ok := v.Route(ip)
 	switch {
-	case !ip.IsRoutable():
+	case !ok && !ip.IsRoutable():
 		x.step("route", "routers do not forward packets to %s", ip)
 		return
 	case !ok:

@@ -58,9 +58,10 @@ type Route int32
 
 // Route returns the index in Routes of the route with the longest prefix that contains ip. It returns false if
 // there is none. No route, not even a default route, applies to an address of the network itself or to one that
-// routers must not forward.
+// routers must not forward. The exception is a route whose destination is itself link-local.
 func (v *NetworkView) Route(ip packet.IP) (Route, bool) {
-	if v.routes == nil || v.Contains(ip) || !ip.IsRoutable() {
+	linkLocal := ip.IsLinkLocal()
+	if v.routes == nil || v.Contains(ip) && !ip.IsLinkLocal6() || !ip.IsRoutable() && !linkLocal {
 		return noMatch, false
 	}
 	family := &v.routes.v6
@@ -68,7 +69,20 @@ func (v *NetworkView) Route(ip packet.IP) (Route, bool) {
 		family = &v.routes.v4
 	}
 	r := family.lookup(ip)
-	return Route(r), r != noMatch
+	if r == noMatch || linkLocal && !v.Routes[r].To.Addr().IsLinkLocalUnicast() {
+		return noMatch, false
+	}
+	return Route(r), true
+}
+
+// RoutesLinkLocal6 reports whether ip is an IPv6 link-local address that has a route. Hosts look for such an address
+// on the link, so the gateway answers for it.
+func (v *NetworkView) RoutesLinkLocal6(ip packet.IP) bool {
+	if !ip.IsLinkLocal6() {
+		return false
+	}
+	_, ok := v.Route(ip)
+	return ok
 }
 
 func (v *NetworkView) via(r Route) []int32 {

@@ -16,7 +16,8 @@ import (
 func (w *Walk) route(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) {
 	l, b := &in.layout, f.Bytes()
 	ip, ok := destination(b, l)
-	if !ok || ip.IsMulticast() || ip.IsLinkLocal6() && !ip.Is4() && !isGatewayAddress(s, p, ip) {
+	routed := in.network.RoutesLinkLocal6(ip)
+	if !ok || ip.IsMulticast() || ip.IsLinkLocal6() && !routed && !isGatewayAddress(s, p, ip) {
 		if !w.passToAgent(p, f, in) {
 			f.Drop(ReasonGatewayNotIP)
 		}
@@ -33,7 +34,7 @@ func (w *Walk) route(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) {
 	switch {
 	case !hasHops(b, l):
 		w.reject(s, p, f, l, ReasonGatewayTTL, icmperr.TimeExceeded)
-	case !known && !in.network.Contains(ip):
+	case routed, !known && !in.network.Contains(ip):
 		w.routeOut(s, p, f, in, ip)
 	case !known || !w.forward(s, p, f, in, n.MAC()):
 		if !w.resolveForGateway(s, p, f, in, ip) {

@@ -50,6 +50,9 @@ func (w *Walk) mayUseLinkLocal(s *table.Snapshot, p *table.Port, ip packet.IP) b
 	if !ip.IsLinkLocal6() || ip.Lo == 0 { // fe80:: is the routers' anycast address (RFC 4291 section 2.6.1)
 		return false
 	}
+	if s.Networks[p.Net].RoutesLinkLocal6(ip) { // it belongs to the route's next hops
+		return false
+	}
 	// Refuse the address that follows from the MAC of another host, of the gateway or of picot itself.
 	if mac, derived := ip.LinkLocalMAC(); derived && (mac == model.ReservedMAC() || s.FDB(p.Net, mac.Uint64()) != 0) {
 		return false
@@ -91,7 +94,7 @@ func (w *Walk) claimsLinkLocal(s *table.Snapshot, p *table.Port, m *arpnd.Messag
 // no Neighbor, as is always the case with manifests. The owner of the requested address could not resolve that
 // source. It learns the source's MAC if it gets the solicitation itself (RFC 4861 section 7.2.3).
 func ownerMustAnswer(s *table.Snapshot, p *table.Port, m *arpnd.Message, v *arpnd.View) bool {
-	if !m.Sender.IsLinkLocal6() || p.Security != model.SecurityMACIP || v.Gateway || isOwn(p, m.Sender) {
+	if !m.Sender.IsLinkLocal6() || p.Security != model.SecurityMACIP || v.Gateway || isOwn(p, m.Sender) || routedTo(s, p, m.Sender) {
 		return false
 	}
 	_, bound := s.Neighbor(p.Net, m.Sender)

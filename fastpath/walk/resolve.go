@@ -68,9 +68,13 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 	}
 	*v = arpnd.View{GatewayMAC: in.network.ServerMAC()}
 	if arpnd.NeedsView(m) {
-		if in.network.IsServerIP(m.Target) {
+		switch {
+		case in.network.IsServerIP(m.Target):
 			v.Known, v.Gateway = true, true
-		} else {
+		case in.network.RoutesLinkLocal6(m.Target):
+			// Each next hop has the address, so its duplicate address detection must get no answer.
+			v.Known, v.Gateway = !m.Probe, !m.Probe
+		default:
 			lookUp(s, p, l, m, target, owner, v)
 		}
 	}

@@ -23,7 +23,7 @@ func (w *Walk) routeOut(s *table.Snapshot, p *table.Port, f *Frame, in *ingress,
 	case !ok || ip.Is4() != l.IsIPv4(): // an IPv6 packet must not have an IPv4-mapped address
 		w.reject(s, p, f, l, ReasonGatewayNoRoute, icmperr.NetUnreachable)
 		return
-	case !l.Source.IsRoutable() || l.Source.Is4() != l.IsIPv4():
+	case !l.Source.IsRoutable() && !mayRouteLinkLocal(network, l.Source, ip) || l.Source.Is4() != l.IsIPv4():
 		w.reject(s, p, f, l, ReasonGatewaySource, icmperr.BeyondScope)
 		return
 	case network.LeadsTo(route, packet.MAC(b[6:12])):
@@ -42,6 +42,13 @@ func (w *Walk) routeOut(s *table.Snapshot, p *table.Port, f *Frame, in *ingress,
 	if router == nil || !w.forward(s, p, f, in, router.MAC) {
 		w.reject(s, p, f, l, ReasonGatewayNextHopDown, icmperr.HostUnreachable)
 	}
+}
+
+// mayRouteLinkLocal reports whether the gateway forwards a packet from an address that routers usually refuse. It does
+// if a route leads back to that address, or if the packet stays on the link.
+func mayRouteLinkLocal(n *table.NetworkView, from, to packet.IP) bool {
+	_, routed := n.Route(from)
+	return routed || from.IsLinkLocal6() && to.IsLinkLocal6()
 }
 
 // opensFlow reports whether the packet b can begin a connection through a router that does NAT. Other TCP segments

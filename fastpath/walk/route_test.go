@@ -294,3 +294,35 @@ func TestSenderBehindANextHopLearnsThePortsMTU(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyItsOwnRouteLeadsToALinkLocalAddress(t *testing.T) {
+	n := routedNode(t, Route("0.0.0.0/0", IPB), Route("169.0.0.0/8", IPB), Route("::/0", IP6B), Route("fe00::/8", IP6B),
+		Route("169.254.169.254/32", IPD), Route("fe80::a9fe:a9fe/128", IP6D))
+	own := MACA.LinkLocal().Addr()
+	for _, c := range []struct {
+		from, to netip.Addr
+		routed   bool
+	}{
+		{IPA, Addr("169.254.169.254"), true}, {IPA, Addr("169.254.169.253"), false}, {Addr("169.254.0.1"), Addr("169.254.169.254"), false},
+		{own, Addr("fe80::a9fe:a9fe"), true}, {IP6A, Addr("fe80::a9fe:a9fe"), true}, {own, Addr("fe80::a9fe:a9fd"), false},
+	} {
+		f := fromA(t, n, walk.New(16, walk.DefaultLimits()), routedUDP(t, MACA, c.from, c.to, 1000))
+		if f.Verdict.Forwards() != c.routed || c.routed && packet.MAC(sent(f)) != MACD {
+			t.Errorf("from %s to %s: %v %v, want routed to D: %t", c.from, c.to, f.Verdict, f.Reason, c.routed)
+		}
+	}
+}
+
+func TestOnlyItsNextHopSendsFromARoutedLinkLocalAddress(t *testing.T) {
+	for hop, want := range map[int]walk.DropReason{0: walk.ReasonNone, 1: walk.ReasonSpoofedIP} {
+		n := routedNode(t, Route("169.254.169.254/32", []netip.Addr{IPA, IPD}[hop]), Route("fe80::a9fe:a9fe/128", []netip.Addr{IP6A, IP6D}[hop]))
+		s := n.Snapshot()
+		port := s.Ports[n.PortA.Index()]
+		port.Security = model.SecurityMACIP
+		for from, to := range map[string]netip.Addr{"169.254.169.254": IPB, "fe80::a9fe:a9fe": IP6B} {
+			if f := Run(t, s, port, walk.New(16, walk.DefaultLimits()), Case{Frame: routedUDP(t, MACA, Addr(from), to, 80)}); f.Reason != want {
+				t.Errorf("from %s: %v, want %v", from, f.Reason, want)
+			}
+		}
+	}
+}

@@ -38,6 +38,9 @@ func Destinations(n *model.Network, addresses []netip.Addr) iter.Seq[netip.Prefi
 			return visit(lower) && visit(upper)
 		}
 		for _, r := range n.Routes {
+			if a := r.To.Addr(); a.Is6() && a.IsLinkLocalUnicast() {
+				continue // a host finds it on the link, where the gateway answers for it
+			}
 			if !visit(r.To) {
 				return
 			}

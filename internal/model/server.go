@@ -36,6 +36,11 @@ func (n *Network) ServerLinkLocal4() netip.Addr {
 	return netip.AddrFrom4([4]byte{169, 254, byte(192 + n.ID/254%32), byte(1 + n.ID%254)})
 }
 
+// ServerRange4 returns the prefix that contains [Network.ServerLinkLocal4] of all networks.
+func ServerRange4() netip.Prefix {
+	return netip.PrefixFrom(netip.AddrFrom4([4]byte{169, 254, 192, 0}), 19)
+}
+
 // ServerID returns the DHCP server identifier (RFC 2132 section 9.7) for the client with the given IPv4
 // address: the gateway's address in the client's prefix, or else [Network.ServerLinkLocal4]. In the second case
 // needsRoute is true, and the lease must contain an on-link route to the identifier.

@@ -134,6 +134,9 @@ func (ip IP) IsMulticast() bool {
 // IsLinkLocal6 reports whether ip is in fe80::/10.
 func (ip IP) IsLinkLocal6() bool { return ip.Hi>>54 == 0xfe80>>6 }
 
+// IsLinkLocal reports whether ip is in 169.254.0.0/16 or fe80::/10.
+func (ip IP) IsLinkLocal() bool { return ip.Is4() && ip.V4()>>16 == 169<<8|254 || ip.IsLinkLocal6() }
+
 // IsRoutable reports whether a router may forward a unicast packet from or to ip. That excludes the unspecified,
 // loopback, link-local, multicast and broadcast addresses, and 0.0.0.0/8 (RFC 1812 section 5.3.7, RFC 3927
 // section 2.7, RFC 4291 section 2.5).

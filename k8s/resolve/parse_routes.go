@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
@@ -61,14 +62,24 @@ func (p *problems) destination(field, s string, n *model.Network) netip.Prefix {
 		}
 	}
 	switch a := to.Addr(); {
-	case a.IsLinkLocalUnicast():
-		p.invalid(field, "remove the route", "%s is link-local, and routers do not forward such addresses", to)
+	case a.IsLinkLocalUnicast() && to.Overlaps(model.ServerRange4()):
+		p.invalid(field, "name only the addresses that you need, such as 169.254.169.254/32", "%s overlaps %s, the link-local range of picot's DHCP server", to, model.ServerRange4())
+	case a.IsLinkLocalUnicast() && a.Is6() && !isFreeLinkLocal6(to, n):
+		p.invalid(field, "name one address that no MAC implies, such as fe80::a9fe:a9fe/128", "%s has link-local addresses of the network's hosts or its gateway", to)
 	case a.IsUnspecified() && to.IsSingleIP(), a.Is4() && a.As4()[0] == 0 && to.Bits() >= 8:
 		p.invalid(field, "write 0.0.0.0/0 or ::/0 for a default route", "%s contains no host addresses", to)
 	case !slices.ContainsFunc(n.Gateway.Addresses, func(g netip.Addr) bool { return g.Is4() == a.Is4() }):
 		p.invalid(field, "add one to spec.gateway.addresses", "the route to %s needs a gateway address of its family", to)
 	}
 	return to
+}
+
+// isFreeLinkLocal6 reports whether the link-local prefix "to" is one address that neither a host nor the gateway has
+// by default.
+func isFreeLinkLocal6(to netip.Prefix, n *model.Network) bool {
+	ip := packet.IPFromAddr(to.Addr())
+	_, derived := ip.LinkLocalMAC()
+	return to.IsSingleIP() && !derived && ip.Lo != 0 && !n.Gateway.Has(to.Addr())
 }
 
 // nextHops parses the next hops of the route to the destination "to" in the network n.
