@@ -81,6 +81,7 @@ type Engine struct {
 
 	events       *outbox.Reader[SocketEvent]
 	handshakes   *outbox.Reader[esp.Message]
+	refusals     *outbox.Reader[walk.Refusal]
 	echoes       *outbox.Reader[walk.EchoAnswer]
 	observations *outbox.Reader[observe.Observation]
 	punts        [walk.NumPunts]*outbox.Reader[walk.Punted]
@@ -186,9 +187,10 @@ func build(c Config, mem *xsk.Memory) (*Engine, error) {
 	workload := c.workloadShards()
 	e := &Engine{
 		config: c, mem: mem, life: lifecycle{ended: make(chan struct{})}, start: time.Now(),
-		places: make([]place, (workload+c.uplinkShards())*c.ChunksPerShard),
-		events: outbox.NewReader[SocketEvent](),
-		echoes: outbox.NewReader[walk.EchoAnswer](), observations: outbox.NewReader[observe.Observation](),
+		places:   make([]place, (workload+c.uplinkShards())*c.ChunksPerShard),
+		events:   outbox.NewReader[SocketEvent](),
+		refusals: outbox.NewReader[walk.Refusal](),
+		echoes:   outbox.NewReader[walk.EchoAnswer](), observations: outbox.NewReader[observe.Observation](),
 		punts: newPuntReaders(), handshakes: outbox.NewReader[esp.Message](),
 		fallbacks: make(chan error, 4), observed: map[table.PortID]observe.SuppressorOptions{},
 	}
@@ -246,6 +248,7 @@ func (e *Engine) newWorker(id int) (*worker, error) {
 		e.punts[kind].Add(queue)
 	}
 	e.echoes.Add(w.walk.Echoes)
+	e.refusals.Add(w.walk.Refusals)
 	e.observations.Add(w.walk.Observations)
 	if c.CPUs != nil {
 		w.cpu = c.CPUs[id]
@@ -344,6 +347,9 @@ func (e *Engine) Events() *outbox.Reader[SocketEvent] { return e.events }
 // Echoes returns the reader for the answers to requests that SendUplink sent, and for the probes of other
 // nodes.
 func (e *Engine) Echoes() *outbox.Reader[walk.EchoAnswer] { return e.echoes }
+
+// Refusals returns the reader for samples of the frames that were dropped because of their source.
+func (e *Engine) Refusals() *outbox.Reader[walk.Refusal] { return e.refusals }
 
 // Counters returns a workload port's counters, summed over all workers. Any goroutine may call it.
 func (e *Engine) Counters(port int) Counters { return e.counters(port) }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package drops counts the frames that each port and uplink has forwarded and dropped in the last minute.
+// Package drops counts the frames that each port and uplink has forwarded and dropped in the last minute, and
+// reports the workloads all of whose frames are dropped.
 //
 // Only the agent's event loop may call a [Manager].
 package drops
@@ -12,8 +13,8 @@ import (
 	"picot.dev/picot/agent/ports"
 	"picot.dev/picot/agent/tables"
 	"picot.dev/picot/fastpath"
+	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/finding"
 )
 
 // Manager samples the frame counters of all ports and uplinks.
@@ -22,10 +23,14 @@ type Manager struct {
 	ports  *ports.Manager
 	engine *fastpath.Engine
 	recent recentDrops
+	// suspects holds the ports whose frames were refused lately.
+	suspects map[table.PortID]*suspect
 }
 
 // New returns a manager that has no sample yet.
-func New(t *tables.Tables, p *ports.Manager) *Manager { return &Manager{tables: t, ports: p} }
+func New(t *tables.Tables, p *ports.Manager) *Manager {
+	return &Manager{tables: t, ports: p, suspects: map[table.PortID]*suspect{}}
+}
 
 // OnUpdate implements [manager.Manager].
 func (m *Manager) OnUpdate(u *manager.Update) {
@@ -36,12 +41,10 @@ func (m *Manager) OnUpdate(u *manager.Update) {
 
 // Apply takes a sample if one is due.
 func (m *Manager) Apply(now time.Time) manager.Result {
+	changed := !now.Before(m.recent.next) && m.checkRefusals(now)
 	m.recent.read(now, m.dropCounters)
-	return manager.Result{Next: m.recent.next}
+	return manager.Result{Next: m.recent.next, Changed: changed}
 }
-
-// Findings returns nil, because a drop alone is no fault of the node.
-func (*Manager) Findings() finding.List { return nil }
 
 // Report adds the counts of the last minute.
 func (m *Manager) Report(s *status.Status) { s.LastMinute, s.DroppedLastMinute = m.LastMinute() }

@@ -30,7 +30,16 @@ func (n *Node) UplinkNames() []string { return n.tables.Uplinks() }
 func (n *Node) Ports() map[string]ports.Port { return n.ports.All() }
 
 // PortStates returns the port state of each endpoint of this node.
-func (n *Node) PortStates() map[model.EndpointKey]ports.State { return n.ports.States() }
+func (n *Node) PortStates() map[model.EndpointKey]ports.State {
+	states := n.ports.States()
+	for key, why := range n.drops.Blocked() {
+		if s := states[key]; s.Device != "" {
+			s.Why = why
+			states[key] = s
+		}
+	}
+	return states
+}
 
 // UnderlayMTU returns the MTU to publish in this node's SRv6Node.
 func (n *Node) UnderlayMTU() int { return n.underlay.UnderlayMTU() }

@@ -80,7 +80,7 @@ func (m *Manager) IsOpen(index int) bool {
 // State is the state of an endpoint's port.
 type State struct {
 	// Device is the name of the port's device. It is empty if the port is not attached, and the field Why
-	// then gives the reason.
+	// then gives the reason. If both are set, Why explains why all of the workload's frames are dropped.
 	Device string
 	Why    string
 	// Open is true while the endpoint has a port that is not completely detached.

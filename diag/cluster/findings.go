@@ -152,10 +152,12 @@ func (f *facts) countObjects(r *report, all *collected) {
 		check(&r.Networks, model.Ref{Kind: v1alpha1.KindNetwork, Name: x.Name}, x.Status.Conditions, finding.Problem, len(x.Status.Conditions) == 0 && len(f.controller.AtLeast(finding.Problem)) > 0)
 	}
 	for _, x := range f.endpoints {
-		if x.Spec.ReservedFor == "" { // a reservation has no node that could make it ready
+		// A reservation has no node that could make it ready, and only one end of a live migration is ready.
+		if x.Spec.ReservedFor == "" && !x.Status.OnStandby() {
 			object := model.Ref{Kind: v1alpha1.KindNetworkEndpoint, Namespace: x.Namespace, Name: x.Name}
 			severity := finding.Problem
-			if x.Labels[cniapi.Label] != "" { // it is not ready while its pod starts, or asks for a MAC that is taken
+			// An endpoint is not ready while its pod starts or asks for a MAC that is taken, or if its guest uses a wrong one.
+			if x.Labels[cniapi.Label] != "" || x.Status.Connected() {
 				severity = finding.Workload
 			}
 			check(&r.Endpoints, object, x.Status.Conditions, severity, all.lacksAgent(finding.Node(x.Spec.NodeName)))

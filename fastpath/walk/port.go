@@ -84,7 +84,7 @@ func (w *Walk) fromPort(s *table.Snapshot, p *table.Port, f *Frame, in *ingress,
 	}
 	if src != in.portMAC {
 		if p.Security.Enforced() {
-			f.Drop(foreignMACReason(b, l))
+			w.dropForeignMAC(p, f, l)
 			return
 		}
 		if r := w.checkSourcePort(s, p, b, src); r != ReasonNone {
@@ -113,6 +113,7 @@ func (w *Walk) fromPort(s *table.Snapshot, p *table.Port, f *Frame, in *ingress,
 			// request to refuse it, and no other host does.
 			if !l.IsIPv4() || !w.passToAgent(p, f, in) {
 				f.Drop(r)
+				w.noteForeignAddress(p, l.Source)
 			}
 			return
 		}

@@ -47,7 +47,9 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 	}
 	if p.Security == model.SecurityMACIP {
 		if r := w.checkMessage(s, p, m); r != ReasonNone {
-			f.Drop(r)
+			if f.Drop(r); r == ReasonSpoofedIP {
+				w.noteForeignAddress(p, claimed(m))
+			}
 			return
 		}
 	}
@@ -112,6 +114,7 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 				f.Drop(ReasonUnansweredFree)
 				return
 			}
+			w.noteOutsidePrefixes(p, in.network, m)
 		}
 		f.Drop(unansweredReasons[o])
 	}

@@ -95,9 +95,10 @@ type Walk struct {
 	Now int64
 
 	// These queues carry events from the Walk to the agent: source addresses for learning,
-	// answers to probes, and the frames of each kind that the agent handles.
+	// answers to probes, refused sources, and the frames of each kind that the agent handles.
 	Observations *outbox.Box[observe.Observation]
 	Echoes       *outbox.Box[EchoAnswer]
+	Refusals     *outbox.Box[Refusal]
 	Punts        [NumPunts]*outbox.Box[Punted]
 
 	limits  Limits
@@ -153,6 +154,7 @@ type portLimits struct {
 	id             table.PortID
 	answer, errors arpnd.Bucket
 	moving         arpnd.Bucket // limits the rate of frames whose source MAC was learned on another port
+	refusals       arpnd.Bucket // limits the rate of the port's entries in Walk.Refusals
 	repeats        repeats
 	linkLocals     newLinkLocals
 	requests       arpnd.Bucket // limits the rate of requests for the agent, and of frames that are relayed to a list of endpoints
@@ -168,6 +170,7 @@ func New(ports int, l Limits) *Walk {
 	w := &Walk{
 		Observations: outbox.New[observe.Observation](maxObservations),
 		Echoes:       outbox.New[EchoAnswer](maxEchoes),
+		Refusals:     outbox.New[Refusal](min(refusalsPerPort*ports, maxRefusals)),
 		ports:        make([]portLimits, ports), learn: &learningState{ports: make([]observer, ports)},
 		copies: make([]copied, 0, maxCopied),
 	}
@@ -214,6 +217,7 @@ func (l *portLimits) begin(id table.PortID, w *Walk) {
 	l.answer = arpnd.NewBucket(w.limits.AnswerRate, w.limits.AnswerBurst, w.Now)
 	l.errors = arpnd.NewBucket(w.limits.ErrorRate, w.limits.ErrorBurst, w.Now)
 	l.moving = arpnd.NewBucket(movingRate, movingBurst, w.Now)
+	l.refusals = arpnd.NewBucket(refusalRate, refusalBurst, w.Now)
 	l.repeats, l.linkLocals, l.fragments = repeats{}, newLinkLocals{}, fragments{}
 	l.inbound.begin(w.limits, w.Now)
 	l.outbound = outboundLimits{asks: arpnd.NewBucket(askRate, askBurst, w.Now)}

@@ -10,6 +10,12 @@ const (
 	// NetworkEndpointMissing means that a pod's interface works, but that its NetworkEndpoint was deleted and
 	// cannot be recreated.
 	NetworkEndpointMissing Code = "NetworkEndpointMissing"
+	// AllFramesDropped means that port security drops all that a workload sends, because it uses another MAC or
+	// address than its endpoint. The endpoint is not Ready until a frame passes.
+	AllFramesDropped Code = "AllFramesDropped"
+	// WorkloadOutsidePrefixes means that a workload uses an address outside its Network's spec.prefixes, for which
+	// picot answers no ARP or ND. If none of its frames pass, its endpoint is not Ready.
+	WorkloadOutsidePrefixes Code = "WorkloadOutsidePrefixes"
 	// PodAccessForbidden means that the agent may not watch the pods of its node, or write their network status.
 	PodAccessForbidden Code = "PodAccessForbidden"
 	// StartupTaintStays means that the agent is ready, but cannot remove picot's startup taint from its Node.

@@ -80,8 +80,9 @@ func (p *Static) status(k source.Object, e *resolve.Endpoint) writer.Op {
 	}
 	next := *e.Status.DeepCopy()
 	next.Port = port
-	ready, conflict := conditions(problems, whole, why)
-	if holder := p.migratesFrom(e); holder != nil && ready.Status == metav1.ConditionTrue {
+	ready, conflict := conditions(problems, whole, port, why)
+	if holder := p.migratesFrom(e); holder != nil && (ready.Status == metav1.ConditionTrue || ready.Reason == v1alpha1.ReasonFramesDropped) {
+		ready.Status = metav1.ConditionFalse
 		ready.Reason, ready.Message = p.standby(e, holder)
 	}
 	list := []metav1.Condition{ready, conflict}
@@ -142,13 +143,16 @@ func (p *Static) settled(e *resolve.Endpoint) bool {
 }
 
 // The function conditions returns the Ready and Conflict conditions of an endpoint. The argument "whole" is
-// true if the problems make the entire endpoint invalid, not just some of its addresses. The argument "why"
-// is the reason that the endpoint has no port, or empty if it has one.
-func conditions(problems []model.Problem, whole bool, why string) (ready, conflict metav1.Condition) {
+// true if the problems make the entire endpoint invalid, not just some of its addresses. The arguments "port"
+// and "why" are the results of StaticOptions.Port.
+func conditions(problems []model.Problem, whole bool, port, why string) (ready, conflict metav1.Condition) {
 	ready = metav1.Condition{Type: v1alpha1.ConditionReady, Status: metav1.ConditionTrue, Reason: reasonProgrammed, Message: "the endpoint is connected"}
 	conflict = metav1.Condition{Type: v1alpha1.ConditionConflict, Status: metav1.ConditionFalse, Reason: "NoConflict", Message: "no other object uses the endpoint's MAC and addresses"}
 	if why != "" {
 		ready.Status, ready.Reason, ready.Message = metav1.ConditionFalse, v1alpha1.ReasonNoPort, why
+		if port != "" {
+			ready.Reason = v1alpha1.ReasonFramesDropped
+		}
 	}
 	if len(problems) == 0 {
 		return ready, conflict

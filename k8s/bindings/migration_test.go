@@ -11,6 +11,7 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apisim"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/source"
 )
 
 // launcher returns the endpoint of a pod of the VM that has MAC 1 and 10.0.0.1.
@@ -57,7 +58,7 @@ func TestMigrationTargetWaitsForItsWorkload(t *testing.T) {
 func TestRestartedAgentAcceptsAnyFrameAtTheTarget(t *testing.T) {
 	entry, neighbor := elsewhere()
 	e := launcher("a")
-	e.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionReady, Status: metav1.ConditionTrue, Reason: v1alpha1.ReasonStandby}}
+	e.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionReady, Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonStandby}}
 	inRig(t, []apisim.Object{entry, neighbor, e}, func(r *rig) {
 		r.want(2, "a:Standby mac1=x 10.0.0.1/mac1=x")
 		r.sends(e, false)
@@ -91,5 +92,18 @@ func TestVirtualAddressMigratesWithItsRouterFlag(t *testing.T) {
 		if s := apisim.All[*v1alpha1.Neighbor](r.Server)[0].Status; !s.Virtual || s.Router == nil || !*s.Router {
 			r.t.Errorf("status %+v", s)
 		}
+	})
+}
+
+func TestEndpointWhoseFramesAreDroppedKeepsItsBindingsAndCanMigrate(t *testing.T) {
+	e := launcher("a")
+	inRig(t, []apisim.Object{e}, func(r *rig) {
+		r.want(4, "a:Programmed mac1=a 10.0.0.1/mac1=a")
+		r.locked(func() { r.dropped = "another MAC" })
+		r.static.Changed(source.EndpointObject(model.EndpointKey{Namespace: e.Namespace, Name: e.Name}))
+		r.want(1, "a:FramesDropped mac1=a 10.0.0.1/mac1=a")
+		entry, _ := elsewhere()
+		r.Put(entry)
+		r.want(1, "a:Migrated mac1=x 10.0.0.1/mac1=a")
 	})
 }

@@ -35,6 +35,7 @@ type rig struct {
 
 	mu      sync.Mutex
 	why     string // the port is missing
+	dropped string // why all frames are dropped
 	device  string // of every port; by default the name of its endpoint
 	open    bool   // the port of a deleted endpoint
 	full    bool   // the queue of learned writes
@@ -91,7 +92,7 @@ func (r *rig) port(k model.EndpointKey) (port, why string, settled bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.why == "" {
-		return cmp.Or(r.device, k.Name), "", true
+		return cmp.Or(r.device, k.Name), r.dropped, true
 	}
 	return "", r.why, r.why != "not yet"
 }
@@ -138,7 +139,7 @@ func (r *rig) want(writes int, want string) {
 	for _, e := range apisim.All[*v1alpha1.NetworkEndpoint](r.Server) {
 		text := e.Name
 		for _, c := range e.Status.Conditions {
-			good := c.Reason == "Programmed" || c.Reason == "Standby" || c.Reason == "Migrated" || c.Reason == "NoConflict"
+			good := c.Reason == "Programmed" || c.Reason == "NoConflict"
 			if text += ":" + c.Reason; (c.Status == metav1.ConditionTrue) != (good == (c.Type == v1alpha1.ConditionReady)) ||
 				c.Message == "" || c.ObservedGeneration != e.Generation && e.DeletionTimestamp == nil {
 				r.t.Errorf("%s, generation %d: %+v", e.Name, e.Generation, c)

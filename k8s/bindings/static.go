@@ -20,7 +20,8 @@ type StaticOptions struct {
 	Node   string
 	Queue  Queue
 	// Port returns the device name of an endpoint's port. If the endpoint has no port, the name is empty, and
-	// the result "why" gives the reason. The result "settled" is false until the agent has tried to attach
+	// the result "why" gives the reason. If it has a port, "why" is empty unless all of the workload's frames
+	// are dropped. The result "settled" is false until the agent has tried to attach
 	// the port. If the field Port is nil, endpoints become ready without a port.
 	Port func(model.EndpointKey) (port, why string, settled bool)
 	// Closed reports whether the port of a deleted endpoint is closed, so that its finalizer may be removed.

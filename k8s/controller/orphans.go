@@ -12,7 +12,6 @@ import (
 	"golang.org/x/time/rate"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 
@@ -74,12 +73,12 @@ func isOfPod(e *v1alpha1.NetworkEndpoint) bool {
 	return e.Labels[cniapi.Label] != "" && e.Spec.NodeName != ""
 }
 
-// mayBeOrphan reports whether an endpoint is deleted, or is a pod's endpoint that has no owner or is not ready.
+// mayBeOrphan reports whether an endpoint is deleted, or is a pod's endpoint that has no owner or is not connected.
 func mayBeOrphan(e *v1alpha1.NetworkEndpoint) bool {
 	if e.DeletionTimestamp != nil {
 		return slices.Contains(e.Finalizers, v1alpha1.EndpointFinalizer)
 	}
-	return isOfPod(e) && (len(e.OwnerReferences) == 0 || !meta.IsStatusConditionTrue(e.Status.Conditions, v1alpha1.ConditionReady))
+	return isOfPod(e) && (len(e.OwnerReferences) == 0 || !e.Status.Connected())
 }
 
 // isUnattended reports whether neither Kubernetes nor an agent will remove an endpoint for which mayBeOrphan is true.

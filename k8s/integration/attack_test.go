@@ -178,6 +178,10 @@ func TestControllerWritesOnlyItsOwnFields(t *testing.T) {
 	} {
 		a.wantRefused(t, s.Config(), token)
 	}
+	for _, reason := range []string{"Standby", "Migrated", "FramesDropped"} {
+		s.Patch(t, podEndpoint+"/status", `{"status":{"conditions":[{"type":"Ready","status":"False","reason":"`+reason+`","message":"","lastTransitionTime":"2026-01-01T00:00:00Z"}]}}`)
+		attack{"DELETE", podEndpoint, ""}.wantRefused(t, s.Config(), token)
+	}
 }
 
 // An account that can set a node's public key can read and forge that node's packets.

@@ -22,7 +22,7 @@ import (
 // Joined reports whether the agent has admitted an endpoint to its network.
 func Joined(o *v1alpha1.NetworkEndpoint) bool {
 	ready := apimeta.FindStatusCondition(o.Status.Conditions, v1alpha1.ConditionReady)
-	return ready != nil && (ready.Status == metav1.ConditionTrue || ready.Reason == v1alpha1.ReasonNoPort)
+	return o.Status.Connected() || ready != nil && ready.Reason == v1alpha1.ReasonNoPort
 }
 
 // segmentGrant is an entry of a network's spec.segments.

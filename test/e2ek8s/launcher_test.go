@@ -191,8 +191,10 @@ func TestLaunchersMigrateTheirGuest(t *testing.T) {
 		target.bindBridge(t)
 		source.pause()
 		target.resume(t)
+		c.wantOnlyReady(source.name+".net1", target.name+".net1") // as long as a paused guest stays silent
 		target.announce(t)
 		target.serves(peers)
+		c.wantOnlyReady(target.name+".net1", source.name+".net1")
 		c.wantReason(source.name+".net1", "Migrated")
 		c.eventually(20*time.Second, "the learned address to follow", func() error { return target.owns("10.0.0.200") })
 		testnet.Must(t, source.check(source.list, source.sandbox), target.check(target.list, target.sandbox))

@@ -2,7 +2,10 @@
 
 package v1alpha1
 
-import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+import (
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
 
 // NetworkEndpoint is the attachment of one pod or VM to one network. picot creates it
 // for each interface of a pod. A NetworkEndpoint with spec.reservedFor is a reservation
@@ -188,7 +191,7 @@ const ConditionConflict = "Conflict"
 // have this condition.
 const ConditionAccepted = "Accepted"
 
-// Reasons of the condition Ready of a NetworkEndpoint.
+// Reasons for which the condition Ready of a NetworkEndpoint is false.
 const (
 	// ReasonStandby marks the target of a live migration.
 	ReasonStandby = "Standby"
@@ -196,11 +199,27 @@ const (
 	ReasonMigrated = "Migrated"
 	// ReasonNoPort marks an endpoint that has joined its network, and whose device is not attached.
 	ReasonNoPort = "NoPort"
+	// ReasonFramesDropped marks an endpoint whose workload uses a MAC or address with which none of its frames pass.
+	ReasonFramesDropped = "FramesDropped"
 )
+
+// Connected reports whether the endpoint has its port and its place in the network. That is all that picot can
+// do for it. To be Ready, it also needs a workload that runs there and whose frames pass.
+func (s *NetworkEndpointStatus) Connected() bool {
+	c := meta.FindStatusCondition(s.Conditions, ConditionReady)
+	return c != nil && (c.Status == metav1.ConditionTrue || c.Reason == ReasonFramesDropped || s.OnStandby())
+}
+
+// OnStandby reports whether the endpoint is the end of a live migration that gets no frames.
+func (s *NetworkEndpointStatus) OnStandby() bool {
+	c := meta.FindStatusCondition(s.Conditions, ConditionReady)
+	return c != nil && (c.Reason == ReasonStandby || c.Reason == ReasonMigrated)
+}
 
 // NetworkEndpointStatus is the state of the endpoint on its node.
 type NetworkEndpointStatus struct {
-	// conditions describe the endpoint's state. Ready is true if it is connected. Conflict is
+	// conditions describe the endpoint's state. Ready is true if it is connected, its workload
+	// is not at the other end of a live migration, and not all its frames are dropped. Conflict is
 	// true if it did not get its MAC or an address, because another object has it or it is
 	// outside the network. Accepted exists only while it is false: the endpoint then keeps an
 	// earlier state, because its spec is invalid or its namespace is no longer selected.

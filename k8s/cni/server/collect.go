@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/retry"
@@ -21,7 +20,7 @@ import (
 )
 
 // check serves the CNI command CHECK. It reads the endpoints with the request's attachment ID from the API
-// server, and returns them as attachments. It fails if one of them is not ready.
+// server, and returns them as attachments. It fails if one of them is not connected.
 func (s *Server) check(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachment, error) {
 	list, err := s.list(ctx, r.Pod.Namespace, cniapi.Label+"="+r.ID)
 	if err != nil {
@@ -29,7 +28,7 @@ func (s *Server) check(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachm
 	}
 	all := []cniapi.Attachment{}
 	for _, e := range list {
-		if c := meta.FindStatusCondition(e.Status.Conditions, v1alpha1.ConditionReady); c == nil || c.Status != metav1.ConditionTrue {
+		if !e.Status.Connected() {
 			return nil, retryLater("NetworkEndpoint %s/%s is not ready: run kubectl describe nep -n %s %s", e.Namespace, e.Name, e.Namespace, e.Name)
 		}
 		a := cniapi.Attachment{Endpoint: e.Name, Network: string(e.Spec.Network), Device: e.Spec.Interface, MAC: string(e.Spec.MAC)}

@@ -295,7 +295,7 @@ func (s *Server) deleteOlder(ctx context.Context, key types.NamespacedName, rele
 	return "it is being deleted", s.remove(ctx, refOf(old))
 }
 
-// waitReady waits until the endpoint with the given UID is ready and has no address conflict. The result
+// waitReady waits until the endpoint with the given UID is connected and has no address conflict. The result
 // standby is true if the endpoint is the target of a live migration that has not finished yet.
 func (s *Server) waitReady(ctx context.Context, pod *metav1.ObjectMeta, key model.EndpointKey, uid string, releaseSlot func()) (standby bool, err error) {
 	seen, explained := false, false
@@ -318,8 +318,8 @@ func (s *Server) waitReady(ctx context.Context, pod *metav1.ObjectMeta, key mode
 				if !explained {
 					explained, err = true, s.siblingConflict(ctx, pod, key)
 				}
-			case ready != nil && ready.Status == metav1.ConditionTrue:
-				return ready.Reason == v1alpha1.ReasonStandby || ready.Reason == v1alpha1.ReasonMigrated, nil
+			case e.Status.Connected():
+				return e.Status.OnStandby(), nil
 			case ready != nil:
 				reason = ready.Message
 				releaseSlot()

@@ -13,7 +13,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
@@ -178,7 +177,7 @@ func (c *checker) broken(has []attached) (found []defect) {
 			found = append(found, defect{missing: true, restart: true, remedy: recreatePod, cause: name + " was deleted"})
 		case len(problems) > 0:
 			found = append(found, defect{missing: true, cause: fmt.Sprintf("%s does not work: %s", name, problems[0].Reason), remedy: finding.Of(problems[0]).Remedy})
-		case ready != nil && ready.Status == metav1.ConditionFalse:
+		case ready != nil && !e.Status.Connected():
 			found = append(found, defect{missing: true, cause: name + " is not ready: " + ready.Message, remedy: "repair NetworkEndpoint " + a.key().String()})
 		case a.err != nil:
 			found = append(found, defect{cause: fmt.Sprintf("%s works, but its deleted NetworkEndpoint cannot be recreated: %v", name, a.err),

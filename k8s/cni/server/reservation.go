@@ -12,7 +12,6 @@ import (
 	"slices"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -157,8 +156,7 @@ func currentUser(list []v1alpha1.NetworkEndpoint) (user *v1alpha1.NetworkEndpoin
 		if list[i].DeletionTimestamp != nil {
 			continue
 		}
-		ready := meta.FindStatusCondition(list[i].Status.Conditions, v1alpha1.ConditionReady)
-		if ready != nil && ready.Status == metav1.ConditionTrue && ready.Reason != v1alpha1.ReasonStandby && ready.Reason != v1alpha1.ReasonMigrated {
+		if s := &list[i].Status; s.Connected() && !s.OnStandby() {
 			return &list[i]
 		}
 		user = cmp.Or(user, &list[i])

@@ -180,8 +180,9 @@ spec:
   - expression: >-
       request.resource.resource != 'networkendpoints' || request.operation != 'DELETE' ||
       oldObject.metadata.?labels[?'picot.dev/attachment'].hasValue() && (!has(oldObject.metadata.ownerReferences) ||
-      !oldObject.?status.?conditions.orValue([]).exists(c, c.type == 'Ready' && c.status == 'True'))
-    message: the controller deletes only a pod's endpoint that has no owner or is not ready
+      !oldObject.?status.?conditions.orValue([]).exists(c, c.type == 'Ready' &&
+      (c.status == 'True' || c.reason in ['Standby', 'Migrated', 'FramesDropped'])))
+    message: the controller deletes only a pod's endpoint that has no owner or is not connected
   - expression: >-
       request.resource.resource != 'srv6nodes' || request.?subResource.orValue('') == 'status' ||
       (object == null || object.metadata.?labels[?'app.kubernetes.io/managed-by'].orValue('') == 'picot') &&

@@ -1,0 +1,81 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package drops
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"picot.dev/picot/fastpath"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/fastpath/walk"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+)
+
+// play returns the state after each sample: B if the port is blocked, f if it has only a finding, and else a dot.
+// In the script, x stands for forged frames, o for requests outside the prefixes, g for a good frame, X and O for
+// both kinds together, and a dot for silence. At c the port's security changes, and at s it goes on standby.
+func play(script string) string {
+	var port table.Port
+	var counters fastpath.Counters
+	var states strings.Builder
+	s, now := suspect{wait: firstWait}, time.Now()
+	for _, step := range script {
+		now = now.Add(dropsEvery)
+		for range minRefusals {
+			switch step {
+			case 'x', 'X':
+				s.add(now, walk.Refusal{Reason: walk.ReasonSpoofedMAC, MAC: packet.MAC{2}})
+			case 'o', 'O':
+				s.add(now, walk.Refusal{Reason: walk.ReasonUnansweredUnknown, IP: packet.IPFrom4(0x0a000001)})
+			}
+		}
+		switch step {
+		case 'g', 'X', 'O':
+			counters.Verdicts[walk.Remote]++
+		case 'c':
+			port.Security = model.SecurityOff
+		case 's':
+			port.Standby = true
+		}
+		switch s.judge(now, &port, &table.NetworkView{}, &counters); {
+		case s.blocked():
+			states.WriteByte('B')
+		case s.found.Code != "":
+			states.WriteByte('f')
+		default:
+			states.WriteByte('.')
+		}
+	}
+	return states.String()
+}
+
+func TestPortIsBlockedOnlyWhileNothingPasses(t *testing.T) {
+	for name, c := range map[string]struct{ script, want string }{
+		"wrong from the start":      {"x....g.", "..BBB.."},
+		"wrong later":               {"gxxx.g", "...BB."},
+		"forged among good":         {"XXxXxxXX", "........"},
+		"one burst of a good port":  {"gx.....", "......."},
+		"the second time is slower": {"xxxgxxxxx", "..B.....B"},
+		"remedy applied":            {"xxxc..", "..B..."},
+		"standby":                   {"sxxxx", "....."},
+		"outside the prefixes":      {"ooog", "ffBf"},
+		"outside, and others pass":  {"OOOO", "ffff"},
+	} {
+		if got := play(c.script); got != c.want {
+			t.Errorf("%s: %s gives %s, want %s", name, c.script, got, c.want)
+		}
+	}
+}
+
+// Each change is a write of the endpoint's status.
+func TestWorkloadCannotChangeItsReadinessOften(t *testing.T) {
+	for period := 1; period < 200; period++ {
+		script := strings.Repeat(strings.Repeat("x", period)+"g", 720)[:time.Hour/dropsEvery]
+		if n := strings.Count(play(script), ".B"); n > 10 {
+			t.Errorf("with a good frame after %d samples, the port is blocked %d times in an hour", period, n)
+		}
+	}
+}

@@ -1,0 +1,70 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package walk
+
+import (
+	"picot.dev/picot/arpnd"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/packet"
+)
+
+// The counters show that a port's frames are dropped, but not which source the workload uses. So the walk reports a
+// few of these frames to the agent, which names the source in a finding.
+
+// Refusal describes a frame that was dropped because of its sender's MAC or address.
+type Refusal struct {
+	Port table.PortID
+	// Reason is ReasonSpoofedMAC, ReasonSpoofedIP, or ReasonUnansweredUnknown for an ARP or ND request between two
+	// addresses outside the network's prefixes.
+	Reason DropReason
+	MAC    packet.MAC // set only for ReasonSpoofedMAC
+	IP     packet.IP  // set for the other reasons
+}
+
+const (
+	// Each port reports refusalRate frames per second. The queue has refusalsPerPort places for each port, which is
+	// enough if the agent reads it every five seconds.
+	refusalRate     = 1
+	refusalBurst    = 3
+	refusalsPerPort = 8
+	maxRefusals     = 4096
+)
+
+func (w *Walk) noteRefusal(p *table.Port, r Refusal) {
+	if !w.retrying && w.limitsOf(p).refusals.Take(w.Now) {
+		r.Port = p.ID
+		w.Refusals.Put(r)
+	}
+}
+
+// dropForeignMAC drops a frame whose source MAC is not the endpoint's.
+func (w *Walk) dropForeignMAC(p *table.Port, f *Frame, l *packet.Layout) {
+	b := f.Bytes()
+	if f.Drop(foreignMACReason(b, l)); f.Reason == ReasonSpoofedMAC && !mayBeFromPodBridge(b, l) {
+		w.noteRefusal(p, Refusal{Reason: ReasonSpoofedMAC, MAC: packet.MAC(b[6:12])})
+	}
+}
+
+// mayBeFromPodBridge reports whether the bridge in a guest's pod could have sent frame b. That bridge has only
+// link-local addresses.
+func mayBeFromPodBridge(b []byte, l *packet.Layout) bool {
+	if l.EtherType == packet.EtherTypeARP {
+		var m arpnd.Message
+		return arpnd.Parse(b, l, &m) == arpnd.OK && m.Sender.IsLinkLocal()
+	}
+	return l.L3Len != 0 && l.Source.IsLinkLocal() && (l.IsIPv4() || l.Proto == packet.ProtoICMPv6)
+}
+
+// noteForeignAddress reports a frame that port security has dropped for its source address ip.
+func (w *Walk) noteForeignAddress(p *table.Port, ip packet.IP) {
+	if checkAddress(p, ip) != ReasonNone {
+		w.noteRefusal(p, Refusal{Reason: ReasonSpoofedIP, IP: ip})
+	}
+}
+
+// noteOutsidePrefixes reports the unanswered request m if its sender is in a subnet that the network lacks.
+func (w *Walk) noteOutsidePrefixes(p *table.Port, n *table.NetworkView, m *arpnd.Message) {
+	if m.Sender.IsRoutable() && !n.Contains(m.Sender) && !n.Contains(m.Target) {
+		w.noteRefusal(p, Refusal{Reason: ReasonUnansweredUnknown, IP: m.Sender})
+	}
+}

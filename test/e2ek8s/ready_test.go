@@ -1,0 +1,179 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/k8s/apitest"
+)
+
+// wantOnlyReady waits until the first endpoint is Ready, and the second has Ready=False.
+func (c *cluster) wantOnlyReady(ready, other string) {
+	c.t.Helper()
+	c.wantReason(ready, "Programmed")
+	c.eventually(20*time.Second, other+" not to be ready", func() error {
+		e, err := c.endpoint(other)
+		if err == nil && !meta.IsStatusConditionFalse(e.Status.Conditions, "Ready") {
+			err = fmt.Errorf("conditions %+v", e.Status.Conditions)
+		}
+		return err
+	})
+}
+
+// workloadFindings returns the findings of a node about the namespace default.
+func (c *cluster) workloadFindings(n *lab.Node) finding.List {
+	c.t.Helper()
+	s, err := n.Status(testnet.Within(c.t, time.Minute))
+	testnet.Must(c.t, err)
+	return slices.DeleteFunc(s.Findings.AtLeast(finding.Workload), func(f finding.Finding) bool { return f.Object.Namespace != "default" })
+}
+
+// wantDropped lets a pod's guest ping until the endpoint is not Ready. The condition and the node's only finding must
+// then contain all the words.
+func (c *cluster) wantDropped(n *lab.Node, p *launcherPod, address string, code finding.Code, words ...string) {
+	c.t.Helper()
+	c.eventually(90*time.Second, p.name+" to have all frames dropped", func() error {
+		_, _ = p.guest.Try("ping", "-c", "1", "-W", "1", address)
+		e, err := c.endpoint(p.name + ".net1")
+		if err != nil {
+			return err
+		}
+		ready, found := meta.FindStatusCondition(e.Status.Conditions, "Ready"), c.workloadFindings(n)
+		if ready.Status != "False" || ready.Reason != "FramesDropped" || len(found) != 1 || found[0].Code != code || found[0].Severity != finding.Workload ||
+			found[0].Text() != ready.Message || slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(ready.Message, w) }) {
+			return fmt.Errorf("condition %+v, findings %v", ready, found)
+		}
+		return nil
+	})
+}
+
+func (c *cluster) wantCleared(n *lab.Node, p *launcherPod, address string) {
+	c.t.Helper()
+	c.pings(p.guest, address)
+	c.wantReason(p.name+".net1", "Programmed")
+	c.eventually(20*time.Second, "the finding to clear", func() error {
+		if found := c.workloadFindings(n); len(found) > 0 {
+			return found[0]
+		}
+		return nil
+	})
+}
+
+// twoGuests starts a guest behind a bridge on each node.
+func (c *cluster) twoGuests() (a, b *launcherPod) {
+	c.server.InstallKubeVirt(c.t)
+	c.start(0)
+	start := func(n *lab.Node, name string) *launcherPod {
+		c.server.CreateVM(c.t, name)
+		return c.addLauncher(n, name, c.server.StartVM(c.t, name), "veth")
+	}
+	return start(c.n1, "a"), start(c.n2, "b")
+}
+
+func TestEndpointIsNotReadyWhileAllFramesOfItsGuestAreDropped(t *testing.T) {
+	t.Parallel()
+	c := newClusterWith(t, apitest.Options{})
+	c.addRed()
+	a, b := c.twoGuests()
+	peer := c.startPod(c.n1, "peer", "", "10.0.0.250")
+	for _, p := range []*launcherPod{a, b} {
+		p.bindBridge(t)
+		p.resume(t)
+	}
+	a.guest.IP(t, "link set eth0 address 02:00:00:00:77:77")
+	b.guest.IP(t, "-4 address flush dev eth0")
+	b.guest.Addr(t, "eth0", "10.0.0.251/24")
+	c.wantDropped(c.n1, a, "10.0.0.250", finding.AllFramesDropped, "02:00:00:00:77:77", a.mac())
+	c.wantDropped(c.n2, b, "10.0.0.250", finding.AllFramesDropped, "10.0.0.251", "spec.portSecurity")
+	testnet.Must(t, a.owns(a.mac()), a.check(a.list, a.sandbox), b.check(b.list, b.sandbox))
+
+	a.guest.IP(t, "link set eth0 address "+a.mac())
+	b.guest.IP(t, "-4 address flush dev eth0")
+	b.guest.Addr(t, "eth0", addressesOf(b.result)[0])
+	c.wantCleared(c.n1, a, "10.0.0.250")
+	c.wantCleared(c.n2, b, "10.0.0.250")
+	a.serves([]*member{peer})
+}
+
+func TestGuestsInANetworkWithoutPrefixesGetARemedyThatWorks(t *testing.T) {
+	t.Parallel()
+	c := newClusterWith(t, apitest.Options{})
+	testnet.Must(t, c.AddNetwork("red", 100, nil, ""))
+	a, b := c.twoGuests()
+	for i, p := range []*launcherPod{a, b} {
+		p.guest = p.sandbox
+		p.Addr(t, "net1", fmt.Sprintf("192.168.1.%d/24", i+1))
+	}
+	c.wantDropped(c.n1, a, "192.168.1.2", finding.WorkloadOutsidePrefixes, "192.168.1.1", "spec.prefixes", "port security", "spec.portSecurity: mac")
+	c.server.Patch(t, redPath, `{"spec": {"prefixes": ["192.168.1.0/24"], "portSecurity": "mac"}}`)
+	c.eventually(0, "the guests to reach each other", func() error {
+		_, _ = a.Try("ping", "-c", "1", "-W", "1", "192.168.1.2")
+		_, err := b.Try("ping", "-c", "1", "-W", "1", "192.168.1.1")
+		return err
+	})
+	c.wantCleared(c.n1, a, "192.168.1.2")
+}
+
+// A pod and a guest reach a metadata service through its own routes. The default routes lead to the same pod, and do
+// not carry other link-local addresses.
+func TestExplicitRouteLeadsToAMetadataService(t *testing.T) {
+	t.Parallel()
+	testnet.RequireRoot(t)
+	testnet.RequireTool(t, "dhclient", "tcpdump")
+	c := newCluster(t)
+	testnet.Must(t, c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, `portSecurity: mac+ip
+gateway: {addresses: [10.0.0.1, "fd00:10::1"]}
+grants: [{namespaces: [default], roles: [router]}]
+routes: [{to: 0.0.0.0/0, via: [10.0.0.2]}, {to: "::/0", via: ["fd00:10::2"]}, {to: 169.254.169.254/32, via: [10.0.0.2]},
+  {to: "fd00:ec2::254/128", via: ["fd00:10::2"]}, {to: "fe80::a9fe:a9fe/128", via: ["fd00:10::2"]}]`))
+	guest := c.addDHCPGuest(dhcpClients()[0], "red", 10)
+	c.start(0)
+	c.wantReady(guest.Pod)
+	guest.boot()
+	service, pod := c.startPod(c.n2, "service", "", "10.0.0.2", "fd00:10::2"), c.startPod(c.n1, "pod", "", "10.0.0.20", "fd00:10::20")
+	service.Addr(t, "net1", "169.254.169.254/32", "169.254.169.253/32", "fd00:ec2::254/128", "fe80::a9fe:a9fe/64")
+	wantPaths(t, pod.sandbox, map[string]string{"169.254.169.254": "via 10.0.0.1 dev net1"})
+
+	s := openStream(t, pod.NS, service.NS, "169.254.169.254:80", "169.254.169.254:80")
+	if s.exchange(t); s.source() != "10.0.0.20" {
+		t.Errorf("the service sees the client as %s", s.source())
+	}
+	c.pings(pod.sandbox, "fd00:ec2::254")
+	c.pings(pod.sandbox, "fe80::a9fe:a9fe%net1")
+	for _, address := range []string{"169.254.169.254", "fd00:ec2::254", "fe80::a9fe:a9fe%lan"} {
+		c.eventually(0, "the guest to reach "+address, func() error {
+			_, err := guest.Run(testnet.Within(t, 0), "ping", "-c", "1", "-W", "1", address)
+			return err
+		})
+	}
+	if routes := guest.shell("ip route"); !strings.Contains(routes, "169.254.169.254 via 10.0.0.1") {
+		t.Errorf("the lease lacks the route:\n%s", routes)
+	}
+	if out := guest.shell("ping -c 1 -W 5 169.254.169.253 || true"); !strings.Contains(out, "Net Unreachable") {
+		t.Errorf("the default route leads to a link-local address:\n%s", out)
+	}
+	// No other member can answer in the service's name.
+	pod.Addr(t, "net1", "169.254.169.254/32", "fe80::a9fe:a9fe/64")
+	for from, to := range map[string]string{"169.254.169.254": "10.0.0.10", "fe80::a9fe:a9fe%net1": "fd00:10::10"} {
+		_, _ = pod.Try("ping", "-c", "1", "-W", "1", "-I", from, to)
+	}
+	c.eventually(0, "port security to drop both packets", func() error {
+		status, err := c.n1.Status(testnet.Within(t, time.Minute))
+		for _, p := range status.Ports {
+			if p.Endpoint == "default/pod.net1" && p.Drops["spoofed_ip"] >= 2 {
+				return nil
+			}
+		}
+		return fmt.Errorf("ports %+v: %w", status.Ports, err)
+	})
+}
