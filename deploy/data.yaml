@@ -944,7 +944,8 @@ spec:
             properties:
               conditions:
                 description: |-
-                  conditions describe the endpoint's state. Ready is true if it is connected. Conflict is
+                  conditions describe the endpoint's state. Ready is true if it is connected, its workload
+                  is not at the other end of a live migration, and not all its frames are dropped. Conflict is
                   true if it did not get its MAC or an address, because another object has it or it is
                   outside the network. Accepted exists only while it is false: the endpoint then keeps an
                   earlier state, because its spec is invalid or its namespace is no longer selected.
