@@ -25,6 +25,9 @@ func (c *cluster) wantNoWarning(after string) {
 	var events corev1.EventList
 	c.read("/api/v1/events?fieldSelector=type=Warning", &events)
 	for _, e := range events.Items {
+		if e.InvolvedObject.Kind == "ServiceCIDR" { // the API server's own, when its start is slow
+			continue
+		}
 		c.t.Errorf("after %s: Event of %s: %s: %s", after, e.InvolvedObject.Name, e.Reason, e.Message)
 	}
 	for _, n := range c.Nodes() {
