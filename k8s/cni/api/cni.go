@@ -119,6 +119,16 @@ type Attachment struct {
 	Guest bool `json:"guest,omitempty"`
 	// Bandwidth holds the rate limits that the pod requested.
 	Bandwidth Bandwidth `json:"bandwidth,omitzero"`
+	// Tap applies if the network configuration asks for a tap device.
+	Tap Tap `json:"tap,omitzero"`
+}
+
+// Tap holds the settings of a tap device that depend on the pod.
+type Tap struct {
+	// Owner is the user who may open the tap without CAP_NET_ADMIN. It is nil if the pod names no user.
+	Owner *int64 `json:"owner,omitempty"`
+	// ShowAddresses is true if the tap must list the guest's addresses, because KubeVirt reads them there.
+	ShowAddresses bool `json:"showAddresses,omitempty"`
 }
 
 // ID returns the identifier of an attachment, which is derived from the name of the CNI network

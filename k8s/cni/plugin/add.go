@@ -167,6 +167,11 @@ func (c *call) attach(netns ns.NetNS, result *current.Result) (err error) {
 				return err
 			}
 		}
+		if c.tap() && all[i].Tap.ShowAddresses {
+			if err := showAddresses(netns, &all[i]); err != nil {
+				return err
+			}
+		}
 		if c.Network != "" {
 			c.describe(result, &all[i])
 			result.Routes = append(result.Routes, routes...)

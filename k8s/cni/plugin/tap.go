@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"slices"
 
 	"github.com/containernetworking/plugins/pkg/netlinksafe"
@@ -48,6 +49,11 @@ func joinTap(a *cniapi.Attachment, id string, multiQueue bool) error {
 		return err
 	}
 	defer unix.Close(fd)
+	if owner := a.Tap.Owner; owner != nil {
+		if err := unix.IoctlSetInt(fd, unix.TUNSETOWNER, int(*owner)); err != nil {
+			return fmt.Errorf("set the owner %d: %w", *owner, err)
+		}
+	}
 	tap, err := netlinksafe.LinkByName(a.Interface)
 	if err != nil {
 		return err
@@ -68,8 +74,36 @@ func joinTap(a *cniapi.Attachment, id string, multiQueue bool) error {
 	return unix.IoctlSetInt(fd, unix.TUNSETPERSIST, 1)
 }
 
-// createTap creates a tap device without an owner, so that a hypervisor can open it as any user. It fails if
-// the name is taken.
+// showAddresses lists the guest's addresses on the tap, without routes. The pod's kernel never answers for them on
+// the tap, because the tc filter redirects each frame before the kernel's stack sees it.
+func showAddresses(netns ns.NetNS, a *cniapi.Attachment) error {
+	return netns.Do(func(ns.NetNS) error {
+		tap, err := netlinksafe.LinkByName(a.Interface)
+		if err != nil {
+			return fmt.Errorf("find %s in the pod: %w", a.Interface, err)
+		}
+		// Without neighbor discovery and a link-local address, the pod's kernel sends the guest no frames.
+		const noLinkLocal = "1"
+		errs := []error{netlink.LinkSetARPOff(tap), sysctl(a.Interface, "addr_gen_mode", noLinkLocal)}
+		for _, p := range a.Addresses {
+			host := new(ipNet(netip.PrefixFrom(p.Addr(), p.Addr().BitLen())))
+			if p.Addr().Is6() {
+				errs = append(errs, sysctl(a.Interface, "disable_ipv6", "0"),
+					netlink.AddrAdd(tap, &netlink.Addr{IPNet: host, Flags: unix.IFA_F_NODAD | unix.IFA_F_NOPREFIXROUTE}))
+				continue
+			}
+			// With the local route, the pod would answer ARP requests for the address on its other interfaces.
+			local := netlink.Route{LinkIndex: tap.Attrs().Index, Dst: host, Table: unix.RT_TABLE_LOCAL, Type: unix.RTN_LOCAL, Scope: netlink.SCOPE_HOST}
+			errs = append(errs, netlink.AddrAdd(tap, &netlink.Addr{IPNet: host, Broadcast: net.IPv4zero}), netlink.RouteDel(&local))
+		}
+		if err := errors.Join(errs...); err != nil {
+			return fmt.Errorf("list the guest's addresses on %s in the pod: %w", a.Interface, err)
+		}
+		return nil
+	})
+}
+
+// createTap creates a tap device. It fails if the name is taken.
 func createTap(name string, multiQueue bool) (fd int, err error) {
 	request, err := unix.NewIfreq(name)
 	if err != nil {

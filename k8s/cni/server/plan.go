@@ -57,6 +57,7 @@ func (s *Server) plan(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachme
 		if all[i], err = s.attachment(r, w.Network, w.Interface); err != nil {
 			return nil, err
 		}
+		all[i].Tap = objects.tap
 		if err := s.checkNetwork(namespace, w.Network); err != nil {
 			return nil, err
 		}

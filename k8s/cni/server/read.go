@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -24,6 +25,7 @@ type podObjects struct {
 	pod       *metav1.ObjectMeta
 	namespace *metav1.ObjectMeta // namespace is nil until a request has read the pod's Namespace.
 	vm        *virtualMachine    // vm is nil until a request has found that the pod belongs to a VM.
+	tap       cniapi.Tap         // tap holds the settings for the pod's tap devices.
 	readAt    time.Time          // readAt is when the agent began to read the Pod from the API server.
 }
 
@@ -54,7 +56,10 @@ func (s *Server) objects(ctx context.Context, r *cniapi.Request, path string) (*
 	}
 	began := time.Now()
 	pod, err := s.pod(ctx, r.Pod)
-	return &podObjects{pod: pod, readAt: began}, err
+	if err != nil {
+		return nil, err
+	}
+	return &podObjects{pod: &pod.ObjectMeta, tap: tapOf(pod), readAt: began}, nil
 }
 
 // replacesEndpoint reports whether an attach request would create an endpoint whose name is already taken on
@@ -67,9 +72,9 @@ func (s *Server) replacesEndpoint(r *cniapi.Request) bool {
 	})
 }
 
-// pod reads a Pod's metadata from the API server. It fails if the Pod's UID is not the one that the container
+// pod reads a Pod from the API server. It fails if the Pod's UID is not the one that the container
 // runtime passed, which means that another pod with the same name has replaced it.
-func (s *Server) pod(ctx context.Context, p cniapi.Pod) (*metav1.ObjectMeta, error) {
+func (s *Server) pod(ctx context.Context, p cniapi.Pod) (*corev1.Pod, error) {
 	if p.Namespace == "" || p.Name == "" {
 		return nil, refuse("CNI_ARGS has no K8S_POD_NAMESPACE and K8S_POD_NAME: picot attaches pods of Kubernetes only")
 	}
@@ -83,7 +88,7 @@ func (s *Server) pod(ctx context.Context, p cniapi.Pod) (*metav1.ObjectMeta, err
 	if p.UID != "" && p.UID != string(o.UID) && p.UID != o.Annotations[mirrorAnnotation] {
 		return nil, retryLater("Pod %s/%s was replaced by another of the same name", p.Namespace, p.Name)
 	}
-	return &o.ObjectMeta, nil
+	return o, nil
 }
 
 // The method namespace returns the metadata of a pod's Namespace. The first call reads it from the API server
