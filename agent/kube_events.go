@@ -25,6 +25,9 @@ func (a *Agent) recordEvent(f finding.Finding) {
 		uid = e.UID
 	}
 	a.kube.events.Finding(f, uid)
+	if a.kube.cni != nil {
+		a.kube.cni.RecordOnVM(f)
+	}
 }
 
 // noEvent reports whether this agent records no Event for a finding. All nodes reject the same objects, so an

@@ -16,6 +16,9 @@ const (
 	// WorkloadOutsidePrefixes means that a workload uses an address outside its Network's spec.prefixes, for which
 	// picot answers no ARP or ND. If none of its frames pass, its endpoint is not Ready.
 	WorkloadOutsidePrefixes Code = "WorkloadOutsidePrefixes"
+	// RequestIgnored means that an annotation of a pod or a VM has no effect: it is misspelt, is in the wrong place,
+	// or was changed after the VM started.
+	RequestIgnored Code = "RequestIgnored"
 	// PodAccessForbidden means that the agent may not watch the pods of its node, or write their network status.
 	PodAccessForbidden Code = "PodAccessForbidden"
 	// StartupTaintStays means that the agent is ready, but cannot remove picot's startup taint from its Node.

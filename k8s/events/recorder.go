@@ -78,6 +78,11 @@ func (r *Recorder) Pod(pod *corev1.Pod, warning bool, reason, message string) {
 	r.record(&corev1.ObjectReference{APIVersion: "v1", Kind: "Pod", Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID}, warning, reason, message)
 }
 
+// VM records a warning Event about a VirtualMachine or VirtualMachineInstance of KubeVirt.
+func (r *Recorder) VM(namespace string, vm metav1.OwnerReference, reason, message string) {
+	r.record(&corev1.ObjectReference{APIVersion: vm.APIVersion, Kind: vm.Kind, Namespace: namespace, Name: vm.Name, UID: vm.UID}, true, reason, message)
+}
+
 func (r *Recorder) record(ref *corev1.ObjectReference, warning bool, reason, message string) {
 	queue := r.queue.Load()
 	if queue == nil || ref.Name == "" {

@@ -37,6 +37,9 @@ const (
 	// PathGC is the request that deletes the endpoints that one CNI network configuration has created on this
 	// node. The endpoints of the attachments in Request.Valid are kept.
 	PathGC = "/cni/gc"
+	// PathFailed is the request that tells the agent why an ADD has failed, so that it can report that on the
+	// pod's VM.
+	PathFailed = "/cni/failed"
 )
 
 // PodAnnotations is the capability by which a runtime passes the annotations of a pod to a plugin.
@@ -68,6 +71,8 @@ type Request struct {
 	Attachments []Attachment `json:"attachments,omitempty"`
 	// Valid lists the IDs of the attachments whose endpoints a PathGC request must not delete.
 	Valid []string `json:"valid,omitempty"`
+	// Error is the message of the failed ADD in a PathFailed request.
+	Error string `json:"error,omitempty"`
 }
 
 // Pod identifies a pod by the values that the container runtime passes in CNI_ARGS.
@@ -119,6 +124,8 @@ type Attachment struct {
 	Guest bool `json:"guest,omitempty"`
 	// Bandwidth holds the rate limits that the pod requested.
 	Bandwidth Bandwidth `json:"bandwidth,omitzero"`
+	// IPAMClaim names the IPAMClaim that the pod requested in [NetworksAnnotation].
+	IPAMClaim string `json:"ipamClaim,omitempty"`
 	// Tap applies if the network configuration asks for a tap device.
 	Tap Tap `json:"tap,omitzero"`
 }
@@ -129,6 +136,8 @@ type Tap struct {
 	Owner *int64 `json:"owner,omitempty"`
 	// ShowAddresses is true if the tap must list the guest's addresses, because KubeVirt reads them there.
 	ShowAddresses bool `json:"showAddresses,omitempty"`
+	// MultiQueue is true if the pod's hypervisor opens several queues.
+	MultiQueue bool `json:"multiQueue,omitempty"`
 }
 
 // ID returns the identifier of an attachment, which is derived from the name of the CNI network

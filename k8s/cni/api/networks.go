@@ -56,15 +56,9 @@ type Route struct {
 // ParseNetworks reads the annotation [NetworksAnnotation]: a list such as "red, blue@net7", or a JSON list of
 // [Selection]. An interface without a name is net1 if it is the first of the list, net2 if it is the second, and so on.
 func ParseNetworks(text string) ([]Selection, error) {
-	if len(text) > MaxAnnotation {
-		return nil, fmt.Errorf("longer than %d bytes: shorten it", MaxAnnotation)
-	}
-	list, err := decodeNetworks(strings.TrimSpace(text))
+	list, err := decodeNetworks(text)
 	if err != nil {
 		return nil, err
-	}
-	if len(list) > MaxInterfaces {
-		return nil, tooMany(len(list))
 	}
 	for i := range list {
 		s := &list[i]
@@ -98,13 +92,19 @@ func tooMany(networks int) error {
 }
 
 func decodeNetworks(text string) (list []Selection, err error) {
-	if text == "" {
+	if len(text) > MaxAnnotation {
+		return nil, fmt.Errorf("longer than %d bytes: shorten it", MaxAnnotation)
+	}
+	if text = strings.TrimSpace(text); text == "" {
 		return nil, nil
 	}
 	if text[0] == '[' || text[0] == '{' {
 		unknown, err := json.UnmarshalStrict([]byte(text), &list)
 		if err = cmp.Or(err, cmp.Or(unknown...)); err != nil {
 			return nil, fmt.Errorf(`%w: want a list such as [{"name": "red"}], with the fields name, interface, mac, ips, routes, default-route, ipam-claim-reference and bandwidth (ingressRate, egressRate)`, err)
+		}
+		if len(list) > MaxInterfaces {
+			return nil, tooMany(len(list))
 		}
 		return list, nil
 	}
@@ -137,6 +137,9 @@ func (s *Selection) Validate() error {
 	if !IsNetworkName(s.Network) {
 		return fmt.Errorf(`%q is not a network's name: write it like "red, blue@net2"`, s.Network)
 	}
+	if !interfaceName.MatchString(s.Interface) || slices.Contains([]string{"lo", "all", "default"}, s.Interface) {
+		return fmt.Errorf("network %s: invalid interface %q: want a name such as net1, of at most 15 letters, digits and dashes", s.Network, s.Interface)
+	}
 	if err := s.validateFields(); err != nil {
 		return fmt.Errorf("network %s: %w", s.Network, err)
 	}
@@ -145,8 +148,6 @@ func (s *Selection) Validate() error {
 
 func (s *Selection) validateFields() error {
 	switch {
-	case !interfaceName.MatchString(s.Interface) || slices.Contains([]string{"lo", "all", "default"}, s.Interface):
-		return fmt.Errorf("invalid interface %q: want a name such as net1, of at most 15 letters, digits and dashes", s.Interface)
 	case len(s.IPs) > MaxAddresses:
 		return fmt.Errorf("%d addresses: an interface can have at most %d", len(s.IPs), MaxAddresses)
 	case len(s.Routes) > MaxRoutes:

@@ -36,7 +36,7 @@ func add(args *skel.CmdArgs) error {
 	}
 	result, err := c.previousResult()
 	if err != nil {
-		return invalid(err)
+		return c.failed(invalid(err))
 	}
 	if err := c.available(); err != nil {
 		return err
@@ -47,9 +47,18 @@ func add(args *skel.CmdArgs) error {
 	}
 	defer netns.Close()
 	if err := c.attach(netns, result); err != nil {
-		return asCNI(err)
+		return c.failed(asCNI(err))
 	}
 	return types.PrintResult(result, c.CNIVersion)
+}
+
+// failed tells the agent why ADD has failed, and returns err. The kubelet reports it only on the pod, which the
+// owner of a VM does not look at.
+func (c *call) failed(err error) error {
+	ctx, cancel := context.WithTimeout(context.Background(), agentTimeout)
+	defer cancel()
+	_ = c.ask(ctx, cniapi.PathFailed, &cniapi.Request{Interface: c.IfName, Network: c.Network, Error: err.Error()}, nil) // the runtime still gets err
+	return err
 }
 
 // previousResult validates the network configuration and returns the result of the CNI plugins that ran
@@ -108,6 +117,10 @@ func (c *call) attach(netns ns.NetNS, result *current.Result) (err error) {
 	all[0].Guest = forGuest
 	var routes []*types.Route
 	if d, _ := c.delegate(); d != nil {
+		if len(all[0].Addresses) > 0 {
+			return invalid(fmt.Errorf("annotation %s asks for ips, but an IPAM plugin assigns the addresses: remove ips, or ipam from the network configuration %s",
+				cniapi.NetworksAnnotation, c.Name))
+		}
 		defer func() {
 			if err != nil {
 				err = errors.Join(err, ipam.ExecDel(d.plugin, d.stdin))
@@ -229,7 +242,7 @@ func (c *call) makeDevices(a *cniapi.Attachment, netns ns.NetNS) (undo func() er
 	case c.existing():
 		return func() error { return nil }, nil
 	case c.tap():
-		return func() error { return errors.Join(deleteDevice(a.Device), c.deleteTap()) }, makeTap(a, c.id, c.MultiQueue, netns)
+		return func() error { return errors.Join(deleteDevice(a.Device), c.deleteTap()) }, makeTap(a, c.id, c.MultiQueue || a.Tap.MultiQueue, netns)
 	}
 	return func() error { return deleteDevice(a.Device) }, makeVeth(a, c.id, netns)
 }

@@ -74,7 +74,7 @@ func claimReference(annotations map[string]string, ifname string) string {
 
 // readClaim reads the IPAMClaim of an attachment. It returns nil if the pod names none.
 func (s *Server) readClaim(ctx context.Context, r *cniapi.Request, pod *metav1.ObjectMeta, a *cniapi.Attachment) (*ipamClaim, error) {
-	name := claimReference(pod.Annotations, a.Interface)
+	name := cmp.Or(a.IPAMClaim, claimReference(pod.Annotations, a.Interface))
 	if name == "" {
 		return nil, nil
 	}

@@ -88,7 +88,7 @@ func (c *checker) checkPod(ctx context.Context, pod *corev1.Pod, has []attached)
 		f.since = time.Now()
 		return f
 	}
-	found := slices.Concat(absent(pod, has), c.absentFromMultus(ctx, pod, has), c.broken(has))
+	found := slices.Concat(c.unmet(ctx, pod, has), c.absentFromMultus(ctx, pod, has), c.broken(has))
 	if len(found) == 0 {
 		if f != nil && f.found.Code != "" {
 			c.o.Events.Pod(pod, false, "NetworkInterfacesReady", "the pod has all interfaces that it asks for")
@@ -119,6 +119,20 @@ func blameInstaller(defects []defect, installer finding.Finding) {
 			d.restart, d.remedy = false, fmt.Sprintf("first fix %s on its node: %s", installer.Code, installer.Remedy)
 		}
 	}
+}
+
+// unmet returns a defect for each request in picot's annotations that the pod's interfaces do not meet.
+func (c *checker) unmet(ctx context.Context, pod *corev1.Pod, has []attached) []defect {
+	switch vm, known := c.vmOf(ctx, pod); {
+	case !known:
+		return nil
+	case vm != nil:
+		return append(c.absentFromVM(ctx, vm, pod, has), c.absentNetworks(ctx, vm, pod, has)...)
+	}
+	if found := absent(pod, has); len(found) > 0 {
+		return found
+	}
+	return c.absentNetworks(ctx, nil, pod, has)
 }
 
 // absent returns a defect for each interface that a pod's annotation requests but the pod was not given.

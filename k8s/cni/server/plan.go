@@ -44,7 +44,11 @@ func (s *Server) plan(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachme
 	if err := checkSwitches(pod); err != nil {
 		return nil, err
 	}
-	wants, err := selections(r, pod)
+	vm, err := s.virtualMachine(ctx, objects)
+	if err != nil {
+		return nil, err
+	}
+	wants, err := selectionsOf(r, pod, vm)
 	if err != nil {
 		return nil, err
 	}
@@ -58,6 +62,7 @@ func (s *Server) plan(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachme
 			return nil, err
 		}
 		all[i].Tap = objects.tap
+		all[i].Tap.MultiQueue = vm != nil && vm.hasQueues(w.Interface)
 		if err := s.checkNetwork(namespace, w.Network); err != nil {
 			return nil, err
 		}
@@ -95,6 +100,10 @@ func (s *Server) plan(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachme
 		// A workload with a reservation is a member already, and may still restart or migrate.
 		if err := s.o.Source.CheckNotDeleted(w.Network); err != nil && (res == nil || res.stored == nil) {
 			return nil, retryLater("%v", err)
+		}
+		if res != nil && vm.runsAt(res.user, w.Network) {
+			// The guest keeps its MAC and addresses in a migration, even if its template asks for others by now.
+			w.MAC, all[i].Addresses = r.MAC, nil
 		}
 		if err := s.planMAC(ctx, res, &all[i], w.MAC); err != nil {
 			return nil, err

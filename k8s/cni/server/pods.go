@@ -82,6 +82,8 @@ type checker struct {
 	evictions map[types.UID]*eviction
 
 	definitions map[types.NamespacedName]definition
+	// vms holds the VM of each pod that claims to have one, by the pod's UID.
+	vms map[types.UID]cachedVM
 }
 
 // Run checks the node's pods and deletes the endpoints of ended pods, until ctx ends. Only one agent of a
@@ -93,12 +95,13 @@ func (s *Server) Run(ctx context.Context) {
 			FieldSelector: "spec.nodeName=" + s.o.Node + ",status.phase!=Failed,status.phase!=Succeeded",
 			Trim:          stripPod, Changed: func(*corev1.Pod, bool) { s.scheduleCheck() }, Synced: s.scheduleCheck, Log: s.o.Log,
 		}),
-		evictions: map[types.UID]*eviction{}, definitions: map[types.NamespacedName]definition{},
+		evictions: map[types.UID]*eviction{}, definitions: map[types.NamespacedName]definition{}, vms: map[types.UID]cachedVM{},
 	}
 	var group sync.WaitGroup
 	defer group.Wait()
 	group.Go(func() { s.sweepAll(ctx) })
 	group.Go(func() { c.pods.Run(ctx) })
+	group.Go(func() { c.recordVMEvents(ctx) })
 	for retry.Sleep(ctx, checkPause) {
 		c.checkAll(ctx)
 		select {
@@ -154,10 +157,16 @@ func (c *checker) checkAll(ctx context.Context) {
 			faults[pod.UID] = f
 			f.addTo(&report, pod)
 		}
+		if vm, known := c.vmOf(ctx, pod); known {
+			for _, f := range ignored(pod, vm, has) {
+				report.Findings, report.UIDs[f.Object] = append(report.Findings, f), string(pod.UID)
+			}
+		}
 	}
 	c.faults = faults
 	maps.DeleteFunc(c.evictions, func(_ types.UID, e *eviction) bool { return time.Since(e.lastFault) > evictionMemory })
 	maps.DeleteFunc(c.definitions, func(_ types.NamespacedName, d definition) bool { return time.Since(d.read) > definitionTTL })
+	maps.DeleteFunc(c.vms, func(_ types.UID, x cachedVM) bool { return time.Since(x.expires) > vmTTL })
 	report.Findings = append(report.Findings, forbidden...)
 	c.report.Store(&report)
 }
@@ -174,7 +183,7 @@ type attached struct {
 func stripPod(pod *corev1.Pod) *corev1.Pod {
 	out := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{
-			DeletionTimestamp: pod.DeletionTimestamp, Annotations: map[string]string{},
+			DeletionTimestamp: pod.DeletionTimestamp, Annotations: requestsIn(pod.Annotations),
 		},
 		Spec:   corev1.PodSpec{HostNetwork: pod.Spec.HostNetwork},
 		Status: corev1.PodStatus{Phase: cut(pod.Status.Phase, cniapi.MaxName)},
@@ -183,10 +192,14 @@ func stripPod(pod *corev1.Pod) *corev1.Pod {
 		const n = cniapi.MaxName
 		out.OwnerReferences = []metav1.OwnerReference{{APIVersion: cut(o.APIVersion, n), Kind: cut(o.Kind, n), Name: cut(o.Name, n), UID: cut(o.UID, n), Controller: o.Controller}}
 	}
-	for _, key := range []string{cniapi.NetworksAnnotation, multusNetworksKey, statusKey, mirrorAnnotation} {
+	for _, key := range []string{statusKey, mirrorAnnotation} {
 		if value, ok := pod.Annotations[key]; ok {
-			// Keep one byte more than the limit, so that the parser still rejects a long annotation.
 			out.Annotations[key] = cut(value, cniapi.MaxAnnotation+1)
+		}
+	}
+	for _, key := range append(knownAnnotations(), launcherLabel, createdByLabel) {
+		if value, ok := pod.Labels[key]; ok {
+			metav1.SetMetaDataLabel(&out.ObjectMeta, key, value)
 		}
 	}
 	for _, kind := range []corev1.PodConditionType{corev1.PodReadyToStartContainers, corev1.ContainersReady} {

@@ -77,6 +77,8 @@ type Server struct {
 
 	records *records
 	wake    chan struct{} // wake tells Server.Run to check the node's pods.
+	// vmEvents holds the warnings that Server.Run records on the VM of their pod, if it has one.
+	vmEvents chan vmEvent
 
 	// endpointChange holds a channel on which requests wait for the next change of any endpoint of this node.
 	// Each change closes the channel and replaces it with a new one.
@@ -90,7 +92,7 @@ type Server struct {
 // New returns a Server. Call New before starting the Source in o, because New registers a callback with that
 // Source.
 func New(o Options) *Server {
-	s := &Server{o: o, slots: make(chan struct{}, maxConcurrentAdds), wake: make(chan struct{}, 1)}
+	s := &Server{o: o, slots: make(chan struct{}, maxConcurrentAdds), wake: make(chan struct{}, 1), vmEvents: make(chan vmEvent, maxVMEvents)}
 	s.records = &records{dir: o.RecordDir, source: o.Source, log: o.Log, changed: s.scheduleCheck, all: map[model.EndpointKey]*record{}, adds: map[cniapi.Pod]int{}}
 	s.endpointChange.Store(new(make(chan struct{})))
 	o.Source.OnChange(func(changed source.Object) {
@@ -111,6 +113,7 @@ func (s *Server) Handle(mux *http.ServeMux) {
 	handle(mux, cniapi.PathDetach, func(ctx context.Context, r *cniapi.Request) (any, error) { return nil, s.detach(ctx, r) })
 	handle(mux, cniapi.PathCheck, func(ctx context.Context, r *cniapi.Request) (any, error) { return s.check(ctx, r) })
 	handle(mux, cniapi.PathGC, func(ctx context.Context, r *cniapi.Request) (any, error) { return nil, s.collect(ctx, r) })
+	handle(mux, cniapi.PathFailed, func(_ context.Context, r *cniapi.Request) (any, error) { s.addFailed(r); return nil, nil })
 }
 
 // HandleNone registers handlers that refuse each request of the CNI plugin, with the given text as the

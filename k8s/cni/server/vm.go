@@ -4,6 +4,8 @@ package server
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"encoding/json"
 	"strings"
 
@@ -11,6 +13,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation"
+
+	"picot.dev/picot/router"
 )
 
 // These names are KubeVirt's (kubevirt.io/api, core/v1/types.go).
@@ -33,6 +37,60 @@ type virtualMachine struct {
 	InstanceUID types.UID
 	// Owner refers to the VirtualMachine, or to the VirtualMachineInstance if that has no VirtualMachine.
 	Owner metav1.OwnerReference
+
+	instance *kubeVirtObject
+	machine  *kubeVirtObject // machine is nil if the instance has no VirtualMachine.
+}
+
+// kubeVirtObject holds the fields of a VirtualMachine or VirtualMachineInstance that picot uses. It must not get
+// the volumes, which can contain the guest's passwords.
+type kubeVirtObject struct {
+	metav1.ObjectMeta `json:"metadata"`
+	Spec              struct {
+		// Only a VirtualMachine has a template, and only an instance has the other fields.
+		Template struct {
+			Metadata struct{ Annotations map[string]string }
+		}
+		Networks []vmNetwork
+		Domain   struct {
+			CPU     struct{ Cores, Sockets, Threads int }
+			Devices struct {
+				NetworkInterfaceMultiqueue bool
+				Interfaces                 []struct{ Name, Model string }
+			}
+		}
+	}
+	Status struct {
+		Interfaces []struct{ Name, PodInterfaceName string }
+	}
+}
+
+// vmNetwork connects the VM's interface of the same name.
+type vmNetwork struct {
+	Name   string
+	Multus struct {
+		NetworkName string // NetworkName names a NetworkAttachmentDefinition. It is empty for the pod network.
+		Default     bool
+	}
+}
+
+// isInterface reports whether KubeVirt connects the VM's interface "name" to the pod's interface ifname.
+func (vm *virtualMachine) isInterface(name, ifname string) bool {
+	if sum := sha256.Sum256([]byte(name)); ifname == "pod"+hex.EncodeToString(sum[:])[:11] {
+		return true
+	}
+	for _, n := range vm.instance.Spec.Networks {
+		if n.Name == name && n.Multus.Default {
+			return ifname == router.ClusterInterface
+		}
+	}
+	// The pods of a VM that an old KubeVirt has started have net1, net2 and so on.
+	for _, s := range vm.instance.Status.Interfaces {
+		if s.Name == name {
+			return ifname == s.PodInterfaceName
+		}
+	}
+	return false
 }
 
 // The method virtualMachine returns the VM of a pod, or nil for an ordinary pod. Only the first call for a
@@ -50,15 +108,15 @@ func (s *Server) virtualMachine(ctx context.Context, o *podObjects) (*virtualMac
 	if instance == nil {
 		return nil, err
 	}
-	vm := &virtualMachine{Name: instance.Name, InstanceUID: instance.UID, Owner: *owner}
+	vm := &virtualMachine{Name: instance.Name, InstanceUID: instance.UID, Owner: *owner, instance: instance}
 	// KubeVirt gives an instance the name of its VirtualMachine.
-	if owner = kubeVirtOwner(instance, kindVirtualMachine); owner != nil && owner.Name == instance.Name {
+	if owner = kubeVirtOwner(&instance.ObjectMeta, kindVirtualMachine); owner != nil && owner.Name == instance.Name {
 		machine, err := s.readOwner(ctx, o.pod.Namespace, owner)
 		if err != nil {
 			return nil, err
 		}
 		if machine != nil {
-			vm.Owner = *owner
+			vm.Owner, vm.machine = *owner, machine
 		}
 	}
 	o.vm = vm
@@ -75,14 +133,12 @@ func kubeVirtOwner(object *metav1.ObjectMeta, kind string) *metav1.OwnerReferenc
 	return owner
 }
 
-// readOwner reads the metadata of a VirtualMachine or VirtualMachineInstance. It returns nil and no error if
+// readOwner reads a VirtualMachine or VirtualMachineInstance. It returns nil and no error if
 // no object has the name and the UID of the reference.
-func (s *Server) readOwner(ctx context.Context, namespace string, owner *metav1.OwnerReference) (*metav1.ObjectMeta, error) {
-	// Ask for the metadata only, because the spec of a VM can contain the guest's passwords.
+func (s *Server) readOwner(ctx context.Context, namespace string, owner *metav1.OwnerReference) (*kubeVirtObject, error) {
 	body, err := s.o.Client.Core().RESTClient().Get().
-		SetHeader("Accept", "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1").
 		AbsPath("/apis", kubeVirtGroup, "v1/namespaces", namespace, strings.ToLower(owner.Kind)+"s", owner.Name).DoRaw(ctx)
-	var object metav1.PartialObjectMetadata
+	var object kubeVirtObject
 	if err == nil {
 		err = json.Unmarshal(body, &object)
 	}
@@ -94,5 +150,9 @@ func (s *Server) readOwner(ctx context.Context, namespace string, owner *metav1.
 	case err != nil:
 		return nil, retryLater("read %s %s/%s: %v", owner.Kind, namespace, owner.Name, err)
 	}
-	return &object.ObjectMeta, nil
+	// The checker keeps the object in memory.
+	template := &object.Spec.Template.Metadata
+	object.Annotations, template.Annotations = requestsIn(object.Annotations), requestsIn(template.Annotations)
+	object.Labels, object.ManagedFields = nil, nil
+	return &object, nil
 }

@@ -1,0 +1,156 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
+	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/router"
+)
+
+// This file finds the requests of pods and VMs that have no effect.
+
+const (
+	// maxUnknown is the number of unknown annotations that the agent keeps of one object.
+	maxUnknown = 4
+	// maxValue is the number of bytes that the agent keeps of an annotation that is no list of networks. It exceeds
+	// every valid value.
+	maxValue = 4096
+)
+
+// knownAnnotations returns the annotations that picot reads from a pod.
+func knownAnnotations() []string {
+	return []string{cniapi.NetworksAnnotation, segmentKey, keepKey, virtualKey, nextHopKey, router.Annotation, groKey, autoconfigureKey}
+}
+
+// isUnknown reports whether an annotation is meant for picot, which does not know it. The domain may be misspelt too.
+func isUnknown(key string) bool {
+	return (strings.HasPrefix(key, "picot.") || strings.HasPrefix(key, "picot/")) && !slices.Contains(knownAnnotations(), key)
+}
+
+// requestsIn returns a small copy of those annotations that ask something of picot or Multus.
+func requestsIn(annotations map[string]string) map[string]string {
+	out := map[string]string{}
+	var unknown []string
+	for key, value := range annotations {
+		switch {
+		case key == cniapi.NetworksAnnotation, key == multusNetworksKey:
+			// Keep one byte more than the limit, so that the parser still rejects a long annotation.
+			out[key] = cut(value, cniapi.MaxAnnotation+1)
+		case isUnknown(key):
+			unknown = append(unknown, key)
+		case slices.Contains(knownAnnotations(), key):
+			out[key] = cut(value, maxValue)
+		}
+	}
+	slices.Sort(unknown)
+	for _, key := range unknown[:min(len(unknown), maxUnknown)] {
+		out[key] = ""
+	}
+	return out
+}
+
+// keysOf returns the sorted keys of a map for which a function returns true, as one text.
+func keysOf(all map[string]string, which func(key string) bool) string {
+	var keys []string
+	for key := range all {
+		if which(key) {
+			keys = append(keys, key)
+		}
+	}
+	slices.Sort(keys)
+	return strings.Join(keys, ", ")
+}
+
+// ignored returns a finding for each kind of request that picot does not act on. vm is nil for an ordinary pod.
+func ignored(pod *corev1.Pod, vm *virtualMachine, has []attached) (found finding.List) {
+	add := func(cause, remedy string) {
+		found = append(found, finding.Finding{Code: finding.RequestIgnored, Severity: finding.Workload, Remedy: remedy,
+			Object: model.Ref{Kind: "Pod", Namespace: pod.Namespace, Name: pod.Name}, Cause: strings.ToValidUTF8(cut(cause, maxText), "")})
+	}
+	written, place := pod.Annotations, "metadata of the Pod"
+	if vm != nil {
+		var now map[string]string
+		now, place = vm.annotations()
+		written = maps.Clone(written)
+		maps.Copy(written, now)
+		ignoredByVM(pod, vm, len(has) > 0, add)
+	}
+	if keys := keysOf(written, isUnknown); keys != "" {
+		add(fmt.Sprintf("unknown annotation %s in %s", keys, place), "remove it, or write one of "+strings.Join(knownAnnotations(), ", "))
+	}
+	if keys := keysOf(pod.Labels, func(key string) bool {
+		_, annotated := pod.Annotations[key]
+		return !annotated && slices.Contains(knownAnnotations(), key)
+	}); keys != "" {
+		add(fmt.Sprintf("%s in %s is a label", keys, place), "make it an annotation")
+	}
+	return found
+}
+
+// ignoredByVM calls add for each kind of request that KubeVirt has not passed on to a VM's pod.
+func ignoredByVM(pod *corev1.Pod, vm *virtualMachine, usesPicot bool, add func(cause, remedy string)) {
+	now, place := vm.annotations()
+	var outer map[string]string
+	if vm.machine != nil {
+		outer = vm.machine.Annotations
+	}
+	if keys := keysOf(outer, func(key string) bool {
+		value, ok := now[key]
+		return key != multusNetworksKey && (!ok || value != outer[key])
+	}); keys != "" {
+		add(fmt.Sprintf("annotation %s in metadata of the VirtualMachine does not reach its pod", keys), "move it to spec.template.metadata, and "+restartVM)
+	}
+	if keys := keysOf(now, func(key string) bool {
+		return key != multusNetworksKey && key != cniapi.NetworksAnnotation && now[key] != pod.Annotations[key]
+	}); keys != "" {
+		add(fmt.Sprintf("annotation %s in %s was changed after the VM started", keys, place), restartVM)
+	}
+	if _, err := cniapi.ParseVMRequests(now[cniapi.NetworksAnnotation]); err != nil {
+		add(fmt.Sprintf("invalid annotation %s in %s: %v", cniapi.NetworksAnnotation, place, err), "correct the annotation")
+	}
+	for _, all := range []map[string]string{vm.instance.Annotations, now, outer} {
+		text := all[multusNetworksKey]
+		if fields := settingsIn(text); usesPicot && fields != "" && text != pod.Annotations[multusNetworksKey] {
+			add(fmt.Sprintf("KubeVirt replaces the VM's annotation %s, so its %s did not reach picot", multusNetworksKey, fields),
+				fmt.Sprintf(`write the request like [{"interface": "NAME", "ips": ["10.0.0.5"]}] in the annotation %s in %s, and %s`, cniapi.NetworksAnnotation, place, restartVM))
+			return
+		}
+	}
+}
+
+// settingsIn names the fields of Multus' annotation that ask for more than an interface.
+func settingsIn(text string) string {
+	var list []map[string]json.RawMessage
+	_ = json.Unmarshal([]byte(text), &list) // only the JSON form has such fields
+	fields := slices.DeleteFunc([]string{"ips", "mac", "default-route", "bandwidth", "ipam-claim-reference"}, func(field string) bool {
+		return !slices.ContainsFunc(list, func(entry map[string]json.RawMessage) bool { return entry[field] != nil })
+	})
+	return strings.Join(fields, ", ")
+}
+
+// absentNetworks returns a defect for each annotation with an entry NETWORK=VALUE for a Network that the pod is not in.
+func (c *checker) absentNetworks(ctx context.Context, vm *virtualMachine, pod *corev1.Pod, has []attached) (found []defect) {
+	for _, key := range []string{virtualKey, nextHopKey} {
+		for part := range strings.SplitSeq(pod.Annotations[key], ",") {
+			network, _, named := strings.Cut(strings.TrimSpace(part), "=")
+			if named && !slices.ContainsFunc(has, func(a attached) bool { return string(a.Endpoint.Spec.Network) == network }) &&
+				!c.awaits(ctx, vm, pod, has, &cniapi.Selection{Network: network}) {
+				found = append(found, defect{missing: true, remedy: "add that interface, or correct the annotation",
+					cause: fmt.Sprintf("annotation %s names Network %.80s, in which the pod has no interface", key, network)})
+				break
+			}
+		}
+	}
+	return found
+}

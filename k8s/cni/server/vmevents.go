@@ -1,0 +1,118 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	cniapi "picot.dev/picot/k8s/cni/api"
+)
+
+const (
+	// maxVMEvents is the number of warnings that can wait for Server.Run. Further ones are dropped.
+	maxVMEvents = 256
+	// vmTTL is how long the checker uses a VM that it has read. Agents do not watch VMs.
+	vmTTL = 5 * time.Minute
+	// vmRetry is how long the checker waits after it has failed to read a VM.
+	vmRetry = 30 * time.Second
+)
+
+// vmEvent is a warning about a pod that may belong to a VM.
+type vmEvent struct {
+	pod             cniapi.Pod
+	reason, message string
+}
+
+// RecordOnVM records the Event of a finding about a VM's pod, or about one of that pod's endpoints, also on the VM.
+// It ignores other findings, and never blocks.
+func (s *Server) RecordOnVM(f finding.Finding) {
+	pod := cniapi.Pod{Namespace: f.Object.Namespace, Name: f.Object.Name}
+	switch f.Object.Kind {
+	case "Pod":
+	case v1alpha1.KindNetworkEndpoint:
+		r := s.records.get(model.EndpointKey{Namespace: f.Object.Namespace, Name: f.Object.Name})
+		if r == nil {
+			return
+		}
+		pod.Name = r.owner().Name
+	default:
+		return
+	}
+	s.queueVMEvent(vmEvent{pod, string(f.Code), fmt.Sprintf("%s %s: %s", f.Object.Kind, f.Object.Name, f.Text())})
+}
+
+// addFailed records the error of a CNI ADD on the pod's VM, if it has one.
+func (s *Server) addFailed(r *cniapi.Request) {
+	s.queueVMEvent(vmEvent{r.Pod, string(finding.PodNotAttached), fmt.Sprintf("Pod %s, interface %s: %s", r.Pod.Name, r.Interface, cut(r.Error, maxValue))})
+}
+
+func (s *Server) queueVMEvent(e vmEvent) {
+	select {
+	case s.vmEvents <- e:
+	default:
+	}
+}
+
+// recordVMEvents records the queued warnings until ctx ends.
+func (c *checker) recordVMEvents(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case e := <-c.vmEvents:
+			if err := c.recordVMEvent(ctx, e); err != nil {
+				c.o.Log.Debug("cannot find the VM of a pod for an Event", "namespace", e.pod.Namespace, "pod", e.pod.Name, "error", err)
+			}
+		}
+	}
+}
+
+// recordVMEvent records a warning on a pod's VirtualMachine, or on its instance if that has none.
+func (c *checker) recordVMEvent(ctx context.Context, e vmEvent) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	pod, ok := c.pods.Get(e.pod.Namespace + "/" + e.pod.Name)
+	if !ok {
+		if pod, err = c.pod(ctx, e.pod); err != nil {
+			return err
+		}
+	}
+	vm, err := c.virtualMachine(ctx, &podObjects{pod: &pod.ObjectMeta})
+	if vm != nil {
+		c.o.Events.VM(pod.Namespace, vm.Owner, e.reason, e.message)
+	}
+	return err
+}
+
+// cachedVM is the VM of a pod, as the checker has last read it.
+type cachedVM struct {
+	vm      *virtualMachine
+	known   bool   // known is false until a read has succeeded.
+	version string // version is Multus' annotation of the pod, which changes when an interface is hot-plugged.
+	expires time.Time
+}
+
+// vmOf returns the VM of a pod, or nil for an ordinary pod. known is false if the API server has not told yet.
+func (c *checker) vmOf(ctx context.Context, pod *corev1.Pod) (vm *virtualMachine, known bool) {
+	if kubeVirtOwner(&pod.ObjectMeta, kindInstance) == nil {
+		return nil, true
+	}
+	x := c.vms[pod.UID]
+	if version := pod.Annotations[multusNetworksKey]; time.Now().After(x.expires) || x.version != version {
+		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+		defer cancel()
+		x.version, x.expires = version, time.Now().Add(vmRetry)
+		if vm, err := c.virtualMachine(ctx, &podObjects{pod: &pod.ObjectMeta}); err == nil {
+			x.vm, x.known, x.expires = vm, true, time.Now().Add(vmTTL)
+		}
+		c.vms[pod.UID] = x
+	}
+	return x.vm, x.known
+}

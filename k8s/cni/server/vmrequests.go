@@ -1,0 +1,177 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/k8s/api/v1alpha1"
+	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/multus"
+)
+
+// KubeVirt replaces Multus' annotation, so a VM asks for addresses, routes and the like in picot.dev/networks. Its pods
+// have that annotation as it was at the VM's start. picot reads the VM itself first, because a hot-plugged interface
+// is newer than that.
+
+const restartVM = "restart the VM"
+
+// annotations returns the annotations that the VM has for its next pod, and where its owner writes them.
+func (vm *virtualMachine) annotations() (all map[string]string, place string) {
+	if vm.machine == nil {
+		return vm.instance.Annotations, "metadata of the VirtualMachineInstance"
+	}
+	return vm.machine.Spec.Template.Metadata.Annotations, "spec.template.metadata of the VirtualMachine"
+}
+
+// requests returns the entries of picot.dev/networks that the VM has now, and those that it started with. An invalid
+// edit must not keep a running VM from migrating, so it has no entries, and the checker reports it.
+func (vm *virtualMachine) requests(pod *metav1.ObjectMeta) (now, atStart []cniapi.Selection, err error) {
+	all, place := vm.annotations()
+	now, _ = cniapi.ParseVMRequests(all[cniapi.NetworksAnnotation])
+	if atStart, err = cniapi.ParseVMRequests(pod.Annotations[cniapi.NetworksAnnotation]); err != nil {
+		return nil, nil, refuse("annotation %s in %s: %v, and %s", cniapi.NetworksAnnotation, place, err, restartVM)
+	}
+	return now, atStart, nil
+}
+
+// selects reports whether an entry is meant for the pod's interface ifname in a Network.
+func (vm *virtualMachine) selects(w *cniapi.Selection, network, ifname string) bool {
+	return cmp.Or(w.Network, network) == network && (w.Interface == "" || w.Interface == ifname || vm.isInterface(w.Interface, ifname))
+}
+
+// entryFor returns the entry of a list that is meant for an interface, or the zero value if there is none.
+func (vm *virtualMachine) entryFor(list []cniapi.Selection, network, ifname string) (found cniapi.Selection, err error) {
+	for _, w := range list {
+		switch {
+		case !vm.selects(&w, network, ifname):
+		case found.Network != "" || found.Interface != "":
+			return found, fmt.Errorf("the entries for %s and for %s select the same interface: merge them", found.Target(), w.Target())
+		case w.Interface == "" && (w.MAC != "" || len(w.IPs) > 0 || w.IPAMClaim != "") && vm.sharesDefinition(ifname):
+			return found, fmt.Errorf(`the VM has several interfaces in Network %s: add "interface" with the name of one`, network)
+		default:
+			found = w
+		}
+	}
+	return found, nil
+}
+
+// sharesDefinition reports whether another interface of the VM has the NetworkAttachmentDefinition of ifname.
+func (vm *virtualMachine) sharesDefinition(ifname string) bool {
+	all := vm.instance.Spec.Networks
+	i := slices.IndexFunc(all, func(n vmNetwork) bool { return vm.isInterface(n.Name, ifname) })
+	return i >= 0 && slices.ContainsFunc(all, func(n vmNetwork) bool {
+		return n.Name != all[i].Name && n.Multus.NetworkName == all[i].Multus.NetworkName
+	})
+}
+
+// selectionsOf is like selections, and adds the requests of the pod's VM, which may be nil.
+func selectionsOf(r *cniapi.Request, pod *metav1.ObjectMeta, vm *virtualMachine) ([]cniapi.Selection, error) {
+	if vm != nil && r.Network == "" && len(vm.instance.Spec.Networks) > 0 {
+		// picot runs behind the cluster's own plugin, where it would add interfaces that the guest does not get.
+		return nil, nil
+	}
+	list, err := selections(r, pod)
+	if err != nil || vm == nil || r.Network == "" {
+		return list, err
+	}
+	now, atStart, err := vm.requests(pod)
+	if err != nil {
+		return nil, err
+	}
+	_, place := vm.annotations()
+	first, err1 := vm.entryFor(atStart, r.Network, r.Interface)
+	w, err2 := vm.entryFor(now, r.Network, r.Interface)
+	if err := cmp.Or(err1, err2); err != nil {
+		return nil, refuse("annotation %s in %s: %v", cniapi.NetworksAnnotation, place, err)
+	}
+	if w.Network == "" && w.Interface == "" {
+		w = first
+	}
+	if w.MAC != "" && r.MAC != "" && !sameMAC(w.MAC, r.MAC) {
+		return nil, refuse("annotation %s in %s asks for the MAC %s, but the interface has the macAddress %s: remove one of the two",
+			cniapi.NetworksAnnotation, place, w.MAC, r.MAC)
+	}
+	// The claim selects the reservation, so it must be the same in all pods of an instance.
+	w.Network, w.Interface, w.IPAMClaim = r.Network, r.Interface, first.IPAMClaim
+	w.MAC, w.Bandwidth = cmp.Or(w.MAC, r.MAC), cmp.Or(w.Bandwidth, r.Bandwidth)
+	if len(w.IPs) == 0 {
+		w.IPs = r.Addresses
+	}
+	return []cniapi.Selection{w}, nil
+}
+
+func sameMAC(a, b string) bool {
+	x, _ := net.ParseMAC(a)
+	y, _ := net.ParseMAC(b)
+	return slices.Equal(x, y)
+}
+
+// runsAt reports whether the VM's running instance has the endpoint e in a Network. Both vm and e may be nil.
+func (vm *virtualMachine) runsAt(e *v1alpha1.NetworkEndpoint, network string) bool {
+	return vm != nil && e != nil && e.Spec.InstanceID == string(vm.InstanceUID) && string(e.Spec.Network) == network
+}
+
+// absentFromVM is like absent, for the pod of a VM.
+func (c *checker) absentFromVM(ctx context.Context, vm *virtualMachine, pod *corev1.Pod, has []attached) (found []defect) {
+	all, place := vm.annotations()
+	now, atStart, _ := vm.requests(&pod.ObjectMeta) // ignoredByVM reports an invalid annotation
+	if _, ok := all[cniapi.NetworksAnnotation]; !ok {
+		now = atStart
+	}
+	for _, w := range now {
+		i := slices.IndexFunc(has, func(a attached) bool { return vm.selects(&w, string(a.Endpoint.Spec.Network), a.Interface) })
+		if i < 0 {
+			if !c.awaits(ctx, vm, pod, has, &w) {
+				found = append(found, defect{missing: true,
+					cause:  fmt.Sprintf("annotation %s in %s has an entry for an %s, but the VM has no such interface of picot", cniapi.NetworksAnnotation, place, w.Target()),
+					remedy: `set "interface" to a name in the VM's spec.networks, or "name" to that interface's Network` + vm.describeInterfaces(has)})
+			}
+			continue
+		}
+		e, target := &has[i].Endpoint.Spec, w.Target()
+		w.Network = string(e.Network)
+		if first, _ := vm.entryFor(atStart, w.Network, has[i].Interface); !satisfies(e, &w) || w.IPAMClaim != first.IPAMClaim {
+			found = append(found, defect{missing: true, remedy: restartVM, cause: fmt.Sprintf(
+				"%s has another MAC, address or IPAMClaim than the annotation %s in %s asks for", target, cniapi.NetworksAnnotation, place)})
+		}
+	}
+	return found
+}
+
+// awaits reports whether an entry selects an interface that is being hot-plugged: the instance has it, but the pod
+// does not yet.
+func (c *checker) awaits(ctx context.Context, vm *virtualMachine, pod *corev1.Pod, has []attached, w *cniapi.Selection) bool {
+	return vm != nil && slices.ContainsFunc(vm.instance.Spec.Networks, func(n vmNetwork) bool {
+		if cmp.Or(w.Interface, n.Name) != n.Name || slices.ContainsFunc(has, func(a attached) bool { return vm.isInterface(n.Name, a.Interface) }) {
+			return false
+		}
+		for _, name := range multus.Definitions(pod.Namespace, n.Multus.NetworkName) {
+			network := c.networkOf(ctx, name)
+			return network != "" && cmp.Or(w.Network, network) == network
+		}
+		return false
+	})
+}
+
+// describeInterfaces lists the VM's interfaces of picot for a message, such as " (it has lan in red)".
+func (vm *virtualMachine) describeInterfaces(has []attached) string {
+	var list []string
+	for _, n := range vm.instance.Spec.Networks {
+		if i := slices.IndexFunc(has, func(a attached) bool { return vm.isInterface(n.Name, a.Interface) }); i >= 0 {
+			list = append(list, n.Name+" in "+string(has[i].Endpoint.Spec.Network))
+		}
+	}
+	if len(list) == 0 {
+		return ""
+	}
+	return " (it has " + strings.Join(list, ", ") + ")"
+}

@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/yaml"
+
+	"picot.dev/picot/internal/lab/testnet"
+	cniapi "picot.dev/picot/k8s/cni/api"
+)
+
+// lanInPod is the pod's interface for the VM's interface "lan".
+const lanInPod = "pod094a367b026"
+
+// recordedVM returns the instance and the pod that KubeVirt made, with an empty VirtualMachine.
+func recordedVM(t *testing.T, file string) (*virtualMachine, *corev1.Pod) {
+	t.Helper()
+	text, err := os.ReadFile("../../apitest/testdata/kubevirt/" + file)
+	testnet.Must(t, err)
+	instance, rest, _ := strings.Cut(string(text), "\n---\n")
+	vm, pod := &virtualMachine{machine: &kubeVirtObject{}}, &corev1.Pod{}
+	testnet.Must(t, yaml.Unmarshal([]byte(instance), &vm.instance), yaml.Unmarshal([]byte(rest), pod))
+	vm.instance.Annotations = requestsIn(vm.instance.Annotations)
+	return vm, pod
+}
+
+func TestVMEntryAppliesToTheInterfaceThatItSelects(t *testing.T) {
+	const ips, fixed = `"ips": ["10.20.0.50"]`, "mac-and-lost-address-request.yaml"
+	for name, c := range map[string]struct{ file, ifname, mac, atStart, now, want string }{
+		"by interface":          {fixed, lanInPod, "", `"interface": "lan", ` + ips, "", "[10.20.0.50]"},
+		"by Network":            {fixed, lanInPod, "", `"name": "machines", ` + ips, "", "[10.20.0.50]"},
+		"another interface":     {fixed, lanInPod, "", `"interface": "default", ` + ips, "", "ips []"},
+		"another Network":       {fixed, lanInPod, "", `"interface": "lan", "name": "other", ` + ips, "", "ips []"},
+		"the default network":   {"default-network.yaml", "eth0", "", `"interface": "lan", ` + ips, "", "[10.20.0.50]"},
+		"hot-plugged":           {"hotplug-before-migration.yaml", "pod7f5d1618e7d", "", "", `"interface": "hot", ` + ips, "[10.20.0.50]"},
+		"an invalid edit":       {fixed, lanInPod, "", `"interface": "lan", ` + ips, `"ip": 1`, "[10.20.0.50]"},
+		"a claim added later":   {fixed, lanInPod, "", "", `"interface": "lan", "ipam-claim-reference": "c"`, `claim ""`},
+		"a claim":               {fixed, lanInPod, "", `"interface": "lan", "ipam-claim-reference": "c"`, "", `claim "c"`},
+		"macAddress agrees":     {fixed, lanInPod, "02-AB-00-00-00-07", `"interface": "lan", "mac": "02:ab:00:00:00:07", ` + ips, "", "[10.20.0.50]"},
+		"macAddress differs":    {fixed, lanInPod, "02-AB-00-00-00-07", `"interface": "lan", "mac": "02:ab:00:00:00:08"`, "", "remove one of the two"},
+		"invalid at the start":  {fixed, lanInPod, "", `"ip": 1`, "", "spec.template.metadata"},
+		"two for one interface": {fixed, lanInPod, "", `"interface": "lan"}, {"name": "machines"`, "", "merge them"},
+	} {
+		vm, pod := recordedVM(t, c.file)
+		if c.atStart != "" {
+			pod.Annotations[cniapi.NetworksAnnotation] = "[{" + c.atStart + "}]"
+		}
+		if c.now != "" {
+			vm.machine.Spec.Template.Metadata.Annotations = map[string]string{cniapi.NetworksAnnotation: "[{" + c.now + "}]"}
+		}
+		list, err := selectionsOf(&cniapi.Request{Network: "machines", Interface: c.ifname, MAC: c.mac}, &pod.ObjectMeta, vm)
+		got := fmt.Sprint(err)
+		if err == nil {
+			got = fmt.Sprintf("ips %v, claim %q", list[0].IPs, list[0].IPAMClaim)
+		}
+		if !strings.Contains(got, c.want) {
+			t.Errorf("%s: got %s, want %s", name, got, c.want)
+		}
+		if list, err := selectionsOf(&cniapi.Request{Interface: "eth0"}, &pod.ObjectMeta, vm); len(list) > 0 || err != nil {
+			t.Errorf("%s: behind the cluster's plugin the pod gets %v, %v", name, list, err)
+		}
+	}
+}
+
+func TestRequestWithoutEffectIsReported(t *testing.T) {
+	type pairs = map[string]string
+	for name, c := range map[string]struct {
+		outer, template, annotations, labels pairs
+		plain                                bool
+		want                                 string
+	}{
+		"all is in place":       {outer: pairs{groKey: "false"}, template: pairs{groKey: "false"}, annotations: pairs{groKey: "false"}},
+		"misspelt in a pod":     {plain: true, annotations: pairs{"picot.dev/network": "red"}, want: "unknown annotation picot.dev/network in metadata of the Pod"},
+		"another domain":        {plain: true, annotations: pairs{"picot.io/networks": "red"}, want: "unknown annotation picot.io/networks"},
+		"a label":               {plain: true, labels: pairs{segmentKey: "3"}, want: "make it an annotation"},
+		"outside the template":  {outer: pairs{segmentKey: "3"}, want: "move it to spec.template.metadata"},
+		"added later":           {template: pairs{segmentKey: "3"}, want: "changed after the VM started"},
+		"an invalid edit":       {template: pairs{cniapi.NetworksAnnotation: "[{}]"}, want: "selects no interface"},
+		"for Multus":            {template: pairs{multusNetworksKey: `[{"name": "a", "ips": []}]`}, want: "its ips did not reach picot"},
+		"for Multus, name only": {template: pairs{multusNetworksKey: `[{"name": "a"}]`}},
+	} {
+		vm, pod := recordedVM(t, "tap.yaml")
+		vm.machine.Annotations, vm.machine.Spec.Template.Metadata.Annotations = c.outer, c.template
+		if pod.Annotations, pod.Labels = c.annotations, c.labels; c.plain {
+			vm = nil
+		}
+		got := ignored(stripPod(pod), vm, []attached{{}}).Strings()
+		if len(got) != min(len(c.want), 1) || !strings.Contains(strings.Join(got, ""), c.want) {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestTapFitsTheLauncher(t *testing.T) {
+	vm, pod := recordedVM(t, "tap.yaml")
+	for _, user := range []int64{launcherUser, 0} {
+		if tap := tapOf(pod); tap.Owner == nil || *tap.Owner != user || !tap.ShowAddresses {
+			t.Errorf("got %+v, want the owner %d and addresses", tap, user)
+		}
+		pod.Spec.Containers[0].SecurityContext.RunAsUser = new(int64(0))
+	}
+	d := &vm.instance.Spec.Domain
+	for _, c := range []struct {
+		asks  bool
+		cores int
+		model string
+		want  bool
+	}{{true, 2, "", true}, {true, 1, "", false}, {false, 2, "", false}, {true, 2, "e1000", false}} {
+		d.Devices.NetworkInterfaceMultiqueue, d.CPU.Cores, d.Devices.Interfaces[0].Model = c.asks, c.cores, c.model
+		if vm.hasQueues(lanInPod) != c.want {
+			t.Errorf("%+v: wrong mode", c)
+		}
+	}
+}

@@ -1,0 +1,155 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"sigs.k8s.io/yaml"
+
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/k8s/apitest"
+)
+
+// askingVM is a started VM, of which KubeVirt made the instance and the pod's annotations.
+type askingVM struct {
+	c           *cluster
+	name        string
+	annotations map[string]string // those of its pods
+}
+
+func (c *cluster) startAskingVM(name, file string, template map[string]string) *askingVM {
+	c.t.Helper()
+	text, err := os.ReadFile(filepath.Join(apitest.Root(), "k8s/apitest/testdata/kubevirt", file))
+	testnet.Must(c.t, err)
+	first, second, _ := strings.Cut(string(text), "\n---\n")
+	var instance unstructured.Unstructured
+	var pod corev1.Pod
+	testnet.Must(c.t, yaml.Unmarshal([]byte(first), &instance), yaml.Unmarshal([]byte(second), &pod))
+	vm := &askingVM{c, name, pod.Annotations}
+	delete(vm.annotations, networkStatus) // Multus writes it after ADD
+	c.server.CreateVM(c.t, name)
+	for key, value := range template {
+		vm.annotations[key] = value
+		vm.annotate(key, value)
+	}
+	c.server.StartVM(c.t, name)
+	c.patchWith(apitest.Instances+name, map[string]any{"spec": instance.Object["spec"], "metadata": map[string]any{"annotations": instance.GetAnnotations()}})
+	return vm
+}
+
+func (c *cluster) patchWith(path string, patch map[string]any) {
+	c.t.Helper()
+	text, err := json.Marshal(patch)
+	testnet.Must(c.t, err)
+	c.server.Patch(c.t, path, string(text))
+}
+
+// annotate changes the VM's template, which KubeVirt passes on only at the next start.
+func (vm *askingVM) annotate(key, value string) {
+	vm.c.server.Patch(vm.c.t, apitest.VirtualMachines+vm.name, fmt.Sprintf(`{"spec": {"template": {"metadata": {"annotations": {%q: %q}}}}}`, key, value))
+}
+
+// pod creates a pod of the VM, and returns it before the ADD of its interface "lan".
+func (vm *askingVM) pod(n *lab.Node, name, fields string) *member {
+	c := vm.c
+	r := c.runtime(n)
+	m := &member{cri: r, sandbox: r.sandbox(name, ""), list: r.list("1.1.0", fields)}
+	m.conf.IfName = "pod094a367b026"
+	c.server.Patch(c.t, podsPath+name, apitest.LauncherMetadata(vm.name, c.server.UID(c.t, apitest.Instances+vm.name)))
+	c.patchWith(podsPath+name, map[string]any{"metadata": map[string]any{"annotations": vm.annotations}})
+	return m
+}
+
+func (vm *askingVM) events() (texts []string) {
+	var list corev1.EventList
+	vm.c.read("/api/v1/namespaces/default/events?fieldSelector=involvedObject.kind=VirtualMachine,involvedObject.uid="+
+		vm.c.server.UID(vm.c.t, apitest.VirtualMachines+vm.name), &list)
+	for _, e := range list.Items {
+		texts = append(texts, e.Reason+": "+e.Message)
+	}
+	return texts
+}
+
+func (vm *askingVM) wantEvents(texts ...string) {
+	vm.c.t.Helper()
+	for _, text := range texts {
+		vm.c.eventually(30*time.Second, "an Event of VM "+vm.name, func() error {
+			if got := vm.events(); !strings.Contains(strings.Join(got, "\n"), text) {
+				return fmt.Errorf("events %q, want %q", got, text)
+			}
+			return nil
+		})
+	}
+}
+
+func TestVMGetsItsRequestOrAnEvent(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	c.addRed()
+	testnet.Must(t, c.AddNetwork("blue", 101, []string{"10.0.1.0/24"}, ""))
+	c.server.InstallKubeVirt(t)
+	c.start(0)
+	const key, red = "picot.dev/networks", `"network": "red"`
+	wantAddress := func(m *member, want string) {
+		t.Helper()
+		result, err := m.add(m.list, m.sandbox)
+		testnet.Must(t, err)
+		if got := addressesOf(result); !slices.Contains(got, want) {
+			t.Fatalf("%s of %s has %v, want %s", m.conf.IfName, m.name, got, want)
+		}
+	}
+
+	t.Log("a VM gets what it asks for, also on a tap")
+	good := c.startAskingVM("good", "hotplug-before-migration.yaml", map[string]string{key: `[{"interface": "lan", "ips": ["10.0.0.50"],
+		"mac": "02:00:00:00:00:50", "routes": [{"dst": "10.9.0.0/16", "gw": "10.0.0.9"}], "bandwidth": {"egressRate": "10M"}}]`})
+	source := good.pod(c.n1, "source", red+`, "deviceType": "tap"`)
+	wantAddress(source, "10.0.0.50/24")
+	c.setRunning("source")
+	e, err := c.endpoint("source.pod094a367b026")
+	testnet.Must(t, err)
+	if s := e.Spec; s.MAC != "02:00:00:00:00:50" || len(s.Routes) != 1 || s.RequestedBandwidth == nil {
+		t.Errorf("the endpoint has %+v", s)
+	}
+	if out := source.IP(t, "-details address show pod094a367b026"); !strings.Contains(out, "10.0.0.50") || !strings.Contains(out, "user ") {
+		t.Errorf("the tap lacks its owner or the guest's address:\n%s", out)
+	}
+
+	t.Log("each request that cannot be met is an Event on the VM")
+	taken := c.startAskingVM("taken", "tap.yaml", map[string]string{key: `[{"name": "red", "ips": ["10.0.0.50"]}]`})
+	m := taken.pod(c.n1, "taken", red)
+	_, err = m.add(m.list, m.sandbox)
+	wantError(t, "a taken address", err, "address is taken")
+	lost := c.startAskingVM("lost", "mac-and-lost-address-request.yaml", map[string]string{
+		key: `[{"interface": "wan", "ips": ["10.0.0.51"]}]`, "picot.dev/segmnet": "1", "picot.dev/virtual-addresses": "blue=10.0.1.100"})
+	c.server.Patch(t, apitest.VirtualMachines+"lost", `{"metadata": {"annotations": {"picot.dev/gro": "false"}}}`)
+	c.attachAll([]*member{lost.pod(c.n2, "lost", red)})
+	c.runningPod("plain", "annotations: {picot.dev/network: red}", "")
+	c.setRunning("lost")
+	taken.wantEvents("address is taken")
+	lost.wantEvents("its ips did not reach picot", "unknown annotation picot.dev/segmnet", "picot.dev/gro in metadata of the VirtualMachine",
+		"entry for an interface wan", "(it has lan in red)", "names Network blue")
+	c.wantPodEvent("plain", "RequestIgnored", "unknown annotation picot.dev/network ")
+	if got := good.events(); len(got) > 0 {
+		t.Errorf("events of a healthy VM: %q", got)
+	}
+
+	t.Log("a migration's target keeps the guest's address, and a hot-plugged interface gets that of the template")
+	good.annotate(key, `[{"interface": "lan", "ips": ["10.0.0.60"], "mac": "02:00:00:00:00:60"}, {"interface": "hot", "ips": ["10.0.1.50"]}]`)
+	target := good.pod(c.n2, "target", red)
+	wantAddress(target, "10.0.0.50/24")
+	target.list, target.conf.IfName = target.cri.list("1.1.0", `"network": "blue"`), "pod7f5d1618e7d"
+	wantAddress(target, "10.0.1.50/24")
+	c.setRunning("target")
+	good.wantEvents("interface lan has another MAC, address or IPAMClaim")
+}
