@@ -98,7 +98,10 @@ func (r *Replica) recordEvent(f finding.Finding) {
 	switch t := r.term.Load(); {
 	case t == nil:
 	case f.Object.Kind == "Pod":
-		uid = t.stranded.uid(f.Object)
+		pod := t.stranded.get(f.Object)
+		if uid = pod.uid; pod.vm.Name != "" {
+			r.events.VM(f.Object.Namespace, pod.vm, string(f.Code), "Pod "+f.Object.Name+": "+f.Text())
+		}
 	case f.Object.Kind == v1alpha1.KindNetwork:
 		x, _ := t.networks.view.Get(f.Object.Name)
 		uid = x.Version.UID

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/time/rate"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/internal/finding"
@@ -44,7 +45,10 @@ type stranded struct {
 	pods map[model.Ref]strandedPod
 }
 
-type strandedPod struct{ node, uid string }
+type strandedPod struct {
+	node, uid string
+	vm        metav1.OwnerReference // vm is the zero value unless the pod runs a KubeVirt guest.
+}
 
 func newStranded(o Options, api *client.Client, nodes func() []string) *stranded {
 	return &stranded{
@@ -90,11 +94,29 @@ func (s *stranded) search(ctx context.Context, node string) (map[model.Ref]stran
 	err := client.Each(ctx, s.client.Core().Pods(""), onNode, func(p *corev1.Pod) error {
 		asks, err := s.asks(ctx, p)
 		if asks && p.DeletionTimestamp == nil {
-			found[model.Ref{Kind: "Pod", Namespace: p.Namespace, Name: p.Name}] = strandedPod{node: node, uid: string(p.UID)}
+			found[model.Ref{Kind: "Pod", Namespace: p.Namespace, Name: p.Name}] = strandedPod{node: node, uid: string(p.UID), vm: s.vmOf(ctx, p)}
 		}
 		return err
 	})
 	return found, err
+}
+
+// vmOf returns a pod's VirtualMachine, or its instance if that has none. It returns the zero value for other pods,
+// and if the instance cannot be read.
+func (s *stranded) vmOf(ctx context.Context, p *corev1.Pod) (none metav1.OwnerReference) {
+	owner := metav1.GetControllerOf(p)
+	if owner == nil || owner.Kind != "VirtualMachineInstance" || s.limit.Wait(ctx) != nil {
+		return none
+	}
+	instances := schema.GroupVersionResource{Group: "kubevirt.io", Version: "v1", Resource: "virtualmachineinstances"}
+	instance, err := s.client.Metadata(instances, p.Namespace).Get(ctx, owner.Name, metav1.GetOptions{})
+	if err != nil || instance.UID != owner.UID {
+		return none
+	}
+	if machine := metav1.GetControllerOf(instance); machine != nil && machine.Kind == "VirtualMachine" {
+		return *machine
+	}
+	return *owner
 }
 
 // asks reports whether a pod asks for a Network, directly or through Multus.
@@ -128,8 +150,8 @@ func (s *stranded) findings() (list finding.List) {
 	return list
 }
 
-func (s *stranded) uid(pod model.Ref) string {
+func (s *stranded) get(pod model.Ref) strandedPod {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.pods[pod].uid
+	return s.pods[pod]
 }

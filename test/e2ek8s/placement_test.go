@@ -81,6 +81,14 @@ func TestNodesWithoutPicot(t *testing.T) {
 		c.wantPodEvent("on-"+node, string(finding.PodWithoutAgent), node)
 	}
 
+	c.server.InstallKubeVirt(t)
+	vm := c.startAskingVM("vm", "tap.yaml", nil)
+	c.server.Apply(t, fmt.Sprintf(podObject, "launcher", "", "windows"))
+	c.server.Patch(t, podsPath+"launcher", apitest.LauncherMetadata("vm", c.server.UID(t, apitest.Instances+"vm")))
+	c.server.Patch(t, podsPath+"launcher", `{"metadata": {"annotations": {"picot.dev/networks": "red"}}}`)
+	vm.wantEvents(string(finding.PodWithoutAgent))
+	c.server.Delete(t, podsPath+"launcher")
+
 	place(c.n2, `"picot-agent"`)
 	testnet.Must(t, c.n2.Start(testnet.Within(t, time.Minute)))
 	c.wantPeers("node2")
