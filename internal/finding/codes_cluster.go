@@ -23,8 +23,7 @@ const (
 	// PortSecurityUnset means that pods share a Network with an endpoint that was written by hand, and for which the
 	// Network sets no port security.
 	PortSecurityUnset Code = "PortSecurityUnset"
-	// PodNotAttached means that a pod that asks for picot's networks has no sandbox yet. On a VM, the Event has the
-	// error of the CNI plugin.
+	// PodNotAttached means that a pod that asks for picot's networks has no sandbox yet.
 	PodNotAttached Code = "PodNotAttached"
 	// ObjectNotReady means that a Network or NetworkEndpoint lacks the condition Ready, and that no other finding
 	// explains why.

@@ -16,6 +16,8 @@ const (
 	// WorkloadOutsidePrefixes means that a workload uses an address outside its Network's spec.prefixes, for which
 	// picot answers no ARP or ND. If none of its frames pass, its endpoint is not Ready.
 	WorkloadOutsidePrefixes Code = "WorkloadOutsidePrefixes"
+	// AttachFailed means that the CNI plugin has refused an interface of a VM's pod. It is only an Event on the VM.
+	AttachFailed Code = "AttachFailed"
 	// RequestIgnored means that an annotation of a pod or a VM has no effect: it is misspelt, is in the wrong place,
 	// or was changed after the VM started.
 	RequestIgnored Code = "RequestIgnored"

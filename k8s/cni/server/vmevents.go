@@ -50,7 +50,7 @@ func (s *Server) RecordOnVM(f finding.Finding) {
 
 // addFailed records the error of a CNI ADD on the pod's VM, if it has one.
 func (s *Server) addFailed(r *cniapi.Request) {
-	s.queueVMEvent(vmEvent{r.Pod, string(finding.PodNotAttached), fmt.Sprintf("Pod %s, interface %s: %s", r.Pod.Name, r.Interface, cut(r.Error, maxValue))})
+	s.queueVMEvent(vmEvent{r.Pod, string(finding.AttachFailed), fmt.Sprintf("Pod %s, interface %s: %s", r.Pod.Name, r.Interface, cut(r.Error, maxValue))})
 }
 
 func (s *Server) queueVMEvent(e vmEvent) {
