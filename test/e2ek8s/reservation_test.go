@@ -136,6 +136,7 @@ func TestStoppedVMKeepsItsMACAndAddresses(t *testing.T) {
 	const reservation = "vm.db.red"
 	c.server.CreateVM(t, "db")
 	first := c.ownedPod(c.n1, "first", c.server.StartVM(t, "db"))
+	c.setInterfaces("db", "lan=red")
 	id := c.identityOf(first)
 	c.wantOwner(reservation, "VirtualMachine/db", c.server.UID(t, apitest.VirtualMachines+"db"))
 	if report, err := ipam.Check(t.Context(), c.api, 0); err != nil || report.Failed() > 0 {
@@ -167,7 +168,7 @@ func TestStoppedVMKeepsItsMACAndAddresses(t *testing.T) {
 
 	t.Log("it starts on the other node, under another interface name, and that node dies")
 	second := c.ownedPod(c.n2, "second", c.restartVM("db"))
-	second.conf.IfName = "pod0123456789a"
+	second.conf.IfName = ifLAN
 	c.wantIdentity(second, id)
 	c.pings(peer.sandbox, id.v4)
 	testnet.Must(t, c.n2.Kill())

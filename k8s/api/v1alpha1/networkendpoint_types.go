@@ -20,6 +20,8 @@ import (
 // +kubebuilder:selectablefield:JSONPath=`.spec.nodeName`
 // +kubebuilder:selectablefield:JSONPath=`.spec.network`
 // +kubebuilder:selectablefield:JSONPath=`.spec.reservation`
+// +kubebuilder:selectablefield:JSONPath=`.spec.reservedFor`
+// +kubebuilder:selectablefield:JSONPath=`.spec.instanceID`
 // +kubebuilder:printcolumn:name="Network",type=string,JSONPath=`.spec.network`
 // +kubebuilder:printcolumn:name="Node/Owner",type=string,JSONPath=`.spec['nodeName','reservedFor']`
 // +kubebuilder:printcolumn:name="MAC",type=string,JSONPath=`.spec.mac`
@@ -138,7 +140,8 @@ type NetworkEndpointSpec struct {
 	Segment Segment `json:"segment,omitempty"`
 
 	// interface is the name of the device on the node, not of the one in the pod: a veth, tap
-	// or SR-IOV representor. The endpoint is not ready without it.
+	// or SR-IOV representor. The endpoint is not ready without it. In the reservation of a
+	// VM it identifies the VM's interface instead, by the name that KubeVirt derives for it.
 	// +kubebuilder:validation:MaxLength=15
 	// +kubebuilder:validation:Pattern=`^[!-.0-9;-~]+$`
 	// +kubebuilder:validation:XValidation:rule="self != '.' && self != '..'",message="want the name of a device"

@@ -52,3 +52,26 @@ func TestDefaultRouteBelongsToOneInterface(t *testing.T) {
 		}
 	}
 }
+
+const someInterfaces = `{"kind": "VirtualMachineInstance", "spec": {"domain": {"devices": {"interfaces": [{"name": "b", "state": "absent"}]}},
+	"networks": [{"name": "default", "pod": {}}, {"name": "a", "multus": {"networkName": "red"}},
+	{"name": "lan", "multus": {"networkName": "ns/red", "default": true}}, {"name": "b", "multus": {"networkName": "blue"}}]}}`
+
+func TestInterfacesOfAVMHaveKubeVirtsNames(t *testing.T) {
+	const want = "[{podca978112ca1 net1 red false} {pod094a367b026 eth0 ns/red false} {pod3e23e816003 net2 blue true}]"
+	if got, err := parseVMInterfaces([]byte(someInterfaces)); fmt.Sprint(got) != want {
+		t.Errorf("got %v, %v, want %s", got, err, want)
+	}
+}
+
+func FuzzVMInterfaces(f *testing.F) {
+	f.Add([]byte(someInterfaces))
+	f.Fuzz(func(t *testing.T, body []byte) {
+		list, _ := parseVMInterfaces(body)
+		for _, x := range list {
+			if !IsInterfaceID(x.ID) || IsInterfaceID(x.Alias) {
+				t.Errorf("invalid interface %+v", x)
+			}
+		}
+	})
+}

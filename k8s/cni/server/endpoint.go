@@ -209,7 +209,7 @@ func (s *Server) allocate(ctx context.Context, r *cniapi.Request, o *podObjects,
 	res, err := s.readReservation(ctx, r, o, a)
 	if err == nil {
 		// A tenant can configure the IPAM plugin and write the IPAMClaim, so their addresses count as its choice.
-		err = cmp.Or(checkChosenMAC(o.pod, &network, res, a), checkChosenAddresses(o.pod, &network, res, append(addrs(a.Addresses), res.claimed()...)))
+		err = cmp.Or(s.checkMACRights(ctx, o.pod, &network, res, a), checkChosenAddresses(o.pod, &network, res, append(addrs(a.Addresses), res.claimed()...)))
 	}
 	switch {
 	case err != nil:

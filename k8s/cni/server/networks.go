@@ -80,9 +80,9 @@ func copyRequest(a *cniapi.Attachment, w *cniapi.Selection, n *model.Network) er
 
 // checkLimits checks that a pod does not get too many interfaces, or two in the same network. It counts the
 // pod's existing interfaces together with the planned ones, because Multus adds interfaces one at a time. Two
-// interfaces may share a network only if the new one is an existing device of the node, such as a second
-// virtual function for a bond.
-func (s *Server) checkLimits(r *cniapi.Request, planned []cniapi.Attachment) error {
+// interfaces may share a network only with mayShare: if the new one is an interface of a VM, or an existing
+// device of the node, such as a second virtual function for a bond.
+func (s *Server) checkLimits(r *cniapi.Request, planned []cniapi.Attachment, mayShare bool) error {
 	count := len(planned)
 	for _, e := range s.o.Source.Endpoints() {
 		ifname := e.Name[strings.LastIndexByte(e.Name, '.')+1:]
@@ -97,7 +97,7 @@ func (s *Server) checkLimits(r *cniapi.Request, planned []cniapi.Attachment) err
 			// count towards the pod's limits.
 			continue
 		}
-		if r.Device == "" && slices.ContainsFunc(planned, func(a cniapi.Attachment) bool { return a.Network == e.Network }) {
+		if !mayShare && slices.ContainsFunc(planned, func(a cniapi.Attachment) bool { return a.Network == e.Network }) {
 			return refuse("Pod %s/%s already has interface %s in Network %s: list each network once", r.Pod.Namespace, r.Pod.Name, ifname, e.Network)
 		}
 		if count++; count > cniapi.MaxInterfaces {

@@ -89,9 +89,7 @@ func (s *Server) plan(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachme
 		all[0].Device = cmp.Or(r.Device, all[0].Device)
 		all[0].MultusDefaultRoute = multus.HasDefaultRoute(pod.Annotations[multus.Annotation], r.Interface)
 	}
-	if err := s.checkLimits(r, all); err != nil {
-		return nil, err
-	}
+	mayShare := r.Device != ""
 	for i, w := range wants {
 		res, err := s.readReservation(ctx, r, objects, &all[i])
 		if err != nil {
@@ -108,6 +106,10 @@ func (s *Server) plan(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachme
 		if err := s.planMAC(ctx, res, &all[i], w.MAC); err != nil {
 			return nil, err
 		}
+		mayShare = mayShare || res != nil && res.iface != ""
+	}
+	if err := s.checkLimits(r, all, mayShare); err != nil {
+		return nil, err
 	}
 	s.passOn(r, cniapi.PathAttach, objects)
 	return all, nil

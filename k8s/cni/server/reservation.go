@@ -37,6 +37,14 @@ type reservation struct {
 	// routes are those for which the pod asks to be a next hop.
 	routes []model.NetworkRoute
 
+	// vm is nil unless the reservation is that of a VM. Its name then begins with prefix.
+	vm     *virtualMachine
+	prefix string
+	// iface identifies the VM's interface. It is empty if the VM's spec does not have the interface.
+	iface string
+	// former is an endpoint or a reservation of the same interface in another network, or nil.
+	former *v1alpha1.NetworkEndpoint
+
 	// stored is the NetworkEndpoint that stores the reservation, or nil before the workload's first start.
 	stored *v1alpha1.NetworkEndpoint
 	// user is the endpoint of another pod that uses the reservation now, such as the source of a live
@@ -65,6 +73,7 @@ func (s *Server) reservationOf(ctx context.Context, r *cniapi.Request, o *podObj
 		if vm.Owner.Kind == kindInstance {
 			prefix = "vmi"
 		}
+		res.vm, res.prefix = vm, prefix
 	case vm != nil && claim.DeletionTimestamp != nil:
 		// The claim belongs to a deleted VM of the same name. With it, this VM would get a MAC and addresses
 		// that the target of its first migration does not get.
@@ -92,14 +101,17 @@ func (s *Server) reservationOf(ctx context.Context, r *cniapi.Request, o *podObj
 	return res, nil
 }
 
-// reservationName returns <prefix>.<name>.<network>. The interface is not part of the name, because KubeVirt
-// can name it differently in the VM's next pod. The exception is an existing device of the node, of which a
-// pod may have several in one network.
+// reservationName returns <prefix>.<name>.<network>. It adds the interface for an existing device of the node,
+// of which a pod may have several in one network. [Server.identify] does that for further interfaces of a VM.
 func reservationName(prefix, name string, r *cniapi.Request, a *cniapi.Attachment) string {
 	suffix := a.Network
 	if a.Device != cniapi.DeviceName(r.ID, a.Interface) {
 		suffix = cniapi.EndpointName(a.Network, a.Interface)
 	}
+	return joinName(prefix, name, suffix)
+}
+
+func joinName(prefix, name, suffix string) string {
 	if len(prefix)+len(name)+len(suffix)+2 > cniapi.MaxName {
 		name = cniapi.ShortHash(name)
 	}
@@ -127,6 +139,11 @@ func (s *Server) readReservation(ctx context.Context, r *cniapi.Request, o *podO
 	res, err := s.reservationOf(ctx, r, o, a)
 	if res == nil {
 		return nil, err
+	}
+	if res.vm != nil {
+		if err := s.identify(ctx, res, o.pod, a); err != nil {
+			return nil, err
+		}
 	}
 	endpoints := s.o.Client.Endpoints(res.key.Namespace)
 	switch stored, err := endpoints.Get(ctx, res.key.Name, metav1.GetOptions{}); {
@@ -168,6 +185,10 @@ func currentUser(list []v1alpha1.NetworkEndpoint) (user *v1alpha1.NetworkEndpoin
 // a MAC. It writes nothing.
 func (s *Server) planMAC(ctx context.Context, res *reservation, a *cniapi.Attachment, asked string) error {
 	if res == nil || asked != "" {
+		return nil
+	}
+	if mac := res.inheritedMAC(); mac != "" {
+		a.MAC = mac
 		return nil
 	}
 	if e := cmp.Or(res.user, res.stored); e != nil {
@@ -267,16 +288,20 @@ func (s *Server) store(ctx context.Context, res *reservation, a *cniapi.Attachme
 	e := &v1alpha1.NetworkEndpoint{
 		ObjectMeta: metav1.ObjectMeta{Namespace: res.key.Namespace, Name: res.key.Name, OwnerReferences: []metav1.OwnerReference{res.owner}},
 		Spec: v1alpha1.NetworkEndpointSpec{Network: v1alpha1.NetworkName(a.Network), ReservedFor: res.owner.Kind + "/" + res.owner.Name,
-			MAC: v1alpha1.MACAddress(a.MAC), Addresses: specAddresses(a.Addresses)},
+			MAC: v1alpha1.MACAddress(a.MAC), Addresses: specAddresses(a.Addresses), Interface: res.iface},
+	}
+	if res.stored != nil {
+		e.Spec.Interface = cmp.Or(res.iface, res.stored.Spec.Interface)
 	}
 	endpoints := s.o.Client.Endpoints(e.Namespace)
 	switch old := res.stored; {
 	case old == nil:
 		_, err = endpoints.Create(ctx, e, metav1.CreateOptions{})
-	case old.Spec.MAC != e.Spec.MAC || !slices.Equal(old.Spec.Addresses, e.Spec.Addresses) || !reflect.DeepEqual(old.OwnerReferences, e.OwnerReferences):
+	case old.Spec.MAC != e.Spec.MAC || old.Spec.Interface != e.Spec.Interface || !slices.Equal(old.Spec.Addresses, e.Spec.Addresses),
+		!reflect.DeepEqual(old.OwnerReferences, e.OwnerReferences):
 		patch := client.MergePatch(model.Version{ResourceVersion: old.ResourceVersion}, map[string]any{
 			"metadata": map[string]any{"ownerReferences": e.OwnerReferences},
-			"spec":     map[string]any{"reservedFor": e.Spec.ReservedFor, "mac": e.Spec.MAC, "addresses": e.Spec.Addresses},
+			"spec":     map[string]any{"reservedFor": e.Spec.ReservedFor, "mac": e.Spec.MAC, "addresses": e.Spec.Addresses, "interface": client.OrNull(e.Spec.Interface)},
 		})
 		_, err = endpoints.Patch(ctx, e.Name, types.MergePatchType, patch, metav1.PatchOptions{})
 	}

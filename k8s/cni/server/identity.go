@@ -1,0 +1,170 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/multus"
+)
+
+// A MAC belongs to an interface of a VM, and an address to that interface in one network. So a VM has one
+// reservation for each interface, which names it in spec.interface. An interface that moves to another network
+// gets a second reservation with the same MAC. The first one stays for a migration that fails, until the controller
+// deletes it (k8s/controller).
+
+// part is a reservation of a VM, or an endpoint of its running instance.
+type part struct {
+	*v1alpha1.NetworkEndpoint
+	// iface is the [multus.VMInterface.ID] of the part's interface, or "" if that is unknown.
+	iface string
+}
+
+func (p part) reservation() string { return cmp.Or(p.Spec.Reservation, p.Name) }
+
+// interfaceID returns the [multus.VMInterface.ID] of an interface of a VM's pod. It returns "" if the VM's spec
+// has no such interface.
+func (s *Server) interfaceID(ctx context.Context, namespace string, vm *virtualMachine, ifname string) (string, error) {
+	if multus.IsInterfaceID(ifname) {
+		return ifname, nil
+	}
+	list, err := multus.ReadVMInterfaces(ctx, s.o.Client, kindInstance, namespace, vm.Name)
+	if i := slices.IndexFunc(list, func(x multus.VMInterface) bool { return x.Alias == ifname }); i >= 0 {
+		return list[i].ID, nil
+	}
+	return "", err
+}
+
+// identify makes res the reservation of one interface of its VM: it sets the fields iface and former, and
+// changes the name and the seed if another interface has them.
+func (s *Server) identify(ctx context.Context, res *reservation, pod *metav1.ObjectMeta, a *cniapi.Attachment) (err error) {
+	if res.iface, err = s.interfaceID(ctx, pod.Namespace, res.vm, a.Interface); res.iface == "" {
+		return err
+	}
+	parts, err := s.readParts(ctx, res, pod, a)
+	if err != nil {
+		return err
+	}
+	// A reservation that an IPAMClaim owns is found only by its name.
+	for _, name := range res.namesIn(a.Network) {
+		if slices.ContainsFunc(parts, func(p part) bool {
+			return p.Name == name || p.iface == res.iface && string(p.Spec.Network) == a.Network
+		}) {
+			continue
+		}
+		if e, err := s.o.Client.Endpoints(pod.Namespace).Get(ctx, name, metav1.GetOptions{}); err == nil {
+			parts = append(parts, part{e, e.Spec.Interface})
+		} else if !apierrors.IsNotFound(err) {
+			return fmt.Errorf("read NetworkEndpoint %s/%s: %w", pod.Namespace, name, err)
+		}
+	}
+	res.choose(parts, a.Network)
+	return nil
+}
+
+// readParts reads the endpoints of a VM's running instance, followed by the reservations that the VM owns.
+func (s *Server) readParts(ctx context.Context, res *reservation, pod *metav1.ObjectMeta, a *cniapi.Attachment) (parts []part, err error) {
+	vm := res.vm
+	for _, selector := range []string{"spec.instanceID=" + string(vm.InstanceUID), "spec.reservedFor=" + vm.Owner.Kind + "/" + vm.Name} {
+		list, err := s.o.Client.Endpoints(pod.Namespace).List(ctx, metav1.ListOptions{FieldSelector: selector})
+		if err != nil {
+			// The error is not wrapped: the pod must try again if the CRD is that of an earlier version.
+			return nil, retryLater("list the NetworkEndpoints with %s: %v", selector, err)
+		}
+		for i := range list.Items {
+			e := &list.Items[i]
+			if e.Spec.ReservedFor != "" {
+				parts = append(parts, part{e, e.Spec.Interface})
+				continue
+			}
+			if e.Spec.Reservation == "" || len(e.OwnerReferences) == 0 || e.DeletionTimestamp != nil {
+				continue
+			}
+			ifname := e.Name[strings.LastIndexByte(e.Name, '.')+1:]
+			iface, err := s.interfaceID(ctx, pod.Namespace, vm, ifname)
+			if err != nil {
+				return nil, err
+			}
+			if e.Name != a.Endpoint && cniapi.IsEndpointOf(e.Name, pod.Name) {
+				iface = cmp.Or(iface, ifname) // it is unknown, but it cannot be the new one
+			}
+			parts = append(parts, part{e, iface})
+		}
+	}
+	return parts, nil
+}
+
+// namesIn returns the names that the reservation of a VM's interface can have in a network. The short one is for
+// the VM's first interface there.
+func (res *reservation) namesIn(network string) [2]string {
+	return [2]string{joinName(res.prefix, res.vm.Name, network), joinName(res.prefix, res.vm.Name, network+"."+res.iface)}
+}
+
+// choose sets the name, the seed and the field former of an interface's reservation. Endpoints come before
+// reservations in parts, because a running guest cannot change its MAC.
+func (res *reservation) choose(parts []part, network string) {
+	own := res.namesIn(network)[1]
+	isOther := func(p part) bool { return p.iface != "" && p.iface != res.iface }
+	if i := slices.IndexFunc(parts, func(p part) bool { return p.iface == res.iface && string(p.Spec.Network) == network }); i >= 0 {
+		res.key.Name = parts[i].reservation()
+	} else if slices.ContainsFunc(parts, func(p part) bool { return isOther(p) && p.reservation() == res.key.Name }) {
+		res.key.Name = own
+	}
+	res.seed = res.key.Name
+	// An interface that has left this network has taken the MAC of the short name with it.
+	mac := macOf(network, res.key.Namespace, res.seed).String()
+	if slices.ContainsFunc(parts, func(p part) bool { return isOther(p) && string(p.Spec.MAC) == mac }) {
+		res.seed = own
+	}
+	if i := slices.IndexFunc(parts, func(p part) bool { return p.iface == res.iface && string(p.Spec.Network) != network }); i >= 0 {
+		res.former = parts[i].NetworkEndpoint
+	}
+}
+
+// inheritedMAC returns the MAC that an interface brings from another network, or "" if it brings none.
+func (res *reservation) inheritedMAC() string {
+	if res == nil || res.former == nil || res.user != nil || res.stored != nil && res.former.Spec.ReservedFor != "" {
+		return ""
+	}
+	return string(res.former.Spec.MAC)
+}
+
+// checkMACRights is like checkChosenMAC, but also knows the MAC that an interface brings from another network. A pod
+// that may not choose its MAC in n can bring only one that picot has chosen, or it could choose one elsewhere.
+func (s *Server) checkMACRights(ctx context.Context, pod *metav1.ObjectMeta, n *model.Network, res *reservation, a *cniapi.Attachment) error {
+	mac := res.inheritedMAC()
+	if mac == "" || mac != a.MAC {
+		return checkChosenMAC(pod, n, res, a)
+	}
+	remedy := "stop the VM and delete NetworkEndpoint " + part{NetworkEndpoint: res.former}.reservation() + " to get another MAC"
+	if mac == n.Gateway.MAC.String() {
+		return retryLater("the VM's interface has the MAC %s of the gateway of Network %s: %s", mac, n.Name, remedy)
+	}
+	if n.RightsOf(pod.Namespace, pod.Labels).ChooseMAC != model.ChooseNone || mac == string(res.held().MAC) {
+		return nil
+	}
+	networks, err := s.o.Client.Networks().List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return fmt.Errorf("list Networks: %w", err)
+	}
+	for i := range networks.Items {
+		origin := networks.Items[i].Name
+		for _, seed := range res.namesIn(origin) {
+			if mac == macOf(origin, pod.Namespace, seed).String() {
+				return nil
+			}
+		}
+	}
+	return retryLater("Network %s does not let this VM bring the MAC %s from Network %s: ask an administrator for chooseMAC in the Network's spec.grants, or %s",
+		n.Name, mac, res.former.Spec.Network, remedy)
+}
