@@ -20,7 +20,8 @@
 //
 // It also deletes the addresses that k8s/ipam reserved for an endpoint that was not created within
 // [ipam.Unclaimed], and the reserved bindings of a VM whose reservation is deleted. It recreates the
-// missing bindings of a stopped VM.
+// missing bindings of a stopped VM, and deletes the reservation of an interface that has left its VM or its
+// network (unplugged.go).
 //
 // It keeps a deleted Network until its last member is gone (deletion.go). After a restore from a backup it deletes
 // the endpoints and bindings that belong to no pod (orphans.go), and gives reservations their owners back (adopt.go).

@@ -26,6 +26,7 @@ type term struct {
 	writer       *writer.Writer[string] // the only writer of the status of Networks
 	nodes        *nodes
 	reservations *reservations
+	unplugged    *unplugged
 	orphans      *orphans
 	stranded     *stranded
 }
@@ -53,6 +54,7 @@ func newTerm(o Options, api *client.Client) (*term, error) {
 	nodes.ranges, nodes.mtus = n.ranges, n.mtus
 
 	t.reservations = &reservations{client: api, users: n.users, networks: n.view, node: o.Node, after: o.Reservation, log: o.Log}
+	t.unplugged = &unplugged{client: api, users: n.users, after: o.Reservation, limit: rate.NewLimiter(unusedRate, unusedBurst), log: o.Log}
 	t.orphans = &orphans{
 		client: api, users: n.users, lacksAgent: nodes.lacksAgent, grace: o.Stale, limit: rate.NewLimiter(clearRate, clearRate), log: o.Log,
 		bindings: []*bindingWatch{{resource: v1alpha1.ResourceFDBEntries}, {resource: v1alpha1.ResourceNeighbors, pools: n.pools}},
@@ -74,6 +76,7 @@ func (t *term) run(ctx context.Context) {
 	group.Go(func() { t.nodes.run(ctx) })
 	group.Go(func() { t.stranded.run(ctx) })
 	group.Go(func() { t.reservations.run(ctx) })
+	group.Go(func() { t.unplugged.run(ctx) })
 	group.Go(func() { n.view.Run(ctx) })
 	group.Go(func() { n.users.endpoints.Run(ctx) })
 	group.Go(func() { n.ranges.followServices(ctx, t.client, t.log) })

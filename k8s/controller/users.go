@@ -67,13 +67,13 @@ func (u *users) signal() {
 }
 
 // trimEndpoint returns a copy of an endpoint with only its network, addresses, reservation and Ready
-// condition. That condition shows whether the endpoint has joined the network. A reservation also keeps its MAC and
-// its owner, and an endpoint that may be an orphan keeps its node and most metadata.
+// condition. That condition shows whether the endpoint has joined the network. A reservation also keeps its MAC,
+// interface and owner, and an endpoint that may be an orphan keeps its node and most metadata.
 func trimEndpoint(e *v1alpha1.NetworkEndpoint) *v1alpha1.NetworkEndpoint {
 	out := &v1alpha1.NetworkEndpoint{Spec: v1alpha1.NetworkEndpointSpec{
 		Network: e.Spec.Network, Addresses: slices.Concat(e.Spec.Addresses, e.Spec.VirtualAddresses), Reservation: e.Spec.Reservation}}
 	if e.Spec.ReservedFor != "" {
-		out.Spec.ReservedFor, out.Spec.MAC = e.Spec.ReservedFor, e.Spec.MAC
+		out.Spec.ReservedFor, out.Spec.MAC, out.Spec.Interface = e.Spec.ReservedFor, e.Spec.MAC, e.Spec.Interface
 		out.OwnerReferences = e.OwnerReferences
 	}
 	if mayBeOrphan(e) {

@@ -52,6 +52,7 @@ rules:
   resourceNames: [picot-reclaimer]
   verbs: [get, update]
 # These kinds own reservations. The controller reads their metadata when a backup has dropped that reference.
+# It reads the interfaces of a VM to find the reservations that the VM no longer needs.
 - apiGroups: [apps]
   resources: [statefulsets]
   verbs: [get]
@@ -179,10 +180,11 @@ spec:
     message: the controller only removes the finalizer picot.dev/bindings of an endpoint, and sets the missing owner of a reservation
   - expression: >-
       request.resource.resource != 'networkendpoints' || request.operation != 'DELETE' ||
+      has(oldObject.spec.reservedFor) && has(oldObject.spec.interface) ||
       oldObject.metadata.?labels[?'picot.dev/attachment'].hasValue() && (!has(oldObject.metadata.ownerReferences) ||
       !oldObject.?status.?conditions.orValue([]).exists(c, c.type == 'Ready' &&
       (c.status == 'True' || c.reason in ['Standby', 'Migrated', 'FramesDropped'])))
-    message: the controller deletes only a pod's endpoint that has no owner or is not connected
+    message: the controller deletes only a pod's endpoint that has no owner or is not connected, and the reservation of a VM's interface
   - expression: >-
       request.resource.resource != 'srv6nodes' || request.?subResource.orValue('') == 'status' ||
       (object == null || object.metadata.?labels[?'app.kubernetes.io/managed-by'].orValue('') == 'picot') &&
