@@ -136,7 +136,8 @@ spec:
               interface:
                 description: |-
                   interface is the name of the device on the node, not of the one in the pod: a veth, tap
-                  or SR-IOV representor. The endpoint is not ready without it.
+                  or SR-IOV representor. The endpoint is not ready without it. In the reservation of a
+                  VM it identifies the VM's interface instead, by the name that KubeVirt derives for it.
                 maxLength: 15
                 pattern: ^[!-.0-9;-~]+$
                 type: string
@@ -418,6 +419,8 @@ spec:
     - jsonPath: .spec.nodeName
     - jsonPath: .spec.network
     - jsonPath: .spec.reservation
+    - jsonPath: .spec.reservedFor
+    - jsonPath: .spec.instanceID
     served: true
     storage: true
     subresources:
