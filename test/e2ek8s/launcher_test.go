@@ -86,7 +86,7 @@ func (p *launcherPod) announce(t *testing.T) {
 // owns returns an error unless a MAC or an address is bound to the pod, and has counted no move.
 func (p *launcherPod) owns(key string) error {
 	_, fdb, neighbors := p.c.lists()
-	want := p.name + ".net1"
+	want := p.name + "." + p.conf.IfName
 	for _, b := range fdb {
 		if s := b.Status; string(b.Spec.MAC) == key && s.Endpoint != nil && s.Endpoint.Name == want {
 			return nil

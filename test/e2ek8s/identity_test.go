@@ -1,0 +1,321 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/containernetworking/cni/pkg/types"
+	"github.com/gopacket/gopacket"
+	"github.com/gopacket/gopacket/layers"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/yaml"
+
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/k8s/apitest"
+)
+
+// These are the names that KubeVirt gives to the interfaces lan, a and b of a VM in its pods.
+const ifLAN, ifA, ifB = "pod094a367b026", "podca978112ca1", "pod3e23e816003"
+
+// setInterfaces writes interfaces, each as NAME=NETWORK, into a VirtualMachine and its instance.
+func (c *cluster) setInterfaces(vm string, interfaces ...string) {
+	c.t.Helper()
+	var list []string
+	for _, text := range interfaces {
+		name, network, _ := strings.Cut(text, "=")
+		list = append(list, fmt.Sprintf(`{"name": %q, "multus": {"networkName": %q}}`, name, network))
+	}
+	spec := `{"spec": {"networks": [` + strings.Join(list, ",") + `]}}`
+	c.server.Patch(c.t, apitest.VirtualMachines+vm, `{"spec": {"template": `+spec+`}}`)
+	c.server.Patch(c.t, apitest.Instances+vm, spec)
+}
+
+// in returns an interface of the pod of m, which is not attached yet.
+func (m *member) in(network, ifname, deviceType string) *member {
+	conf := *m.conf
+	conf.IfName = ifname
+	return &member{cri: m.cri, list: m.cri.list("1.1.0", fmt.Sprintf(`"network": %q, "deviceType": %q`, network, deviceType)), sandbox: &sandbox{m.NS, &conf, m.name}}
+}
+
+// card is a network card of a guest in one pod.
+type card struct {
+	*launcherPod
+	id identity
+}
+
+// addCard gives a launcher pod a tap in a network.
+func (c *cluster) addCard(pod *member, network, ifname string) card {
+	c.t.Helper()
+	p := &launcherPod{member: pod.in(network, ifname, "tap"), tap: ifname}
+	var err error
+	p.result, err = p.add(p.list, p.sandbox)
+	testnet.Must(c.t, err)
+	ips := p.result.IPs
+	return card{p, identity{p.mac(), ips[0].Address.IP.String(), ips[len(ips)-1].Address.IP.String()}}
+}
+
+// works runs the guest on a card, and checks that it exchanges packets with an address.
+func (k card) works(t *testing.T, peer identity) {
+	t.Helper()
+	k.resume(t)
+	k.announce(t)
+	k.c.pings(k.guest, peer.v4)
+	k.c.pings(k.guest, peer.v6)
+}
+
+func (c *cluster) wantCard(k card, want identity) {
+	c.t.Helper()
+	if k.id != want {
+		c.t.Fatalf("%s of %s got %v, want %v", k.tap, k.name, k.id, want)
+	}
+}
+
+// newTwoNetworks starts a cluster with KubeVirt's kinds and the networks red and blue, and returns a pod in each.
+// Pods may not choose their MAC in blue.
+func newTwoNetworks(t *testing.T) (c *cluster, red, blue identity) {
+	c = newCluster(t)
+	c.addRed()
+	testnet.Must(t, c.AddNetwork("blue", 101, []string{"10.1.0.0/24", "fd00:11::/64"}, "grants: [{namespaces: [default], chooseMAC: false}]"))
+	c.server.InstallKubeVirt(t)
+	c.start(0)
+	c.server.CreateVM(t, "db")
+	return c, c.identityOf(c.ownedPod(c.n1, "red", "{}")), c.identityOf(c.ownedPod(c.n1, "blue", "{}").in("blue", "net1", "veth"))
+}
+
+func TestInterfaceKeepsItsMACInAnotherNetwork(t *testing.T) {
+	t.Parallel()
+	c, red, blue := newTwoNetworks(t)
+	instance := c.server.StartVM(t, "db")
+	c.setInterfaces("db", "lan=red", "b=red")
+	pod := c.ownedPod(c.n1, "source", instance)
+	source, unplugged := c.addCard(pod, "red", ifLAN), c.addCard(pod, "red", ifB)
+	source.works(t, red)
+
+	t.Log("a migration to another network is cancelled")
+	c.setInterfaces("db", "lan=blue")
+	cancelled := c.addCard(c.ownedPod(c.n2, "cancelled", instance), "blue", ifLAN)
+	if cancelled.id.mac != source.id.mac || !strings.HasPrefix(cancelled.id.v4, "10.1.0.") {
+		t.Fatalf("the target got %v, and the source has %v", cancelled.id, source.id)
+	}
+	c.pings(source.guest, red.v4)
+	c.stopPod(cancelled.member)
+	c.pings(source.guest, red.v4)
+
+	t.Log("the next one succeeds")
+	target := c.addCard(c.ownedPod(c.n2, "target", instance), "blue", ifLAN)
+	c.wantCard(target, cancelled.id)
+	source.pause()
+	target.works(t, blue)
+	c.wantNoAlarm()
+	c.stopPod(source.member)
+	c.stopPod(unplugged.member)
+
+	t.Log("the controller releases the former addresses, and those of the removed interface")
+	c.eventually(2*time.Minute, "the reservations in red to be deleted", func() error {
+		for _, name := range []string{"vm.db.red", "vm.db.red." + ifB} {
+			if _, err := c.endpoint(name); err == nil {
+				return fmt.Errorf("%s exists", name)
+			}
+		}
+		return nil
+	})
+	c.wantReserved("vm.db.red", identity{})
+	c.wantReserved("vm.db.red."+ifB, identity{})
+
+	t.Log("a new interface in the former network gets a MAC of its own")
+	if added := c.addCard(target.member, "red", ifA); added.id.mac == target.id.mac {
+		t.Errorf("both interfaces have the MAC %s", added.id.mac)
+	}
+}
+
+func TestStoppedVMBringsOnlyAPermittedMAC(t *testing.T) {
+	t.Parallel()
+	c, _, _ := newTwoNetworks(t)
+	pod := c.ownedPod(c.n1, "first", c.server.StartVM(t, "db"))
+	given, chosen := c.addCard(pod, "red", ifA), c.addCard(pod.asking("02:00:00:00:00:77"), "red", ifB)
+	c.stopPod(given.member)
+	c.stopPod(chosen.member)
+	pod = c.ownedPod(c.n2, "second", c.restartVM("db"))
+	if moved := c.addCard(pod, "blue", ifA); moved.id.mac != given.id.mac {
+		t.Errorf("got %v after %v", moved.id, given.id)
+	}
+	c.wantRefused(pod.in("blue", ifB, "tap"), types.ErrTryAgainLater, "delete NetworkEndpoint vm.db.red."+ifB)
+}
+
+func TestTwoInterfacesOfAVMShareANetwork(t *testing.T) {
+	t.Parallel()
+	c, red, _ := newTwoNetworks(t)
+	instance := c.server.StartVM(t, "db")
+	c.setInterfaces("db", "a=red", "b=red")
+
+	t.Log("the first pod has the names of an early KubeVirt")
+	pod := c.ownedPod(c.n1, "source", instance)
+	a, b := c.addCard(pod, "red", "net1"), c.addCard(pod, "red", "net2")
+	if a.id.mac == b.id.mac || a.id.v4 == b.id.v4 || a.id.v6 == b.id.v6 {
+		t.Fatalf("the interfaces got %v and %v", a.id, b.id)
+	}
+	a.works(t, red)
+	b.works(t, a.id)
+	c.wantRefused(pod.in("red", "net3", "tap"), types.ErrInvalidNetworkConfig, "list each network once")
+
+	next := func(n *lab.Node, name string) {
+		t.Helper()
+		pod := c.ownedPod(n, name, instance)
+		newB, newA := c.addCard(pod, "red", ifB), c.addCard(pod, "red", ifA)
+		c.wantCard(newA, a.id)
+		c.wantCard(newB, b.id)
+		a.pause()
+		b.pause()
+		newA.works(t, red)
+		newB.works(t, a.id)
+		c.stopPod(a.member)
+		c.stopPod(b.member)
+		a, b = newA, newB
+	}
+	t.Log("a migration, with the interfaces in the other order")
+	next(c.n2, "target")
+	t.Log("a restart")
+	c.stopPod(a.member)
+	c.stopPod(b.member)
+	c.wantReserved("vm.db.red", a.id)
+	c.wantReserved("vm.db.red."+ifB, b.id)
+	instance = c.restartVM("db")
+	next(c.n1, "restarted")
+	c.wantNoAlarm()
+}
+
+// replay creates the VM, the instance and the pod of a file that was recorded with KubeVirt. It returns the pod
+// and its annotation for Multus.
+func (c *cluster) replay(file, vm string) (pod *member, networks string) {
+	c.t.Helper()
+	text, err := os.ReadFile(filepath.Join(filepath.Dir(apitest.KubeVirtCRDs()), "kubevirt", file))
+	testnet.Must(c.t, err)
+	c.server.CreateVM(c.t, vm)
+	c.server.StartVM(c.t, vm)
+	for document := range strings.SplitSeq(string(text), "\n---\n") {
+		var o struct {
+			Kind     string            `json:"kind"`
+			Metadata metav1.ObjectMeta `json:"metadata"`
+			Spec     json.RawMessage   `json:"spec"`
+		}
+		testnet.Must(c.t, yaml.Unmarshal([]byte(document), &o))
+		switch m := o.Metadata; o.Kind {
+		case "VirtualMachine", "VirtualMachineInstance":
+			c.server.Patch(c.t, strings.Replace(apitest.VirtualMachines, "virtualmachine", strings.ToLower(o.Kind), 1)+vm, `{"spec": `+string(o.Spec)+`}`)
+		case "Pod":
+			patch, err := json.Marshal(map[string]any{"metadata": metav1.ObjectMeta{Labels: m.Labels, Annotations: m.Annotations, OwnerReferences: m.OwnerReferences}})
+			testnet.Must(c.t, err)
+			pod = c.ownedPod(c.n1, m.Name, strings.ReplaceAll(string(patch), string(m.OwnerReferences[0].UID), c.server.UID(c.t, apitest.Instances+vm)))
+			networks = m.Annotations["k8s.v1.cni.cncf.io/networks"]
+		}
+	}
+	return pod, networks
+}
+
+func TestRecordedPodsOfKubeVirtGetTheirIdentity(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	testnet.Must(t, c.AddNetwork("machines", 100, []string{"10.20.0.0/24", "fd00:20::/64"}, `gateway: {addresses: [10.20.0.1, "fe80::1"]}
+routes: [{to: 10.9.0.0/16, via: [10.20.0.2]}]`), c.AddNetwork("other", 101, []string{"10.21.0.0/24"}, ""))
+	c.server.InstallKubeVirt(t)
+	c.start(0)
+	for _, x := range []struct {
+		file, vm string
+		before   string   // the network of the interface lan in a pod that runs already
+		unlisted string   // the request for an interface that is not in the annotation
+		want     []string // for each interface: its reservation, the interface in that, and the MAC that the guest had
+	}{
+		{"network-changed.yaml", "fedora", "machines", "", []string{"vm.fedora.other " + ifLAN + " e6:fb:03:5d:0b:f7"}},
+		{"two-interfaces-one-network.yaml", "two", "", "", []string{"vm.two.machines " + ifA, "vm.two.machines." + ifB + " " + ifB}},
+		{"hotplug-before-migration.yaml", "br", "machines", "", []string{"vm.br.machines " + ifLAN + " c6:18:b9:7e:8f:67", "vm.br.other pod7f5d1618e7d"}},
+		{"pool-member.yaml", "pool-0", "", "", []string{"vm.pool-0.machines " + ifLAN + " 7a:18:d4:48:7a:4e"}},
+		{"default-network.yaml", "def", "", `[{"interface": "eth0"}]`, []string{"vm.def.machines " + ifLAN + " 9e:3d:13:32:91:15"}},
+		{"mac-and-lost-address-request.yaml", "fix", "", "", []string{"vm.fix.machines " + ifLAN + " 02:ab:00:00:00:07"}},
+		{"volume-attachment-pod.yaml", "volume", "", `[{"interface": "net1"}]`, []string{""}},
+	} {
+		pod, networks := c.replay(x.file, x.vm)
+		if x.before != "" {
+			c.addCard(c.ownedPod(c.n2, x.vm, apitest.LauncherMetadata(x.vm, c.server.UID(t, apitest.Instances+x.vm))), x.before, ifLAN)
+		}
+		var requests []struct{ Name, Interface, MAC string }
+		testnet.Must(t, json.Unmarshal([]byte(cmp.Or(networks, x.unlisted)), &requests))
+		var got []string
+		for _, r := range requests {
+			if r.Name != "other" {
+				r.Name = "machines"
+			}
+			id := c.identityOf(pod.in(r.Name, r.Interface, "veth").asking(r.MAC))
+			e, err := c.endpoint(pod.name + "." + r.Interface)
+			testnet.Must(t, err)
+			if got = append(got, ""); e.Spec.Reservation != "" {
+				e, err = c.endpoint(e.Spec.Reservation)
+				testnet.Must(t, err)
+				got[len(got)-1] = e.Name + " " + e.Spec.Interface + " " + id.mac
+			}
+		}
+		if !slices.EqualFunc(got, x.want, func(got, want string) bool { return got == want || strings.HasPrefix(got, want+" ") }) {
+			t.Errorf("%s: got %q, want %q", x.file, got, x.want)
+		}
+	}
+}
+
+// A guest does not notice that a migration has moved it to another network, and keeps its lease.
+func TestGuestReplacesTheLeaseOfAnotherNetwork(t *testing.T) {
+	t.Parallel()
+	testnet.RequireRoot(t)
+	testnet.RequireTool(t, "dhclient", "dhcpcd", "busybox", "/lib/systemd/systemd-networkd", "tcpdump")
+	c := newCluster(t)
+	settings := fmt.Sprintf("portSecurity: mac+ip\ndhcp: {leaseSeconds: %v}\n", shortLease.Seconds())
+	testnet.Must(t, c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, settings+"gateway: {addresses: [10.0.0.1]}"),
+		c.AddNetwork("blue", 101, []string{"10.1.0.0/24", "fd00:11::/64"}, settings+"gateway: {addresses: [10.1.0.1]}"))
+	var guests []*dhcpGuest
+	for i, client := range dhcpClients() {
+		guests = append(guests, c.addDHCPGuest(client, "red", 10+i))
+	}
+	testnet.Must(t, c.n1.Start(testnet.Within(t, 0)), c.n2.Start(testnet.Within(t, 0)))
+	wantLease := func(g *dhcpGuest, gateway string) {
+		t.Helper()
+		c.eventually(time.Minute, g.Name+" to use the gateway "+gateway, func() error {
+			if state := g.shell("ip address show lan"); g.client.ipv6 && !strings.Contains(state, g.options.Addresses[1]+"/") {
+				return fmt.Errorf("the IPv6 address is missing in %s", state)
+			}
+			_, err := g.Run(testnet.Within(t, 0), "ping", "-c1", "-W1", "-I", g.options.Addresses[0], gateway)
+			return err
+		})
+	}
+	for _, g := range guests {
+		c.wantReady(g.Pod)
+		g.boot()
+	}
+	moved := time.Now()
+	for i, g := range guests {
+		wantLease(g, "10.0.0.1")
+		g.options.Network, g.options.Addresses = "blue", []string{fmt.Sprint("10.1.0.", 10+i), fmt.Sprint("fd00:11::", 10+i)}
+		c.wantReason(c.addTarget(g), "Programmed")
+		g.shell("ip link set eth0 nomaster; ip link set eth1 master lan")
+	}
+	for _, g := range guests {
+		wantLease(g, "10.1.0.1")
+		// The other clients retry at random times, and can miss the last eighth of so short a lease.
+		if g.client.name == "networkd" && !slices.ContainsFunc(g.packets(moved), isNAK) {
+			t.Errorf("%s got no NAK, so it had to wait until its lease ended", g.Name)
+		}
+	}
+}
+
+func isNAK(p gopacket.Packet) bool {
+	m, ok := p.Layer(layers.LayerTypeDHCPv4).(*layers.DHCPv4)
+	return ok && slices.ContainsFunc(m.Options, func(o layers.DHCPOption) bool {
+		return o.Type == layers.DHCPOptMessageType && slices.Equal(o.Data, []byte{byte(layers.DHCPMsgTypeNak)})
+	})
+}
