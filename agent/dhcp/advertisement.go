@@ -26,13 +26,11 @@ type advertisement struct {
 	envelope
 	managed bool // true if the host should ask DHCPv6 for an address
 	router  bool // true if the sender is a default router
-	// lastResort is true if the gateway has no default route itself, so the host should prefer any other router.
-	lastResort bool
-	mtu        int
-	onLink     []netip.Prefix
-	routes     []netip.Prefix // the destinations that the host reaches through the sender
-	servers    []netip.Addr
-	domains    []string
+	mtu     int
+	onLink  []netip.Prefix
+	routes  []netip.Prefix // the destinations that the host reaches through the sender
+	servers []netip.Addr
+	domains []string
 	// withdrawn is true if the four lists hold entries that the host must remove.
 	withdrawn bool
 }
@@ -44,13 +42,13 @@ func (c client) advertisement() *advertisement {
 	if !c.port.Guest.AutoconfigureIPv6 || n.DHCP.RouterInNetwork || !n.Has6() {
 		return nil
 	}
-	hasGateway := slices.ContainsFunc(n.Gateway.Addresses, netip.Addr.Is6)
+	offer := c.guest().IPv6()
 	a := &advertisement{
 		// The frame is unicast although the packet is multicast (RFC 6085). A bridge between the port and the
 		// guest therefore does not pass it to the pod's own stack, which would gain a default route.
 		envelope: envelope{fromMAC: n.ServerMAC(), toMAC: c.port.MAC, from: n.ServerLinkLocal6(), to: netip.IPv6LinkLocalAllNodes()},
 		managed:  n.DHCP.ServerInNetwork || c.address(netip.Addr.Is6).IsValid(), mtu: c.mtu(),
-		router: hasGateway && !c.servesDefault(netip.IPv6Unspecified()), lastResort: !hasDefault6(n.Routes),
+		router:  offer.Router.IsValid(),
 		servers: family(netip.Addr.Is6).of(n.DHCP.DNSServers), domains: n.DHCP.SearchDomains,
 	}
 	if a.toMAC.IsZero() {
@@ -61,20 +59,13 @@ func (c client) advertisement() *advertisement {
 			a.onLink = append(a.onLink, p)
 		}
 	}
-	for _, r := range c.port.Guest.Routes {
-		// An advertisement can name only its sender as the next hop, so it omits routes through other hosts.
-		switch other := r.Via.IsValid() && !n.Gateway.Has(r.Via); {
-		case !r.To.Addr().Is6():
-		case r.To.Bits() == 0:
-			a.router, a.lastResort = hasGateway && !other, false
-		case other:
-		case hasGateway:
+	for _, r := range offer.Routes {
+		if r.Via.IsValid() {
 			a.routes = append(a.routes, r.To)
-		default:
+		} else {
 			a.onLink = append(a.onLink, r.To)
 		}
 	}
-	a.routes = append(a.routes, without(c.networkRoutes(netip.Addr.Is6, maxRoutes6), a.routes)...)
 	return a
 }
 
@@ -114,9 +105,6 @@ func (a *advertisement) frames() (frames [][]byte) {
 	header := ndp.RouterAdvertisement{ManagedConfiguration: a.managed, OtherConfiguration: true}
 	if a.router {
 		header.RouterLifetime = lifetime
-		if a.lastResort {
-			header.RouterSelectionPreference = ndp.Low // RFC 4191 section 2.2
-		}
 	}
 	var message []byte
 	for _, option := range a.options() {

@@ -76,7 +76,7 @@ func TestAdvertisementNamesARouterOnlyWithAGateway(t *testing.T) {
 	}{
 		"a gateway":               {nil, viaGateway + onLink + names},
 		"no gateway":              {changes{noGateway}, noRouter + onLink + names},
-		"an IPv4 gateway":         {changes{func(f *fixture) { f.network.Gateway.Addresses = f.network.Gateway.Addresses[:1] }}, notDefault},
+		"an IPv4 gateway":         {changes{noRoutes, func(f *fixture) { f.network.Gateway.Addresses = f.network.Gateway.Addresses[:1] }}, notDefault},
 		"another default router":  {changes{withRoutes("::/0", "fd00::9")}, notDefault},
 		"routes":                  {changes{withRoutes("fd09::/48", "", "fd08::/48", "fd00::9")}, viaGateway + onLink + " route:fd09::/48:30" + names},
 		"a route on the link":     {changes{noGateway, withRoutes("fd09::/48", "")}, noRouter + onLink + " link:fd09::/48:30" + names},
@@ -155,11 +155,15 @@ func TestUnsolicitedAdvertisementsFollowThePortAndItsNetwork(t *testing.T) {
 		want("directly after an advertisement", minDelay-1)
 		want("after a change", time.Minute, viaGateway+" [fd00::53]:0 [example.com]:0", viaGateway+onLink, viaGateway+onLink, viaGateway+onLink)
 
-		withGateway := f.network.Gateway
-		noGateway(f)
+		routed := f.network
 		gone := strings.Replace(viaGateway, "router:30", "router:0", 1)
+		noRoutes(f)
+		want("without the default route", time.Minute, gone+onLink, gone+onLink, gone+onLink)
+		f.network = routed
+		want("with the default route", time.Minute, viaGateway+onLink, viaGateway+onLink, viaGateway+onLink)
+		noGateway(f)
 		want("without the gateway", 0, gone, noRouter+onLink)
-		f.network.Gateway = withGateway
+		f.network = routed
 		after(time.Minute)
 		f.network.DHCP.RouterInNetwork = true
 		want("with a router in the network", time.Hour, gone+onLink)

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/hostroutes"
 	"picot.dev/picot/internal/model"
 )
 
@@ -47,6 +48,10 @@ func (c client) address(is family) netip.Addr {
 // has reports whether the client may lease the address a.
 func (c client) has(a netip.Addr) bool {
 	return slices.Contains(c.port.Addresses, a) && c.network.PrefixOf(a).IsValid()
+}
+
+func (c client) guest() hostroutes.Guest {
+	return hostroutes.Guest{Network: c.network, Addresses: slices.Concat(c.port.Addresses, c.port.Virtual), Requested: c.port.Guest.Routes}
 }
 
 // mtu returns the MTU that the guest must use, in bytes.

@@ -9,9 +9,8 @@ import (
 	"testing"
 
 	"github.com/insomniacslk/dhcp/dhcpv4"
-	"github.com/mdlayher/ndp"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/hostroutes"
 	"picot.dev/picot/internal/model"
 )
 
@@ -28,7 +27,6 @@ func withNetworkRoutes(pairs ...string) func(*fixture) {
 
 func TestGuestsReachTheNetworksRoutesThroughTheGateway(t *testing.T) {
 	type changes = []func(*fixture)
-	defaults := withNetworkRoutes("0.0.0.0/0", "10.0.0.2", "::/0", "fd00::2")
 	specific := withNetworkRoutes("192.168.0.0/16", "10.0.0.2", "fd09::/48", "fd00::2")
 	isNextHop := func(f *fixture) { f.port.Virtual = []netip.Addr{addr("10.0.0.3"), addr("fd00::3")} }
 	const route6 = " route:fd09::/48:30"
@@ -36,16 +34,23 @@ func TestGuestsReachTheNetworksRoutesThroughTheGateway(t *testing.T) {
 	for name, c := range map[string]struct {
 		changes      changes
 		want4, want6 string
-		preference   ndp.Preference
 	}{
-		"default routes":  {changes{defaults}, "[10.0.0.1]", viaGateway + onLink, ndp.Medium},
-		"specific routes": {changes{specific}, "[10.0.0.1] 0.0.0.0/0>10.0.0.1 192.168.0.0/16>10.0.0.1", viaGateway + onLink + route6, ndp.Low},
+		"default routes":                {nil, "[10.0.0.1]", viaGateway + onLink},
+		"specific routes":               {changes{specific}, "[10.0.0.1] 0.0.0.0/0>10.0.0.1 192.168.0.0/16>10.0.0.1", viaGateway + onLink + route6},
+		"no routes":                     {changes{noRoutes}, "[]", notDefault + onLink},
+		"no default routes":             {changes{noRoutes, specific}, "[] 192.168.0.0/16>10.0.0.1", notDefault + onLink + route6},
+		"a default route for IPv4 only": {changes{noRoutes, withNetworkRoutes("0.0.0.0/0", "10.0.0.2")}, "[10.0.0.1]", notDefault + onLink},
+		"a default route for IPv6 only": {changes{noRoutes, withNetworkRoutes("::/0", "fd00::2")}, "[]", viaGateway + onLink},
+		"the endpoint asks for default routes to nowhere": {changes{noRoutes, withRoutes("0.0.0.0/0", "", "::/0", "fd00::1")}, "[]", notDefault + onLink},
+		"the endpoint asks for default routes": {changes{noRoutes, specific, withRoutes("0.0.0.0/0", "", "::/0", "")},
+			"[10.0.0.1] 0.0.0.0/0>10.0.0.1 192.168.0.0/16>10.0.0.1", viaGateway + onLink + route6},
+		"the endpoint has a router of its own": {changes{noRoutes, withRoutes("0.0.0.0/0", "10.0.0.9")}, "[10.0.0.9]", notDefault + onLink},
 		"the endpoint has the same destinations": {changes{specific, withRoutes("192.168.0.0/16", "10.0.0.9", "fd09::/48", "")},
-			"[10.0.0.1] 0.0.0.0/0>10.0.0.1 192.168.0.0/16>10.0.0.9", viaGateway + onLink + route6, ndp.Low},
-		"the next hop of the default routes": {changes{specific, isNextHop, withNetworkRoutes("0.0.0.0/0", "10.0.0.3", "::/0", "fd00::3")},
-			"[] 192.168.0.0/16>10.0.0.1", notDefault + onLink + route6, ndp.Medium},
-		"the next hop of specific routes": {changes{defaults, isNextHop, withNetworkRoutes("192.168.0.0/16", "10.0.0.3", "fd09::/48", "fd00::3")},
-			"[10.0.0.1]", viaGateway + onLink, ndp.Medium},
+			"[10.0.0.1] 0.0.0.0/0>10.0.0.1 192.168.0.0/16>10.0.0.9", viaGateway + onLink + route6},
+		"the next hop of the default routes": {changes{noRoutes, specific, isNextHop, withNetworkRoutes("0.0.0.0/0", "10.0.0.3", "::/0", "fd00::3")},
+			"[] 192.168.0.0/16>10.0.0.1", notDefault + onLink + route6},
+		"the next hop of specific routes": {changes{isNextHop, withNetworkRoutes("192.168.0.0/16", "10.0.0.3", "fd09::/48", "fd00::3")},
+			"[10.0.0.1]", viaGateway + onLink},
 	} {
 		f := newFixture(c.changes...)
 		r, _ := f.ask4(t, message4(t, dhcpv4.MessageTypeDiscover))
@@ -57,10 +62,8 @@ func TestGuestsReachTheNetworksRoutesThroughTheGateway(t *testing.T) {
 			t.Errorf("%s: DHCP gives %q, want %q", name, got, c.want4)
 		}
 		frame := client{&f.port, &f.network}.advertisement().frames()[0]
-		m, err := ndp.ParseMessage(decode(t, frame).NetworkLayer().LayerPayload())
-		testnet.Must(t, err)
-		if got, preference := describeRA(t, frame), m.(*ndp.RouterAdvertisement).RouterSelectionPreference; got != c.want6+names || preference != c.preference {
-			t.Errorf("%s: advertised %q with preference %v, want %q with %v", name, got, preference, c.want6+names, c.preference)
+		if got := describeRA(t, frame); got != c.want6+names {
+			t.Errorf("%s: advertised %q, want %q", name, got, c.want6+names)
 		}
 	}
 }
@@ -82,7 +85,7 @@ func TestTooManyRoutesOfTheNetworkDisplaceNoOtherSetting(t *testing.T) {
 		if log := f.log.String(); !strings.Contains(log, "first routes of the Network") || strings.Contains(log, "incomplete") {
 			t.Errorf("a limit of %d: the log is %s", limit, log)
 		}
-		if all := f.solicit(t); len(all) != 1 || strings.Count(all[0], "route:") != maxRoutes6 || !strings.Contains(all[0], "route:fd09:1::/48") {
+		if all := f.solicit(t); len(all) != 1 || strings.Count(all[0], "route:") != hostroutes.MaxRoutes6 || !strings.Contains(all[0], "route:fd09:1::/48") {
 			t.Errorf("advertised %q", all)
 		}
 	}

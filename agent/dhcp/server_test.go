@@ -26,7 +26,7 @@ var (
 	gatewayMAC   = packet.MAC{2, 0, 0, 0, 0, 1}
 )
 
-// fixture is a guest in a dual-stack network with a gateway. Tests change it before they ask.
+// fixture is a guest in a dual-stack network with a gateway and default routes. Tests change it before they ask.
 type fixture struct {
 	network model.Network
 	port    table.Port
@@ -48,6 +48,7 @@ func newFixture(changes ...func(*fixture)) *fixture {
 		},
 	}
 	f.server = New(slog.New(slog.NewTextHandler(&f.log, nil)))
+	withNetworkRoutes("0.0.0.0/0", "10.0.0.2", "::/0", "fd00::2")(f)
 	for _, change := range changes {
 		if change != nil {
 			change(f)
@@ -56,7 +57,9 @@ func newFixture(changes ...func(*fixture)) *fixture {
 	return f
 }
 
-func noGateway(f *fixture) { f.network.Gateway = model.Gateway{} }
+func noGateway(f *fixture) { f.network.Gateway = model.Gateway{}; noRoutes(f) }
+
+func noRoutes(f *fixture) { f.network.SetRoutes(nil) }
 
 // withRoutes takes pairs of a destination and a next hop, which may be empty.
 func withRoutes(pairs ...string) func(*fixture) {

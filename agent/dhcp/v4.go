@@ -9,6 +9,7 @@ import (
 
 	"github.com/insomniacslk/dhcp/dhcpv4"
 
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -27,9 +28,10 @@ func (r *request) answer4() []byte {
 		r.report(slog.LevelInfo, "DHCPv4 request ignored: it is relayed, or its client MAC is not the endpoint's", "client", m.ClientHWAddr.String())
 		return nil
 	}
-	// The client may have chosen another server, such as the one that KubeVirt's bridge binding runs in the pod.
 	if id := addrOf(m.ServerIdentifier()); id.IsValid() && !r.network.IsServer(id) && !r.network.Gateway.Has(id) {
-		r.report(slog.LevelInfo, "DHCPv4 request ignored: the client chose another server", "server", id)
+		if !model.IsKubeVirtServer(id) { // its lease has the same address and routes
+			r.report(slog.LevelInfo, "DHCPv4 request ignored: the client chose another server", "server", id)
+		}
 		return nil
 	}
 	// A client that has an address sends it in ciaddr, and one that wants an address in option 50.
@@ -86,7 +88,7 @@ func (r *request) reply4(m *dhcpv4.DHCPv4, kind dhcpv4.MessageType, address neti
 		r.report(slog.LevelWarn, "DHCPv4 reply is incomplete because the client accepts no longer message: list fewer routes or search domains")
 	}
 	if o.lacksRoutes {
-		r.report(slog.LevelInfo, "DHCPv4 reply has room only for the first routes of the Network: the guest needs its default route for the others")
+		r.report(slog.LevelInfo, "DHCPv4 reply has room only for the first routes of the Network: merge them, or add a default route")
 	}
 	// RFC 2131 section 4.1 selects the destination. Even a broadcast goes only to the client's port.
 	e := envelope{fromMAC: r.network.ServerMAC(), toMAC: r.port.MAC, tags: r.tags, from: id, to: address}

@@ -56,7 +56,9 @@ func (o *options4) add(option dhcpv4.Option) {
 // addSettings4 adds the network settings of the client with the given address, the most important first.
 func (c client) addSettings4(o *options4, m *dhcpv4.DHCPv4, address netip.Addr) {
 	o.add(dhcpv4.OptSubnetMask(net.CIDRMask(c.network.PrefixOf(address).Bits(), 32)))
-	router, routes, essential := c.routes4(address)
+	offer := c.guest().IPv4(address)
+	router, routes, essential := offer.Router, classless(offer.Routes), offer.Essential
+	o.lacksRoutes = offer.LeftOut.IsValid()
 	if router.IsValid() {
 		o.add(dhcpv4.OptRouter(router.AsSlice()))
 	}
@@ -77,7 +79,7 @@ func (c client) addSettings4(o *options4, m *dhcpv4.DHCPv4, address netip.Addr) 
 		o.add(dhcpv4.OptDomainSearch(&rfc1035label.Labels{Labels: domains}))
 	}
 	o.room += reserved
-	for len(routes) > essential && encodedLen(routes.ToBytes()) > min(o.room, 2+maxRoutesLen4) {
+	for len(routes) > essential && encodedLen(routes.ToBytes()) > o.room {
 		routes, o.lacksRoutes = routes[:len(routes)-1], true
 	}
 	if router.IsValid() && len(routes) == 1 {
@@ -95,63 +97,12 @@ func (c client) addSettings4(o *options4, m *dhcpv4.DHCPv4, address netip.Addr) 
 	}
 }
 
-// routes4 returns the default router and the classless static routes of the client with the given address.
-// Either may be empty. A client that gets static routes ignores the router option (RFC 3442), so the routes
-// include the default route. The routes after the first "essential" ones are those of the Network.
-func (c client) routes4(address netip.Addr) (router netip.Addr, routes dhcpv4.Routes, essential int) {
-	own := c.network.PrefixOf(address)
-	id, needsRoute := c.network.ServerID(address)
-	gateway := id
-	if needsRoute {
-		gateway = cmp.Or(family(netip.Addr.Is4).of(c.network.Gateway.Addresses)...)
+// classless converts routes to the value of option 121.
+func classless(list []model.Route) (routes dhcpv4.Routes) {
+	for _, r := range list {
+		dest := &net.IPNet{IP: r.To.Addr().AsSlice(), Mask: net.CIDRMask(r.To.Bits(), 32)}
+		// The router 0.0.0.0 marks a destination that is on the link.
+		routes = append(routes, &dhcpv4.Route{Dest: dest, Router: cmp.Or(r.Via, netip.IPv4Unspecified()).AsSlice()})
 	}
-	if !c.servesDefault(address) {
-		router = gateway
-	}
-	var wanted []model.Route
-	for _, r := range c.port.Guest.Routes {
-		switch r.Via = cmp.Or(r.Via, gateway); {
-		case !r.To.Addr().Is4():
-		case r.To.Bits() == 0:
-			router = r.Via
-		default:
-			wanted = append(wanted, r)
-		}
-	}
-	// Like a pod, the guest reaches the network's other prefixes through the gateway.
-	for _, p := range c.network.Prefixes {
-		if gateway.IsValid() && p.Addr().Is4() && !p.Overlaps(own) {
-			wanted = append(wanted, model.Route{To: p, Via: gateway})
-		}
-	}
-	if router.IsValid() {
-		wanted = slices.Insert(wanted, 0, model.Route{To: netip.PrefixFrom(netip.IPv4Unspecified(), 0), Via: router})
-	}
-	if needsRoute {
-		wanted = slices.Insert(wanted, 0, model.Route{To: netip.PrefixFrom(id, 32)})
-	}
-	var seen []netip.Prefix
-	add := func(to netip.Prefix, via netip.Addr) {
-		if !slices.Contains(seen, to) {
-			seen = append(seen, to)
-			dest := &net.IPNet{IP: to.Addr().AsSlice(), Mask: net.CIDRMask(to.Bits(), 32)}
-			// The router 0.0.0.0 marks a destination that is on the link.
-			routes = append(routes, &dhcpv4.Route{Dest: dest, Router: cmp.Or(via, netip.IPv4Unspecified()).AsSlice()})
-		}
-	}
-	addWithNextHop := func(to netip.Prefix, via netip.Addr) {
-		// The guest's kernel accepts a next hop outside its prefix only after a route to that next hop.
-		if via.IsValid() && !own.Contains(via) {
-			add(netip.PrefixFrom(via, 32), netip.Addr{})
-		}
-		add(to, via)
-	}
-	for _, r := range wanted {
-		addWithNextHop(r.To, r.Via)
-	}
-	essential = len(routes)
-	for _, to := range c.networkRoutes(netip.Addr.Is4, maxRoutes4+1) {
-		addWithNextHop(to, gateway)
-	}
-	return router, routes, essential
+	return routes
 }

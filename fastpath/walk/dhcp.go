@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -73,7 +74,8 @@ func answers(n *table.NetworkView, p *table.Port, kind Punt) bool {
 	return false
 }
 
-// forServer reports whether frame b is addressed to picot's DHCP server, or to all servers or routers.
+// forServer reports whether frame b is addressed to picot's DHCP server, or to all servers or routers. A guest
+// that has its lease from KubeVirt's server sends its renewal through the gateway, so picot answers that, too.
 func forServer(n *table.NetworkView, b []byte, l *packet.Layout) bool {
 	if b[0]&1 != 0 {
 		return true
@@ -81,7 +83,7 @@ func forServer(n *table.NetworkView, b []byte, l *packet.Layout) bool {
 	ip, _ := destination(b, l)
 	const broadcast = 1<<32 - 1
 	return packet.MAC(b) == n.ServerMAC() &&
-		(ip.IsMulticast() || ip == packet.IPFrom4(broadcast) || n.IsServerIP(ip) || n.Gateway.Has(ip.Addr()))
+		(ip.IsMulticast() || ip == packet.IPFrom4(broadcast) || n.IsServerIP(ip) || n.Gateway.Has(ip.Addr()) || model.IsKubeVirtServer(ip.Addr()))
 }
 
 // passToAgent sets the verdict of f and returns true if f is a request that the agent answers.

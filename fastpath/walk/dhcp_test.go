@@ -63,6 +63,7 @@ func TestRequestsForPicotReachTheAgent(t *testing.T) {
 			"discover with a VLAN tag":          {Tagged(discover(t), 5), walk.DHCPv4},
 			"renewal":                           {renewal(IPA, id), walk.DHCPv4},
 			"renewal at the link-local address": {renewal(IPA, n.ServerLinkLocal4()), walk.DHCPv4},
+			"renewal at KubeVirt's server":      {renewal(IPA, Addr("169.254.75.11")), walk.DHCPv4},
 			"renewal of a wrong address":        {renewal(IPB, id), walk.DHCPv4},
 			"DHCPv6":                            {solicit(t), walk.DHCPv6},
 			"DHCPv6 by unicast":                 {UDPTo(t, n.ServerMAC(), n.ServerLinkLocal6(), 547), walk.DHCPv6},

@@ -48,12 +48,6 @@ func Destinations(n *model.Network, addresses []netip.Addr) iter.Seq[netip.Prefi
 	}
 }
 
-// ServesDefault reports whether a host with the given addresses is a next hop of the network's default route in
-// the address family of a.
-func ServesDefault(n *model.Network, addresses []netip.Addr, a netip.Addr) bool {
-	return slices.Contains(served(n, addresses), netip.PrefixFrom(a, 0).Masked())
-}
-
 // served returns the sorted destinations of the routes that have one of the addresses as a next hop.
 func served(n *model.Network, addresses []netip.Addr) (own []netip.Prefix) {
 	if !slices.ContainsFunc(addresses, n.IsNextHop) {

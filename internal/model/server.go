@@ -58,3 +58,8 @@ func (n *Network) ServerID(client netip.Addr) (id netip.Addr, needsRoute bool) {
 func (n *Network) IsServer(ip netip.Addr) bool {
 	return ip == n.ServerLinkLocal4() || ip == n.ServerLinkLocal6()
 }
+
+// IsKubeVirtServer reports whether ip can belong to the DHCP server that KubeVirt's binding bridge runs in a pod.
+func IsKubeVirtServer(ip netip.Addr) bool {
+	return netip.PrefixFrom(netip.AddrFrom4([4]byte{169, 254, 75, 0}), 24).Contains(ip)
+}

@@ -153,8 +153,6 @@ func (k *kubeVirt) checkGuest(t *testing.T, client string, vm v1alpha1.NetworkEn
 		"10.20.0.0/24 dev eth0 .*mtu " + mtu,
 		"fd00:20::/64 dev eth0 .*mtu " + mtu,
 		"10.21.0.0/24 via 10.20.0.1 ",
-		"default via 10.20.0.1 .*mtu " + mtu,
-		"default via fe80:.*mtu " + mtu,
 		"nameserver 10.20.0.53",
 		"(domain|search) example.org",
 		"host fedora",

@@ -291,7 +291,7 @@ func TestRealDHCPClientsGetTheNetworksRoutes(t *testing.T) {
 portSecurity: mac+ip
 dhcp: {dnsServers: [10.96.0.10], searchDomains: [example.test]}
 gateway: {addresses: [10.0.0.1, "fd00:10::1"]}
-routes: [{to: 10.96.0.0/12, via: [10.0.0.2]}, `+manyRoutes(200)+`]`))
+routes: [{to: 10.96.0.0/12, via: [10.0.0.2]}, `+manyRoutes(200)+defaultRoutes+`]`))
 	var guests []*dhcpGuest
 	for i, client := range dhcpClients() {
 		guests = append(guests, c.addDHCPGuest(client, "routed", 10+i))
@@ -302,7 +302,7 @@ routes: [{to: 10.96.0.0/12, via: [10.0.0.2]}, `+manyRoutes(200)+`]`))
 		g.boot()
 	}
 	for _, g := range guests {
-		want := []string{"default via 10.0.0.1 ", "10.9.0.0/16 via 10.0.0.9 ", "172.16.20.0/24 via 10.0.0.1 ", "10.96.0.0/12 via 10.0.0.1 ", "10.96.0.10", "example.test", "pref low"}
+		want := []string{"default via 10.0.0.1 ", "10.9.0.0/16 via 10.0.0.9 ", "172.16.20.0/24 via 10.0.0.1 ", "10.96.0.0/12 via 10.0.0.1 ", "10.96.0.10", "example.test"}
 		// dhcpcd handles Router Advertisements itself, and not all its versions read their routes.
 		if g.client.name != "dhcpcd" {
 			want = append(want, "fd09:11::/47 via fe80::")
