@@ -21,6 +21,12 @@ const (
 	// RequestIgnored means that an annotation of a pod or a VM has no effect: it is misspelt, is in the wrong place,
 	// or was changed after the VM started.
 	RequestIgnored Code = "RequestIgnored"
+	// RouteMissing means that a Network has no route for a pod's default route or a guest's name server, or has more
+	// routes than a guest can be sent.
+	RouteMissing Code = "RouteMissing"
+	// DHCPServersDisagree means that a VM has the binding bridge, and that KubeVirt's DHCP server offers its guest
+	// other settings than the Network has.
+	DHCPServersDisagree Code = "DHCPServersDisagree"
 	// PodAccessForbidden means that the agent may not watch the pods of its node, or write their network status.
 	PodAccessForbidden Code = "PodAccessForbidden"
 	// StartupTaintStays means that the agent is ready, but cannot remove picot's startup taint from its Node.

@@ -28,20 +28,22 @@ type dhcpClient struct {
 	ipv6     bool   // true if the client speaks DHCPv6
 }
 
+// dhcpClients lists the clients. The shell stays the first process, because a client that changes its user would
+// outlive unshare.
 func dhcpClients() []dhcpClient {
 	return []dhcpClient{
 		{"dhclient", `mkdir /var/lib/dhcp; dhclient -4 -d lan & dhclient -6 -d lan & wait`, "etc/resolv.conf", true},
-		{"dhcpcd", `mkdir /var/lib/dhcpcd; exec dhcpcd --nobackground --nodelay lan`, "etc/resolv.conf", true},
+		{"dhcpcd", `mkdir /var/lib/dhcpcd; dhcpcd --nobackground --nodelay lan & wait`, "etc/resolv.conf", true},
 		{"networkd", `mkdir -p /run/systemd/netif /etc/systemd/network; chown systemd-network /run/systemd/netif
 printf '[Match]\nName=lan\n[Network]\nDHCP=ipv4\n[DHCPv4]\nUseMTU=yes\nUseDomains=yes\n' >/etc/systemd/network/lan.network
-SYSTEMD_LOG_TARGET=console exec /lib/systemd/systemd-networkd`, "run/systemd/netif/state", true},
+SYSTEMD_LOG_TARGET=console /lib/systemd/systemd-networkd & wait`, "run/systemd/netif/state", true},
 		// udhcpc leaves the configuration to a script. It raises a short lease to two minutes, so a signal makes it renew.
 		{"udhcpc", `cat >/run/configure <<'END'
 #!/bin/sh
 [ "$1" = bound ] || [ "$1" = renew ] || exit 0
 ip link set lan mtu $mtu
 ip address replace $ip/$mask dev lan valid_lft $lease preferred_lft $lease
-set -- $staticroutes
+set -- ${staticroutes:-${router:+default $router}}
 while [ $# -gt 0 ]; do ip route replace $1 dev lan $([ $2 = 0.0.0.0 ] || echo via $2); shift 2; done
 printf 'nameserver %s\nsearch %s\n' "$dns" "$search" >/etc/resolv.conf
 END
@@ -123,15 +125,18 @@ func (g *dhcpGuest) background(name string, args ...string) {
 	g.t.Cleanup(func() { _ = cmd.Wait() })
 }
 
-// boot starts the guest's client. The client has its own /etc, /run, /var/lib and host name, so it cannot change
-// those of the machine. A read-only /sys tells it that there is no udev to wait for.
-func (g *dhcpGuest) boot() {
-	g.background("unshare", "--mount", "--uts", "--pid", "--mount-proc", "--kill-child", "sh", "-ec", `cd "$0"; mkdir etc run
+// boot starts the guest's client.
+func (g *dhcpGuest) boot() { g.background("unshare", g.client.unshareArgs(g.dir)...) }
+
+// unshareArgs returns the arguments with which unshare runs the client. The client has its own /etc, /run, /var/lib
+// and host name, so it cannot change those of the machine. A read-only /sys tells it that there is no udev to wait for.
+func (c dhcpClient) unshareArgs(dir string) []string {
+	return []string{"--mount", "--uts", "--pid", "--mount-proc", "--kill-child", "sh", "-ec", `cd "$0"; mkdir etc run
 for f in passwd group nsswitch.conf alternatives dhcp dhcpcd.conf; do cp -a /etc/$f etc; done
 printf '%032x\n' 7 >etc/machine-id; : >etc/resolv.conf; : >etc/fstab
 mount -n --bind etc /etc; mount -n --bind run /run; mount -n -t tmpfs none /var/lib
 mount -n -t sysfs none /sys; mount -n -o remount,bind,ro /sys; cd /
-`+g.client.script, g.dir)
+` + c.script, dir}
 }
 
 func (g *dhcpGuest) read(file string) string {

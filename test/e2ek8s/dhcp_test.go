@@ -38,7 +38,8 @@ func TestRealDHCPClientsGetAndRenewLeases(t *testing.T) {
 portSecurity: mac+ip
 dhcp: {dnsServers: [10.0.0.53, "fd00:10::53"], searchDomains: [example.test], leaseSeconds: %v}
 `, shortLease.Seconds())
-	testnet.Must(t, c.AddNetwork("routed", 100, prefixes, settings+`gateway: {mac: "02:00:00:00:00:fe", addresses: [10.0.0.1, "fd00:10::1"]}`),
+	testnet.Must(t, c.AddNetwork("routed", 100, prefixes, settings+`gateway: {mac: "02:00:00:00:00:fe", addresses: [10.0.0.1, "fd00:10::1"]}
+routes: [`+defaultRoutes+`]`),
 		c.AddNetwork("isolated", 101, prefixes, settings))
 	var guests []*dhcpGuest
 	for _, network := range []string{"routed", "isolated"} {

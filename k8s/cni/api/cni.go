@@ -118,6 +118,10 @@ type Attachment struct {
 	IPAMRoutes []Route `json:"ipamRoutes,omitempty"`
 	// NetworkRoutes are the Network's routes for this pod. Only the response to PathAttach has them.
 	NetworkRoutes []Route `json:"networkRoutes,omitempty"`
+	// Launcher is true if the pod runs a KubeVirt guest. The interface then gets no other IPv4 routes than LeaseRoutes,
+	// because KubeVirt's DHCP server may offer them to the guest. Only the response to PathAttach has these fields.
+	Launcher    bool    `json:"launcher,omitempty"`
+	LeaseRoutes []Route `json:"leaseRoutes,omitempty"`
 	// Router is true if the pod runs picot router, so the plugin prepares its network namespace for that.
 	Router bool `json:"router,omitempty"`
 	// Guest is true if the interface is for a virtual machine, so the plugin sets no addresses or routes on it.

@@ -115,6 +115,7 @@ func (c *call) attach(netns ns.NetNS, result *current.Result) (err error) {
 	// gets them by DHCP, or from the CNI result.
 	forGuest := c.tap() || c.existing() && given == nil
 	all[0].Guest = forGuest
+	all[0].DefaultRoute = all[0].DefaultRoute || c.IsDefaultGateway
 	var routes []*types.Route
 	if d, _ := c.delegate(); d != nil {
 		if len(all[0].Addresses) > 0 {
@@ -175,7 +176,10 @@ func (c *call) attach(netns ns.NetNS, result *current.Result) (err error) {
 		if err != nil {
 			return err
 		}
-		if routes = append(routes, more...); !forGuest {
+		if routes = append(routes, more...); all[i].Launcher {
+			routes = launcherRoutes(&all[i], routes)
+		}
+		if !forGuest {
 			if err := configure(netns, &all[i], routes); err != nil {
 				return err
 			}
@@ -218,7 +222,7 @@ func (c *call) plan(given netlink.Link) (all []cniapi.Attachment, err error) {
 // checkPlan refuses attachments that cannot work in this pod, before any device is created.
 func (c *call) checkPlan(netns ns.NetNS, all []cniapi.Attachment) error {
 	for _, a := range all {
-		if (c.IsDefaultGateway || a.DefaultRoute) && len(a.Gateways) == 0 {
+		if a.DefaultRoute && len(a.Gateways) == 0 {
 			return invalid(fmt.Errorf("the default route needs a gateway: set spec.gateway of Network %s, or name a gateway", a.Network))
 		}
 		if c.existing() {

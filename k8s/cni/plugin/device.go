@@ -112,9 +112,12 @@ func configure(netns ns.NetNS, a *cniapi.Attachment, routes []*types.Route) erro
 		if err != nil {
 			return fmt.Errorf("find %s in the pod: %w", a.Interface, err)
 		}
-		for _, p := range a.Addresses {
+		for i, p := range a.Addresses {
 			address := ipNet(p)
 			flags := 0
+			if a.Launcher && i > 0 && p.Addr().Is4() {
+				flags = unix.IFA_F_NOPREFIXROUTE // the guest leases only the first IPv4 address, and gets no route for another
+			}
 			if p.Addr().Is6() {
 				flags = unix.IFA_F_NODAD
 				if err := sysctl(a.Interface, "disable_ipv6", "0"); err != nil {

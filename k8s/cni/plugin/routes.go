@@ -122,7 +122,7 @@ func addRoutes(l netlink.Link, a *cniapi.Attachment, routes []*types.Route) erro
 	for _, r := range routes {
 		dst := prefixOf(&r.Dst)
 		all := []netip.Prefix{dst}
-		if dst.Bits() == 0 && slices.ContainsFunc(before, func(old netlink.Route) bool { return prefixOf(old.Dst) == dst }) {
+		if dst.Bits() == 0 && !a.Launcher && slices.ContainsFunc(before, func(old netlink.Route) bool { return prefixOf(old.Dst) == dst }) {
 			lower, upper := hostroutes.Halves(dst)
 			all = append(all, lower, upper)
 		}
@@ -130,6 +130,9 @@ func addRoutes(l netlink.Link, a *cniapi.Attachment, routes []*types.Route) erro
 			route := netlink.Route{LinkIndex: l.Attrs().Index, Dst: new(ipNet(p)), Gw: r.GW, MTU: r.MTU, AdvMSS: r.AdvMSS, Priority: r.Priority}
 			gw, _ := netip.AddrFromSlice(r.GW)
 			route.Flags = onLink(a, gw.Unmap())
+			if a.Launcher && !gw.IsValid() {
+				route.Scope = netlink.SCOPE_LINK // a later route may have its next hop there
+			}
 			if err := addWithFreeMetric(route); err != nil {
 				return fmt.Errorf("add the route to %s by %s in the pod: %w", p, a.Interface, err)
 			}

@@ -37,6 +37,9 @@ func (s *Server) check(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachm
 				a.Addresses = append(a.Addresses, netip.PrefixFrom(ip, ip.BitLen()))
 			}
 		}
+		if x := s.records.get(keyOf(&e)); x != nil && x.Lease != nil && x.Lease.Silent {
+			a.Addresses = slices.DeleteFunc(a.Addresses, is4)
+		}
 		all = append(all, a)
 	}
 	return all, nil

@@ -4,6 +4,7 @@ package server
 
 import (
 	"cmp"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -44,6 +45,15 @@ func describeGuest(spec *v1alpha1.NetworkEndpointSpec, a *cniapi.Attachment, pod
 			route.Via = v1alpha1.IPAddress(r.GW.String())
 		}
 		spec.Routes = append(spec.Routes, route)
+	}
+	for _, g := range a.Gateways {
+		route := v1alpha1.Route{To: v1alpha1.Prefix(netip.PrefixFrom(g, 0).Masked().String())}
+		if a.Assigned {
+			route.Via = v1alpha1.IPAddress(g.String())
+		}
+		if a.DefaultRoute && len(spec.Routes) < cniapi.MaxRoutes && !slices.ContainsFunc(spec.Routes, func(r v1alpha1.Route) bool { return r.To == route.To }) {
+			spec.Routes = append(spec.Routes, route)
+		}
 	}
 }
 

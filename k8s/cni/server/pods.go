@@ -162,6 +162,7 @@ func (c *checker) checkAll(ctx context.Context) {
 				report.Findings, report.UIDs[f.Object] = append(report.Findings, f), string(pod.UID)
 			}
 		}
+		c.checkSettings(&report, pod, has)
 	}
 	c.faults = faults
 	maps.DeleteFunc(c.evictions, func(_ types.UID, e *eviction) bool { return time.Since(e.lastFault) > evictionMemory })

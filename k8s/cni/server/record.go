@@ -38,6 +38,8 @@ type record struct {
 	// Endpoint is the interface's NetworkEndpoint. Its labels and owner are those that it was created with;
 	// its UID and spec are kept up to date.
 	Endpoint v1alpha1.NetworkEndpoint `json:"endpoint"`
+	// Lease is nil unless the interface has KubeVirt's binding bridge.
+	Lease *podLease `json:"lease,omitempty"`
 
 	lost bool // lost is true if the device of the pod's interface no longer exists.
 }

@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"fmt"
+	"net/netip"
+	"os"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/yaml"
+
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
+	cniapi "picot.dev/picot/k8s/cni/api"
+)
+
+func recordedInstance(t *testing.T, file string) *instanceNetworks {
+	text, err := os.ReadFile("../../apitest/testdata/kubevirt/" + file)
+	testnet.Must(t, err)
+	for document := range strings.SplitSeq(string(text), "\n---\n") {
+		if strings.Contains(document, "\nkind: "+kindInstance+"\n") {
+			var instance struct{ Spec instanceNetworks }
+			testnet.Must(t, yaml.Unmarshal([]byte(document), &instance))
+			return &instance.Spec
+		}
+	}
+	t.Fatalf("%s has no instance", file)
+	return nil
+}
+
+func TestBindingIsFoundByTheNameOfThePodsInterface(t *testing.T) {
+	for _, c := range []struct {
+		file, ifname string
+		want         bool
+	}{
+		{"bridge.yaml", "pod094a367b026", true}, {"bridge.yaml", "net1", true}, {"bridge.yaml", "eth0", false},
+		{"managedtap.yaml", "pod094a367b026", false}, {"default-network.yaml", "net1", false},
+	} {
+		if got := recordedInstance(t, c.file).bridges(c.ifname); got != c.want {
+			t.Errorf("%s of %s: got %t", c.ifname, c.file, got)
+		}
+	}
+}
+
+func TestOnlySettingsThatAGuestMissesAreDefects(t *testing.T) {
+	prefix, addr := netip.MustParsePrefix, netip.MustParseAddr
+	routes := func(count int, more ...string) func(*model.Network) {
+		return func(n *model.Network) {
+			for i := range count {
+				more = append(more, fmt.Sprintf("172.16.%d.0/24", i))
+			}
+			for _, to := range more {
+				n.SetRoutes(append(n.Routes, model.NetworkRoute{To: prefix(to), Via: []netip.Addr{addr("10.0.0.2")}}))
+			}
+		}
+	}
+	nameServer := func(a string) func(*model.Network) {
+		return func(n *model.Network) { n.DHCP.DNSServers = []netip.Addr{addr(a)} }
+	}
+	for name, c := range map[string]struct {
+		before, after func(*model.Network) // changes before and after the start of the pod
+		want          string
+	}{
+		"no settings":                    {},
+		"a default route":                {before: routes(0, "0.0.0.0/0")},
+		"the VM's own name server":       {before: nameServer("10.0.0.53")},
+		"an IPv6 name server":            {before: nameServer("fd00::53")},
+		"another name server":            {before: nameServer("10.0.0.54"), want: "pod's name servers"},
+		"a later route":                  {after: routes(1), want: "from the start of the pod"},
+		"a later server":                 {after: func(n *model.Network) { n.DHCP.ServerInNetwork = true }, want: "competes"},
+		"many routes":                    {before: routes(40), want: "from 172.16.25.0/24 on"},
+		"many routes and a default":      {before: routes(40, "0.0.0.0/0")},
+		"many routes after a split":      {before: routes(20, "10.0.0.0/8"), want: "has no room"},
+		"a gateway in the second prefix": {before: func(n *model.Network) { n.Gateway.Addresses[0] = addr("10.0.1.1") }, want: "before the route to its next hop"},
+	} {
+		n := &model.Network{Prefixes: []netip.Prefix{prefix("10.0.0.0/24")}, Gateway: model.Gateway{Addresses: []netip.Addr{addr("10.0.0.1")}}}
+		if strings.Contains(name, "second prefix") {
+			n.Prefixes = append(n.Prefixes, prefix("10.0.1.0/24"))
+		}
+		e, instance := &model.Endpoint{Addresses: []netip.Addr{addr("10.0.0.9")}}, recordedInstance(t, "bridge.yaml")
+		instance.DNSPolicy, instance.DNSConfig.Nameservers = corev1.DNSNone, []string{"10.0.0.53"}
+		if c.before != nil {
+			c.before(n)
+		}
+		lease := prepareLauncher(&cniapi.Attachment{Interface: "net1"}, n, e, instance)
+		if c.after != nil {
+			c.after(n)
+		}
+		got := append(undeliveredToGuest(n, e), lease.disagreements(n, e)...)
+		if c.want == "" && len(got) > 0 || c.want != "" && (len(got) != 1 || !strings.Contains(got[0].cause, c.want)) {
+			t.Errorf("%s: got %v, want %q", name, got, c.want)
+		}
+	}
+}

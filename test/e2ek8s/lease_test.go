@@ -1,0 +1,314 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/insomniacslk/dhcp/dhcpv4"
+	"github.com/vishvananda/netlink"
+
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/k8s/apitest"
+)
+
+const (
+	leaseGateway  = `gateway: {addresses: [10.0.0.1, "fd00:10::1"]}` + "\n"
+	defaultRoutes = `{to: 0.0.0.0/0, via: [10.0.0.2]}, {to: "::/0", via: ["fd00:10::2"]}`
+	podServer     = "169.254.75.10"
+)
+
+// bridgedVM is a launcher pod with a bridge, and a network namespace that stands in for its guest.
+type bridgedVM struct {
+	*launcherPod
+	client  dhcpClient
+	ns      *testnet.NS
+	offered []netlink.Route // the IPv4 routes of the pod's interface after ADD
+	// offers and acks select the messages that the pod's DHCP server sends.
+	offers, acks atomic.Bool
+	acked        atomic.Int32
+	stop         func()
+}
+
+func newLeaseCluster(t *testing.T, networks map[string]string) *cluster {
+	testnet.RequireRoot(t)
+	testnet.RequireTool(t, "dhclient", "dhcpcd", "busybox", "/lib/systemd/systemd-networkd")
+	c, id := newCluster(t), 100
+	for name, settings := range networks {
+		testnet.Must(t, c.AddNetwork(name, id, []string{"10.0.0.0/24", "10.0.1.0/24", "fd00:10::/64"}, settings))
+		id++
+	}
+	c.server.InstallKubeVirt(t)
+	c.start(0)
+	return c
+}
+
+// addBridgedVM attaches a VM's pod. Its address ends in the given number, and "config" is added to the CNI configuration.
+func (c *cluster) addBridgedVM(number int, network, binding, config string) *bridgedVM {
+	t, r, name := c.t, c.runtime(c.n1), fmt.Sprint("vm", number)
+	c.server.CreateVM(t, name)
+	instance := c.server.StartVM(t, name)
+	c.server.Patch(t, apitest.Instances+name, `{"spec": {"networks": [{"name": "lan", "multus": {"networkName": "x"}}],
+		"domain": {"devices": {"interfaces": [{"name": "lan", `+binding+`}]}}}}`)
+	v := &bridgedVM{stop: func() {}, launcherPod: &launcherPod{member: &member{
+		cri: r, sandbox: r.sandbox(name, ""), list: r.list("1.1.0", fmt.Sprintf(`"network": %q%s`, network, config))}}}
+	v.conf.CapabilityArgs["ips"] = []string{fmt.Sprint("10.0.0.", number)}
+	c.server.Patch(t, podsPath+name, instance)
+	connectCluster(t, v.sandbox, testnet.New(t, "outside"), number)
+	var err error
+	v.result, err = v.add(v.list, v.sandbox)
+	testnet.Must(t, err, v.check(v.list, v.sandbox))
+	c.setRunning(name)
+	wantPaths(t, v.sandbox, map[string]string{"192.0.2.1": "dev eth0", "2001:db8::1": "dev eth0"})
+	link := v.Link(t, "net1")
+	testnet.Must(t, v.Do(func() (err error) { v.offered, err = netlink.RouteList(link, netlink.FAMILY_V4); return err }))
+	return v
+}
+
+// connectGuest makes the pod's bridge and the guest's card lan.
+func (v *bridgedVM) connectGuest(t *testing.T, client dhcpClient) {
+	v.bindBridge(t)
+	v.client, v.ns = client, testnet.New(t, "guest")
+	testnet.Veth(t, testnet.End{NS: v.ns, Name: "lan"}, testnet.End{NS: v.NS, Name: "guest"})
+	v.ns.IP(t, "link set lan down")
+	v.ns.IP(t, "link set lan address "+v.mac())
+	v.ns.Exec(t, "ethtool", "-K", "lan", "tx", "off")
+	v.Exec(t, "ethtool", "-K", "guest", "tx", "off") // a DHCP client checks the checksum
+	v.IP(t, "link set guest master k6t")
+}
+
+// serveLikeKubeVirt runs the DHCP server of the binding bridge. It names the next hop of the interface's first route as
+// the router, leaves out the routes that contain the guest's address, and puts the default route last.
+func (v *bridgedVM) serveLikeKubeVirt(t *testing.T) {
+	address := v.result.IPs[0].Address
+	var routes, last dhcpv4.Routes
+	for _, r := range v.offered {
+		route := &dhcpv4.Route{Dest: r.Dst, Router: r.Gw}
+		if r.Gw == nil {
+			route.Router = net.IPv4zero
+		}
+		if bits, _ := r.Dst.Mask.Size(); bits == 0 {
+			last = append(last, route)
+		} else if !r.Dst.Contains(address.IP) {
+			routes = append(routes, route)
+		}
+	}
+	settings := []dhcpv4.Modifier{
+		dhcpv4.WithYourIP(address.IP), dhcpv4.WithNetmask(address.Mask), dhcpv4.WithLeaseTime(999 * 24 * 3600),
+		dhcpv4.WithDNS(net.IP{10, 96, 0, 10}), dhcpv4.WithOption(dhcpv4.OptServerIdentifier(net.ParseIP(podServer))),
+		dhcpv4.WithOption(dhcpv4.Option{Code: dhcpv4.OptionInterfaceMTU, Value: dhcpv4.Uint16(v.result.Interfaces[1].Mtu)}),
+	}
+	if gateway := v.offered[0].Gw; gateway != nil {
+		settings = append(settings, dhcpv4.WithRouter(gateway))
+	}
+	if routes = append(routes, last...); len(routes) > 0 {
+		settings = append(settings, dhcpv4.WithOption(dhcpv4.OptClasslessStaticRoute(routes...)))
+	}
+	v.IP(t, "address add "+podServer+"/32 dev k6t")
+	config := net.ListenConfig{Control: func(_, _ string, raw syscall.RawConn) (err error) {
+		return cmp.Or(raw.Control(func(fd uintptr) { err = syscall.BindToDevice(int(fd), "k6t") }), err)
+	}}
+	var conn net.PacketConn
+	testnet.Must(t, v.Do(func() (err error) { conn, err = config.ListenPacket(t.Context(), "udp4", ":67"); return err }))
+	t.Cleanup(func() { conn.Close() })
+	go func() {
+		for b := make([]byte, 1500); ; {
+			n, _, err := conn.ReadFrom(b)
+			if err != nil {
+				return
+			}
+			m, err := dhcpv4.FromBytes(b[:n])
+			kind := dhcpv4.MessageTypeOffer
+			switch {
+			case err != nil:
+				continue
+			case m.MessageType() == dhcpv4.MessageTypeRequest && v.acks.Load(): // whichever server it names
+				kind = dhcpv4.MessageTypeAck
+				v.acked.Add(1)
+			case m.MessageType() != dhcpv4.MessageTypeDiscover || !v.offers.Load():
+				continue
+			}
+			if reply, err := dhcpv4.NewReplyFromRequest(m, append(settings, dhcpv4.WithMessageType(kind))...); err == nil {
+				_, _ = conn.WriteTo(reply.ToBytes(), &net.UDPAddr{IP: net.IPv4bcast, Port: 68}) // the client asks again
+			}
+		}
+	}()
+}
+
+// reboot starts the guest's client without addresses, routes or a stored lease.
+func (v *bridgedVM) reboot(t *testing.T) {
+	v.stop()
+	v.ns.Exec(t, "sh", "-ec", "ip link set lan down; ip address flush lan; ip link set lan up")
+	client := v.client
+	client.script = "echo noarp >>/etc/dhcpcd.conf\n" + client.script // its probes take five seconds
+	cmd := v.ns.Start(t, "unshare", client.unshareArgs(t.TempDir())...)
+	v.stop = func() { _, _ = cmd.Process.Kill(), cmd.Wait() }
+}
+
+// wantRoutes waits until the guest has its address, and sends to each destination as given. "" means no route.
+func (v *bridgedVM) wantRoutes(t *testing.T, when string, want map[string]string) {
+	t.Helper()
+	testnet.Eventually(t, 0, fmt.Sprintf("the routes of %s with %s %s", v.name, v.client.name, when), func() error {
+		if out := v.ns.IP(t, "-4 address show lan"); !strings.Contains(out, "inet "+addressesOf(v.result)[0]+" ") {
+			return fmt.Errorf("the guest has: %s", out)
+		}
+		for to, path := range want {
+			if out, err := v.ns.Try("ip", "route", "get", to); (err != nil) != (path == "") || !strings.Contains(out, path) {
+				return fmt.Errorf("route to %s: got %q, want %q, in:\n%s", to, out, path, v.ns.IP(t, "route"))
+			}
+		}
+		return nil
+	})
+}
+
+// wantPodFindings waits until the first node's findings of one code are about exactly these pods, and contain these texts.
+func (c *cluster) wantPodFindings(code finding.Code, want map[string]string) {
+	c.t.Helper()
+	c.eventually(0, "the findings "+string(code), func() error {
+		s, err := c.n1.Status(testnet.Within(c.t, 0))
+		got := slices.DeleteFunc(s.Findings, func(f finding.Finding) bool { return f.Code != code })
+		if err == nil && (len(got) != len(want) || slices.ContainsFunc(got, func(f finding.Finding) bool {
+			return want[f.Object.Name] == "" || !strings.Contains(f.Cause, want[f.Object.Name]) || f.Severity != finding.Workload
+		})) {
+			err = fmt.Errorf("got %q, want %q", got.Strings(), want)
+		}
+		return err
+	})
+}
+
+// With the binding bridge, each of four clients boots five times in each of two Networks.
+func TestGuestGetsTheSameRoutesFromBothDHCPServers(t *testing.T) {
+	t.Parallel()
+	const gateway = "via 10.0.0.1 dev lan"
+	c := newLeaseCluster(t, map[string]string{
+		"routed": leaseGateway + "routes: [" + defaultRoutes + "]",
+		"wide":   leaseGateway + "routes: [{to: 10.0.0.0/8, via: [10.0.0.2]}, {to: 172.16.0.0/12, via: [10.0.0.2]}]",
+	})
+	want := map[*bridgedVM]map[string]string{}
+	for _, client := range dhcpClients() {
+		for network, outside := range map[string]string{"routed": gateway, "wide": ""} {
+			v := c.addBridgedVM(10+len(want), network, `"bridge": {}`, "")
+			v.connectGuest(t, client)
+			v.serveLikeKubeVirt(t)
+			want[v] = map[string]string{"192.0.2.1": outside, "10.0.0.99": "99 dev lan", "10.0.1.9": gateway, "10.200.0.1": gateway, "172.17.0.1": gateway}
+		}
+	}
+	for _, boot := range []struct {
+		name                string
+		picot, offers, acks bool
+	}{
+		{"from picot", true, false, false}, {"from both", true, true, true}, {"from picot, acknowledged by both", true, false, true},
+		{"from both", true, true, true}, {"from KubeVirt", false, true, true},
+	} {
+		for v := range want {
+			v.stop()
+			v.offers.Store(boot.offers)
+			v.acks.Store(boot.acks)
+			v.acked.Store(0)
+			if !boot.picot {
+				v.IP(t, "link set net1-nic nomaster")
+			}
+			v.reboot(t)
+		}
+		for v, routes := range want {
+			if v.wantRoutes(t, boot.name, routes); boot.acks && v.acked.Load() == 0 {
+				t.Errorf("%s %s: the pod's server acknowledged nothing", v.name, boot.name)
+			}
+		}
+	}
+	for v, routes := range want {
+		if v.IP(t, "link set net1-nic master k6t"); routes["192.0.2.1"] != "" {
+			v.renewAtThePod(t)
+		}
+	}
+	c.wantNoAlarm()
+}
+
+// renewAtThePod sends a renewal to the pod's server by the guest's default route, and waits for picot's answer.
+func (v *bridgedVM) renewAtThePod(t *testing.T) {
+	v.stop()
+	mac, err := net.ParseMAC(v.mac())
+	testnet.Must(t, err)
+	m, err := dhcpv4.New(dhcpv4.WithHwAddr(mac), dhcpv4.WithMessageType(dhcpv4.MessageTypeRequest), dhcpv4.WithClientIP(v.result.IPs[0].Address.IP))
+	testnet.Must(t, err)
+	testnet.Eventually(t, 0, "the answer to the renewal of "+v.name, func() error {
+		return v.ns.Do(func() error {
+			conn, err := net.ListenUDP("udp4", &net.UDPAddr{Port: 68})
+			if err != nil {
+				return err
+			}
+			defer conn.Close()
+			_, err = conn.WriteTo(m.ToBytes(), &net.UDPAddr{IP: net.ParseIP(podServer), Port: 67})
+			if err := cmp.Or(err, conn.SetDeadline(time.Now().Add(time.Second))); err != nil {
+				return err
+			}
+			b := make([]byte, 1500)
+			n, err := conn.Read(b)
+			if r, _ := dhcpv4.FromBytes(b[:n]); err == nil && (r == nil || r.MessageType() != dhcpv4.MessageTypeAck) {
+				err = fmt.Errorf("got %v", r)
+			}
+			return err
+		})
+	})
+}
+
+// Each of four clients boots three times. The default routes of the guest's other card lose against any from picot.
+func TestGuestWithTwoCardsKeepsItsWayOut(t *testing.T) {
+	t.Parallel()
+	c := newLeaseCluster(t, map[string]string{"red": leaseGateway + "dhcp: {leaseSeconds: 20}"})
+	var all []*bridgedVM
+	for i, client := range dhcpClients() {
+		v := c.addBridgedVM(10+i, "red", `"binding": {"name": "managedtap"}`, "")
+		v.connectGuest(t, client)
+		v.ns.Exec(t, "sh", "-ec", `ip link add out up type veth peer name far; ip link set far up
+ip route add default dev out metric 9000; ip -6 route add default dev out metric 9000`)
+		all = append(all, v)
+	}
+	closed := map[string]string{"192.0.2.1": "dev out", "2001:db8::1": "dev out", "10.0.1.9": "via 10.0.0.1 dev lan", "fd00:10::99": "dev lan"}
+	for range 3 {
+		for _, v := range all {
+			v.reboot(t)
+		}
+		for _, v := range all {
+			v.wantRoutes(t, "without a default route", closed)
+		}
+	}
+	// The other two clients leave their routes to scripts, which do not follow such changes.
+	following := all[1:3]
+	c.server.Patch(t, redPath, `{"spec": {"routes": [{"to": "0.0.0.0/0", "via": ["10.0.0.2"]}, {"to": "::/0", "via": ["fd00:10::2"]}]}}`)
+	for _, v := range following {
+		v.wantRoutes(t, "with default routes", map[string]string{"192.0.2.1": "via 10.0.0.1 dev lan", "2001:db8::1": "dev lan"})
+	}
+	c.server.Patch(t, redPath, `{"spec": {"routes": null}}`)
+	for _, v := range following {
+		v.wantRoutes(t, "after the default routes were removed", closed)
+	}
+	c.wantNoAlarm()
+}
+
+func TestSettingsThatCannotReachAGuestAreFindings(t *testing.T) {
+	t.Parallel()
+	c := newLeaseCluster(t, map[string]string{
+		"red": leaseGateway + "dhcp: {dnsServers: [10.96.0.10]}", "own": leaseGateway + "portSecurity: mac\ndhcp: {server: network}",
+	})
+	c.addBridgedVM(10, "red", `"bridge": {}`, "")
+	c.addBridgedVM(11, "red", `"binding": {"name": "managedtap"}`, `, "isDefaultGateway": true`)
+	if out := c.addBridgedVM(12, "own", `"bridge": {}`, "").IP(t, "-4 address show net1"); out != "" {
+		t.Errorf("KubeVirt's server would compete with that of the Network: %s", out)
+	}
+	c.wantPodFindings(finding.DHCPServersDisagree, map[string]string{"vm10": "name servers"})
+	c.wantPodFindings(finding.RouteMissing, map[string]string{"vm10": "name server 10.96.0.10", "vm11": "asks for a default route"})
+	c.server.Patch(t, redPath, `{"spec": {"routes": [{"to": "10.96.0.0/12", "via": ["10.0.0.2"]}]}}`)
+	testnet.Must(t, c.n1.Stop(testnet.Within(t, 0)), c.n1.Start(testnet.Within(t, 0)))
+	c.wantPodFindings(finding.DHCPServersDisagree, map[string]string{"vm10": "routes from the start of the pod"})
+	c.wantPodFindings(finding.RouteMissing, nil)
+}
