@@ -106,6 +106,10 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 		f.Drop(groupKind(b, l))
 	default:
 		if o == arpnd.UnansweredUnknown {
+			if model.IsKubeVirtServer(m.Target.Addr()) && !in.network.Contains(m.Target) {
+				f.Drop(ReasonGroupPodDHCP) // the pod's bridge answers
+				return
+			}
 			w.keepUnanswered(p, b, m.Target)
 			if w.askOutside(s, p, f, in) {
 				return

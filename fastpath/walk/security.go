@@ -24,8 +24,8 @@ import (
 //
 // KubeVirt connects a guest through a bridge in its pod. That bridge has a MAC of its own, from which the
 // pod's kernel sends IGMP, MLD, Router Solicitations and duplicate address detection, and KubeVirt's DHCP
-// server broadcasts from a link-local address. These frames claim no address of the network, so they get the
-// reason of their protocol and do not count as drops.
+// server broadcasts answers and ARP requests from a link-local address. These frames claim no address of the
+// network, so they get the reason of their protocol and do not count as drops.
 func foreignMACReason(b []byte, l *packet.Layout) DropReason {
 	if b[0]&1 == 0 {
 		return ReasonSpoofedMAC
@@ -34,7 +34,8 @@ func foreignMACReason(b []byte, l *packet.Layout) DropReason {
 	case r == ReasonGroupIGMP, r == ReasonGroupMLD,
 		r == ReasonGroupND && (b[l.L4] == packet.ICMPv6RouterSolicit || l.Source.IsUnspecified()):
 		return r
-	case r == ReasonGroupDHCP && l.IsIPv4() && l.Source.Addr().IsLinkLocalUnicast():
+	case r == ReasonGroupDHCP && l.IsIPv4() && l.Source.Addr().IsLinkLocalUnicast(),
+		r == ReasonGroupARP && packet.ARP(b[l.L3:]).Valid() && model.IsKubeVirtServer(packet.ARP(b[l.L3:]).SenderIP().Addr()):
 		return ReasonGroupPodDHCP
 	}
 	return ReasonSpoofedMAC

@@ -67,6 +67,8 @@ func PortCases(t testing.TB) []Case {
 		{Name: "RS", Frame: ICMP6Frame(t, packet.MAC{0x33, 0x33, 0, 0, 0, 2}, MACA, Addr("fe80::a"), Addr("ff02::2"), 133, make([]byte, 4)), Verdict: walk.Consumed, Reason: walk.ReasonGroupND},
 		{Name: "RA", Frame: ICMP6Frame(t, packet.MAC{0x33, 0x33, 0, 0, 0, 1}, MACA, Addr("fe80::a"), Addr("ff02::1"), 134, make([]byte, 12)), Reason: walk.ReasonGroupRA},
 		{Name: "DHCP of KubeVirt", Frame: DHCPFrame(t, packet.Broadcast, MACUnknown, MACA, Addr("169.254.75.10"), AllHosts, 68), Change: mac, Verdict: walk.Consumed, Reason: walk.ReasonGroupPodDHCP},
+		{Name: "ARP of KubeVirt", Frame: ARPFrame(t, packet.Broadcast, MACUnknown, 1, Addr("169.254.75.10"), IPA), Change: mac, Verdict: walk.Consumed, Reason: walk.ReasonGroupPodDHCP},
+		{Name: "ARP for KubeVirt", Frame: ARPFrame(t, packet.Broadcast, MACA, 1, IPA, Addr("169.254.75.10")), Change: mac, Verdict: walk.Consumed, Reason: walk.ReasonGroupPodDHCP},
 		{Name: "MLD", Frame: ICMP6Frame(t, packet.MAC{0x33, 0x33, 0, 0, 0, 0x16}, MACA, Addr("fe80::a"), Addr("ff02::16"), 143, make([]byte, 4)), Verdict: walk.Consumed, Reason: walk.ReasonGroupMLD},
 		{Name: "IGMP", Frame: Serialize(t, Ether(packet.MAC{1, 0, 0x5e, 0, 0, 0x16}, MACA, layers.EthernetTypeIPv4), IP4(IPA, Addr("224.0.0.22"), layers.IPProtocolIGMP), gopacket.Payload(make([]byte, 8))), Verdict: walk.Consumed, Reason: walk.ReasonGroupIGMP},
 		{Name: "VRRP", Frame: Serialize(t, Ether(packet.MAC{1, 0, 0x5e, 0, 0, 0x12}, MACA, layers.EthernetTypeIPv4), IP4(IPA, Addr("224.0.0.18"), 112), gopacket.Payload(make([]byte, 8))), Reason: walk.ReasonGroupVRRP},
