@@ -207,11 +207,13 @@ func (c *cluster) replay(file, vm string) (pod *member, networks string) {
 			Kind     string            `json:"kind"`
 			Metadata metav1.ObjectMeta `json:"metadata"`
 			Spec     json.RawMessage   `json:"spec"`
+			Status   json.RawMessage   `json:"status"`
 		}
 		testnet.Must(c.t, yaml.Unmarshal([]byte(document), &o))
 		switch m := o.Metadata; o.Kind {
 		case "VirtualMachine", "VirtualMachineInstance":
-			c.server.Patch(c.t, strings.Replace(apitest.VirtualMachines, "virtualmachine", strings.ToLower(o.Kind), 1)+vm, `{"spec": `+string(o.Spec)+`}`)
+			c.server.Patch(c.t, strings.Replace(apitest.VirtualMachines, "virtualmachine", strings.ToLower(o.Kind), 1)+vm,
+				fmt.Sprintf(`{"spec": %s, "status": %s}`, o.Spec, cmp.Or(string(o.Status), "null")))
 		case "Pod":
 			patch, err := json.Marshal(map[string]any{"metadata": metav1.ObjectMeta{Labels: m.Labels, Annotations: m.Annotations, OwnerReferences: m.OwnerReferences}})
 			testnet.Must(c.t, err)
@@ -235,7 +237,8 @@ routes: [{to: 10.9.0.0/16, via: [10.20.0.2]}]`), c.AddNetwork("other", 101, []st
 		unlisted string   // the request for an interface that is not in the annotation
 		want     []string // for each interface: its reservation, the interface in that, and the MAC that the guest had
 	}{
-		{"network-changed.yaml", "fedora", "machines", "", []string{"vm.fedora.other " + ifLAN + " e6:fb:03:5d:0b:f7"}},
+		// No pod runs already, as if the guest came from the network of another plugin.
+		{"network-changed.yaml", "fedora", "", "", []string{"vm.fedora.other " + ifLAN + " e6:fb:03:5d:0b:f7"}},
 		{"two-interfaces-one-network.yaml", "two", "", "", []string{"vm.two.machines " + ifA, "vm.two.machines." + ifB + " " + ifB}},
 		{"hotplug-before-migration.yaml", "br", "machines", "", []string{"vm.br.machines " + ifLAN + " c6:18:b9:7e:8f:67", "vm.br.other pod7f5d1618e7d"}},
 		{"pool-member.yaml", "pool-0", "", "", []string{"vm.pool-0.machines " + ifLAN + " 7a:18:d4:48:7a:4e"}},

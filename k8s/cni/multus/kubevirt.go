@@ -8,6 +8,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"net"
 	"regexp"
 	"slices"
 	"strings"
@@ -29,6 +30,8 @@ type VMInterface struct {
 	Definition string
 	// Unplugged is true if the spec asks KubeVirt to remove the interface.
 	Unplugged bool
+	// MAC is the address that a running guest has on the interface, or "".
+	MAC string
 }
 
 var interfaceID = regexp.MustCompile(`^pod[0-9a-f]{11}$`)
@@ -81,6 +84,12 @@ func parseVMInterfaces(body []byte) (list []VMInterface, err error) {
 				Spec instanceSpec `json:"spec"`
 			} `json:"template"`
 		} `json:"spec"`
+		Status struct {
+			Interfaces []struct {
+				Name string `json:"name"`
+				MAC  string `json:"mac"`
+			} `json:"interfaces"`
+		} `json:"status"`
 	}
 	if err := json.Unmarshal(body, &object); err != nil {
 		return nil, err
@@ -89,6 +98,12 @@ func parseVMInterfaces(body []byte) (list []VMInterface, err error) {
 	if object.Kind == "VirtualMachine" {
 		spec = &object.Spec.Template.Spec
 	}
+	macs := map[string]string{}
+	for _, x := range object.Status.Interfaces {
+		if mac, err := net.ParseMAC(x.MAC); err == nil {
+			macs[x.Name] = mac.String()
+		}
+	}
 	secondary := 0
 	for _, n := range spec.Networks {
 		if n.Multus == nil {
@@ -96,7 +111,7 @@ func parseVMInterfaces(body []byte) (list []VMInterface, err error) {
 		}
 		sum := sha256.Sum256([]byte(n.Name))
 		x := VMInterface{ID: "pod" + hex.EncodeToString(sum[:])[:11], Alias: "eth0", Definition: n.Multus.NetworkName,
-			Unplugged: slices.Contains(spec.Domain.Devices.Interfaces, device{n.Name, "absent"})}
+			Unplugged: slices.Contains(spec.Domain.Devices.Interfaces, device{n.Name, "absent"}), MAC: macs[n.Name]}
 		if !n.Multus.Default {
 			secondary++
 			x.Alias = fmt.Sprint("net", secondary)

@@ -53,12 +53,13 @@ func TestDefaultRouteBelongsToOneInterface(t *testing.T) {
 	}
 }
 
-const someInterfaces = `{"kind": "VirtualMachineInstance", "spec": {"domain": {"devices": {"interfaces": [{"name": "b", "state": "absent"}]}},
+const someInterfaces = `{"kind": "VirtualMachineInstance", "status": {"interfaces": [{"name": "a", "mac": "02-AB-00-00-00-07"}]},
+	"spec": {"domain": {"devices": {"interfaces": [{"name": "b", "state": "absent"}]}},
 	"networks": [{"name": "default", "pod": {}}, {"name": "a", "multus": {"networkName": "red"}},
 	{"name": "lan", "multus": {"networkName": "ns/red", "default": true}}, {"name": "b", "multus": {"networkName": "blue"}}]}}`
 
 func TestInterfacesOfAVMHaveKubeVirtsNames(t *testing.T) {
-	const want = "[{podca978112ca1 net1 red false} {pod094a367b026 eth0 ns/red false} {pod3e23e816003 net2 blue true}]"
+	const want = "[{podca978112ca1 net1 red false 02:ab:00:00:00:07} {pod094a367b026 eth0 ns/red false } {pod3e23e816003 net2 blue true }]"
 	if got, err := parseVMInterfaces([]byte(someInterfaces)); fmt.Sprint(got) != want {
 		t.Errorf("got %v, %v, want %s", got, err, want)
 	}

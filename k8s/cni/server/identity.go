@@ -23,6 +23,16 @@ import (
 // gets a second reservation with the same MAC. The first one stays for a migration that fails, until the controller
 // deletes it (k8s/controller).
 
+// migrationLabel is on each pod that KubeVirt has made as the target of a migration.
+const migrationLabel = "kubevirt.io/migrationJobUID"
+
+// formerMAC is the MAC that an interface has in another network. It is zero if there is none.
+type formerMAC struct {
+	mac         string
+	reservation string // the reservation that stores the MAC, or "" if that network is not picot's
+	running     bool   // true if a running guest has the MAC
+}
+
 // part is a reservation of a VM, or an endpoint of its running instance.
 type part struct {
 	*v1alpha1.NetworkEndpoint
@@ -69,7 +79,15 @@ func (s *Server) identify(ctx context.Context, res *reservation, pod *metav1.Obj
 		}
 	}
 	res.choose(parts, a.Network)
-	return nil
+	if pod.Labels[migrationLabel] == "" || slices.ContainsFunc(parts, func(p part) bool { return p.iface == res.iface && p.Spec.ReservedFor == "" }) {
+		return nil
+	}
+	// The source of this migration has no endpoint for the interface. That is new, or in another plugin's network.
+	list, err := multus.ReadVMInterfaces(ctx, s.o.Client, kindInstance, pod.Namespace, res.vm.Name)
+	if i := slices.IndexFunc(list, func(x multus.VMInterface) bool { return x.ID == res.iface && x.MAC != "" }); i >= 0 {
+		res.former = formerMAC{mac: list[i].MAC, running: true}
+	}
+	return err
 }
 
 // readParts reads the endpoints of a VM's running instance, followed by the reservations that the VM owns.
@@ -127,16 +145,16 @@ func (res *reservation) choose(parts []part, network string) {
 		res.seed = own
 	}
 	if i := slices.IndexFunc(parts, func(p part) bool { return p.iface == res.iface && string(p.Spec.Network) != network }); i >= 0 {
-		res.former = parts[i].NetworkEndpoint
+		res.former = formerMAC{string(parts[i].Spec.MAC), parts[i].reservation(), parts[i].Spec.ReservedFor == ""}
 	}
 }
 
 // inheritedMAC returns the MAC that an interface brings from another network, or "" if it brings none.
 func (res *reservation) inheritedMAC() string {
-	if res == nil || res.former == nil || res.user != nil || res.stored != nil && res.former.Spec.ReservedFor != "" {
+	if res == nil || res.user != nil || res.stored != nil && !res.former.running {
 		return ""
 	}
-	return string(res.former.Spec.MAC)
+	return res.former.mac
 }
 
 // checkMACRights is like checkChosenMAC, but also knows the MAC that an interface brings from another network. A pod
@@ -146,7 +164,10 @@ func (s *Server) checkMACRights(ctx context.Context, pod *metav1.ObjectMeta, n *
 	if mac == "" || mac != a.MAC {
 		return checkChosenMAC(pod, n, res, a)
 	}
-	remedy := "stop the VM and delete NetworkEndpoint " + part{NetworkEndpoint: res.former}.reservation() + " to get another MAC"
+	remedy := "restart the VM to get another MAC"
+	if res.former.reservation != "" {
+		remedy = "stop the VM and delete NetworkEndpoint " + res.former.reservation + " to get another MAC"
+	}
 	if mac == n.Gateway.MAC.String() {
 		return retryLater("the VM's interface has the MAC %s of the gateway of Network %s: %s", mac, n.Name, remedy)
 	}
@@ -165,6 +186,6 @@ func (s *Server) checkMACRights(ctx context.Context, pod *metav1.ObjectMeta, n *
 			}
 		}
 	}
-	return retryLater("Network %s does not let this VM bring the MAC %s from Network %s: ask an administrator for chooseMAC in the Network's spec.grants, or %s",
-		n.Name, mac, res.former.Spec.Network, remedy)
+	return retryLater("Network %s does not let this VM bring the MAC %s from another network: ask an administrator for chooseMAC in the Network's spec.grants, or %s",
+		n.Name, mac, remedy)
 }

@@ -42,8 +42,8 @@ type reservation struct {
 	prefix string
 	// iface identifies the VM's interface. It is empty if the VM's spec does not have the interface.
 	iface string
-	// former is an endpoint or a reservation of the same interface in another network, or nil.
-	former *v1alpha1.NetworkEndpoint
+	// former is the MAC that the interface has in another network.
+	former formerMAC
 
 	// stored is the NetworkEndpoint that stores the reservation, or nil before the workload's first start.
 	stored *v1alpha1.NetworkEndpoint
