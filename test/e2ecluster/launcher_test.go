@@ -3,8 +3,12 @@
 package e2ecluster
 
 import (
+	"crypto/rand"
 	"fmt"
+	"os"
 	"os/exec"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"text/template"
@@ -17,6 +21,34 @@ import (
 // the first 11 hex digits of that name's SHA-256.
 const podInterface = "pod094a367b026"
 
+// recordings is the directory with the objects and devices of a real KubeVirt.
+const recordings = root + "/k8s/apitest/testdata/kubevirt/"
+
+// interfaces has the interfaces of the example's VM for each binding.
+var interfaces = map[string]string{
+	"managedTap": `[{"name": "lan", "binding": {"name": "managedtap"}}]`,
+	"bridge":     `[{"name": "lan", "bridge": {}}]`,
+	"tap":        `[{"name": "lan", "binding": {"name": "tap"}}]`,
+}
+
+// createRecorded patches the recorded object with the given kind and name, creates it, and returns its UID.
+func (c *cluster) createRecorded(t *testing.T, file, kind, name, patch string) string {
+	t.Helper()
+	text, err := os.ReadFile(recordings + file)
+	testnet.Must(t, err)
+	objects := strings.Split(string(text), "\n---\n")
+	i := slices.IndexFunc(objects, func(o string) bool { return strings.Contains(o, "\nkind: "+kind+"\nmetadata:\n  name: "+name+"\n") })
+	if i < 0 {
+		t.Fatalf("%s has no %s %s", file, kind, name)
+	}
+	patchType := "merge"
+	if kind == "Pod" {
+		patchType = "strategic"
+	}
+	return c.run(t, fmt.Sprintf("kubectl patch --local --type=%s -f - --patch-file=/dev/fd/3 -o json <<'END' 3<<'END' | "+
+		"kubectl create -f - -o jsonpath={.metadata.uid}\n%s\nEND\n%s\nEND", patchType, objects[i], patch))
+}
+
 // buildGuest returns a directory with the guest and its launcher.
 func buildGuest(t *testing.T) string {
 	t.Helper()
@@ -27,42 +59,71 @@ func buildGuest(t *testing.T) string {
 	return files
 }
 
-// kubeVirt does for the VM of examples/virtual-machine.yaml what KubeVirt's controllers would do. It writes Pods and
-// KubeVirt's own kinds, and never an object of picot.
+// kubeVirt does for the VM of examples/virtual-machine.yaml what KubeVirt's controllers and its node daemon would do. It
+// writes Pods and KubeVirt's own kinds, and never an object of picot.
 type kubeVirt struct {
 	c           *cluster
 	files       string // the result of buildGuest
 	binding     string
+	dhcpServer  string    // with the binding bridge: the server that answers first when the guest boots
 	instanceUID string    // the UID of the VirtualMachineInstance
-	pods        int       // how many launcher pods it has created
+	network     string    // the NetworkAttachmentDefinition of the VM's interface
 	running     *launcher // the pod in which the guest runs
 }
 
-// installKubeVirt installs picot with Multus, and stubs of KubeVirt's kinds. The caller must set the binding.
+// installKubeVirt installs picot with Multus, and stubs of KubeVirt's kinds.
 func (c *cluster) installKubeVirt(t *testing.T) *kubeVirt {
 	t.Helper()
 	c.installWithMultus(t)
 	const stubs = " -f k8s/apitest/testdata/kubevirt.yaml"
 	c.run(t, "kubectl apply"+stubs+"; kubectl wait --for=condition=Established"+stubs)
 	t.Cleanup(func() { c.try("kubectl delete" + stubs) })
-	return &kubeVirt{c: c, files: buildGuest(t)}
+	return &kubeVirt{c: c, files: buildGuest(t), binding: "managedTap", network: "machines"}
 }
 
 // launcher is a launcher pod with its QEMU. The exported fields fill testdata/vm/pod.yaml.
 type launcher struct {
 	*qemu
-	Name, Node, Binding, Interface, Files, InstanceUID string
+	veth                                               *capture // only in the target of a migration
+	Name, Node, Network, Interface, Files, InstanceUID string
 	SourceNode, Migration, MigrationUID                string // only in the target of a migration
 }
+
+// The two DHCP servers of the binding bridge: picot's has the address of the example's gateway.
+const picotServer, podServer = "10.20.0.1", "169.254.75.10"
 
 // start starts the VM on a node.
 func (k *kubeVirt) start(t *testing.T, node string) {
 	t.Helper()
-	k.instanceUID = k.c.run(t, `kubectl create -o jsonpath={.metadata.uid} -f - <<<"{apiVersion: kubevirt.io/v1, kind: VirtualMachineInstance, metadata: {name: fedora,
-		ownerReferences: [{apiVersion: kubevirt.io/v1, kind: VirtualMachine, name: fedora, controller: true, blockOwnerDeletion: true,
-		uid: $(kubectl get virtualmachine fedora -o jsonpath={.metadata.uid})}]}}"`)
+	k.instanceUID = k.c.createRecorded(t, "managedtap.yaml", "VirtualMachineInstance", "fedora", fmt.Sprintf(`{
+		"metadata": {"uid": null, "finalizers": null, "labels": {"kubevirt.io/nodeName": %q}, "ownerReferences": [{"apiVersion": "kubevirt.io/v1",
+			"kind": "VirtualMachine", "name": "fedora", "uid": %q, "controller": true, "blockOwnerDeletion": true}]},
+		"spec": {"domain": {"devices": {"interfaces": %s}}}, "status": null}`,
+		node, k.c.run(t, "kubectl get virtualmachine fedora -o jsonpath={.metadata.uid}"), interfaces[k.binding]))
 	k.running = k.launch(t, &launcher{Node: node})
 	k.c.run(t, "kubectl label pod "+k.running.Name+" kubevirt.io/nodeName="+node)
+	if k.binding == "bridge" {
+		k.bootWithOneServer(t)
+	} else {
+		k.running.execute(t, "cont", "")
+	}
+}
+
+// bootWithOneServer boots the guest, and makes k.dhcpServer answer first. The other server gets the guest's requests late or
+// not at all.
+func (k *kubeVirt) bootWithOneServer(t *testing.T) {
+	t.Helper()
+	l := k.running
+	flood := "nsenter --net=" + l.netns + " ip link set " + strings.TrimPrefix(podInterface, "pod") + "-nic type bridge_slave bcast_flood "
+	hinder, restore := flood+"off", flood+"on"
+	if k.dhcpServer == picotServer {
+		udhcpd := fmt.Sprintf("$(pgrep --ns %d --nslist net -f udhcpd)", l.pid)
+		hinder, restore = "kill -STOP "+udhcpd, "kill -CONT "+udhcpd
+	}
+	k.c.run(t, hinder)
+	l.execute(t, "cont", "")
+	k.c.await(t, "grep leased "+l.files+".log")
+	k.c.run(t, fmt.Sprintf("%s; grep -w 'offered .* from %s' %s.log", restore, k.dhcpServer, l.files))
 }
 
 // stop stops the VM, and waits until its pods and their endpoints are gone.
@@ -72,48 +133,80 @@ func (k *kubeVirt) stop(t *testing.T) {
 	k.c.await(t, `[ -z "$(kubectl get nep -o name | grep virt-launcher)" ]`)
 }
 
-// launch creates a launcher pod, and waits until its QEMU runs.
+func randomSuffix() string { return strings.ToLower(rand.Text()[:5]) }
+
+// launch creates a launcher pod, sets up its devices from outside, and waits until its QEMU runs.
 func (k *kubeVirt) launch(t *testing.T, l *launcher) *launcher {
 	t.Helper()
-	k.pods++
-	l.Name = fmt.Sprintf("virt-launcher-fedora-%d", k.pods)
-	l.Binding, l.Interface, l.Files, l.InstanceUID = k.binding, podInterface, k.files, k.instanceUID
+	l.Name = "virt-launcher-fedora-" + randomSuffix()
+	l.Network, l.Interface, l.Files, l.InstanceUID = k.network, podInterface, k.files, k.instanceUID
 	pod, err := template.ParseFiles("testdata/vm/pod.yaml")
 	testnet.Must(t, err)
-	var manifest strings.Builder
-	testnet.Must(t, pod.Execute(&manifest, l))
-	k.c.run(t, "kubectl create -f - <<'END'\n"+manifest.String()+"END")
+	var patch strings.Builder
+	testnet.Must(t, pod.Execute(&patch, l))
+	if l.SourceNode == "" {
+		k.c.createRecorded(t, "managedtap.yaml", "Pod", "virt-launcher-fedora-8th96", patch.String())
+	} else {
+		k.c.createRecorded(t, "migration.yaml", "Pod", "virt-launcher-fedora-tpncl", patch.String())
+	}
+	k.c.run(t, fmt.Sprintf(`until pid=$(pgrep -of '^/usr/bin/bash /vm/launcher %s '); do [ $SECONDS -lt 240 ]; sleep 0.1; done
+		nsenter --target $pid --net test/e2ecluster/testdata/vm/handler %s %s $pid`, l.Name, k.binding, podInterface))
 	l.qemu = dialQEMU(t, k.files+"/"+l.Name)
 	return l
+}
+
+// deviceFacts matches those parts of the output of "ip -d link" that are the same in all pods of a binding.
+var deviceFacts = regexp.MustCompile(`(?m): [\w-]+[:@]|<[A-Z_,-]+>| master \S+| learning \w+|^ +(veth|bridge)\b|tun type tap .* user`)
+
+// checkDevices compares the devices of the running pod with those that KubeVirt made. For the binding tap it makes none.
+func (k *kubeVirt) checkDevices(t *testing.T) {
+	t.Helper()
+	if k.binding == "tap" {
+		return
+	}
+	text, err := os.ReadFile(recordings + strings.ToLower(k.binding) + ".links.txt")
+	testnet.Must(t, err)
+	recorded, _, _ := strings.Cut(string(text), "$ ip address")
+	want := deviceFacts.FindAllString(recorded, -1)
+	if got := deviceFacts.FindAllString(k.c.run(t, "nsenter --net="+k.running.netns+" ip -d link"), -1); !slices.Equal(got, want) {
+		t.Errorf("the pod's devices are\n%q, want\n%q", got, want)
+	}
 }
 
 // beginMigration creates a target pod on the other node, and starts to copy the guest to it.
 func (k *kubeVirt) beginMigration(t *testing.T, tr *traffic) (target *launcher) {
 	t.Helper()
 	source := k.running
-	target = &launcher{Node: nodes[0], SourceNode: source.Node, Migration: fmt.Sprint("migration-", k.pods)}
-	target.MigrationUID = k.c.run(t, `kubectl create -o jsonpath={.metadata.uid} -f - <<<"{apiVersion: kubevirt.io/v1, kind: VirtualMachineInstanceMigration,
-		metadata: {name: `+target.Migration+`}, spec: {vmiName: fedora}}"`)
+	target = &launcher{Node: nodes[0], SourceNode: source.Node, Migration: "migration-" + randomSuffix()}
+	target.MigrationUID = k.c.createRecorded(t, "migration.yaml", "VirtualMachineInstanceMigration", "c1",
+		`{"metadata": {"name": "`+target.Migration+`", "uid": null, "finalizers": null}, "status": null}`)
 	if target.Node == source.Node {
 		target.Node = nodes[1]
 	}
-	tr.watch(t, k.launch(t, target).netns)
+	target.veth = tr.watch(t, k.launch(t, target).netns)
 	source.beginMigration(t, target.qemu)
 	return target
 }
 
-// endMigration marks the target pod as the one that runs the guest. The source pod ends, and stays as Succeeded.
-func (k *kubeVirt) endMigration(t *testing.T, target *launcher) {
+// markMigrated marks the target pod as the one that runs the guest.
+func (k *kubeVirt) markMigrated(t *testing.T, target *launcher) {
 	t.Helper()
 	k.c.run(t, fmt.Sprintf(`kubectl patch pod %s -p '{"metadata": {"labels": {"kubevirt.io/nodeName": %q},
 		"annotations": {"kubevirt.io/migration-target-ready-timestamp": %q}}}'`, target.Name, target.Node, time.Now().UTC()))
+}
+
+// endMigration marks the target pod, and ends the source pod.
+func (k *kubeVirt) endMigration(t *testing.T, target *launcher) {
+	t.Helper()
+	k.markMigrated(t, target)
 	k.running.quit(t)
 	k.awaitEnd(t, k.running)
 	k.running = target
 }
 
-// awaitEnd waits until the kubelet has ended a pod whose QEMU has exited.
+// awaitEnd waits until the kubelet has ended a pod whose QEMU has exited. The pod stays, as Succeeded.
 func (k *kubeVirt) awaitEnd(t *testing.T, l *launcher) {
 	t.Helper()
-	k.c.run(t, "kubectl wait --timeout=4m --for=condition=PodReadyToStartContainers=false pod/"+l.Name)
+	k.c.run(t, "kubectl wait --timeout=4m --for=condition=PodReadyToStartContainers=false pod/"+l.Name+
+		"; kubectl wait --timeout=4m --for=jsonpath={.status.phase}=Succeeded pod/"+l.Name)
 }

@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -20,6 +21,7 @@ import (
 type qemu struct {
 	files  string // the path of its sockets and its console, without the extension
 	netns  string // the path of its network namespace
+	pid    int32
 	conn   net.Conn
 	input  *json.Decoder
 	events map[string]time.Time // when QEMU last emitted each event, by this machine's clock
@@ -44,7 +46,12 @@ func dialQEMU(t *testing.T, files string) *qemu {
 	var process *unix.Ucred
 	testnet.Must(t, socket.Control(func(fd uintptr) { process, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }))
 	testnet.Must(t, err)
-	q.netns = fmt.Sprintf("/proc/%d/ns/net", process.Pid)
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", process.Pid))
+	testnet.Must(t, err)
+	if process.Uid != 107 || process.Gid != 107 || !strings.Contains(string(status), "CapBnd:\t0000000000000400") {
+		t.Fatalf("QEMU must run as user and group 107, with no capability but NET_BIND_SERVICE:\n%s", status)
+	}
+	q.pid, q.netns = process.Pid, fmt.Sprintf("/proc/%d/ns/net", process.Pid)
 	q.input = json.NewDecoder(q.conn)
 	q.execute(t, "qmp_capabilities", "")
 	q.execute(t, "migrate-set-capabilities", `"capabilities": [{"capability": "events", "state": true}]`)
@@ -112,10 +119,16 @@ func (q *qemu) beginMigration(t *testing.T, target *qemu) {
 // pause is the time in which a migrating guest runs in neither QEMU.
 type pause struct{ from, to time.Time }
 
-// finishMigration copies the rest of the guest at QEMU's default rate of 128 MiB/s, and returns when the guest runs at
-// the target.
-func (q *qemu) finishMigration(t *testing.T, target *qemu) pause {
+// copyRest copies the rest of the guest at QEMU's default rate of 128 MiB/s, and returns when the target has it.
+func (q *qemu) copyRest(t *testing.T, target *qemu) {
 	t.Helper()
 	q.execute(t, "migrate-set-parameters", `"max-bandwidth": 134217728`)
+	target.await(t, "completed")
+}
+
+// finishMigration is copyRest for a guest that runs. It returns when the guest runs at the target.
+func (q *qemu) finishMigration(t *testing.T, target *qemu) pause {
+	t.Helper()
+	q.copyRest(t, target)
 	return pause{q.await(t, "STOP"), target.await(t, "RESUME")}
 }

@@ -55,7 +55,6 @@ func TestRouter(t *testing.T) {
 	})
 	t.Run("guest", func(t *testing.T) {
 		k := c.installKubeVirt(t)
-		k.binding = "managedTap"
 		s := c.startSite(t)
 		c.run(t, `sed 's|picot.dev/networks:|k8s.v1.cni.cncf.io/networks:|' `+routerExample+` | kubectl apply -f -
 			kubectl apply -f examples/masquerade-multus.yaml

@@ -121,9 +121,23 @@ func (tr *traffic) receivePings(conn *net.IPConn) {
 	}
 }
 
+// capture describes the frames on the veth of a launcher pod. Its times are the kernel's.
+type capture struct {
+	announced time.Time // when the pod first sent a RARP, which only QEMU does
+	delivered time.Time // when the first TCP or ICMP frame arrived
+	chatter   int       // how many frames the pod sent before that RARP
+}
+
+// seenAt returns a copy of a result of watch.
+func (tr *traffic) seenAt(c *capture) capture {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	return *c
+}
+
 // watch records the TCP and ICMP frames that arrive on a pod's veth other than eth0. No two of them are equal unless the
 // network copied one, because a TCP retransmission has a new IPv4 ID.
-func (tr *traffic) watch(t *testing.T, pod string) {
+func (tr *traffic) watch(t *testing.T, pod string) *capture {
 	t.Helper()
 	var socket *os.File
 	testnet.Must(t, netns.DoAt(pod, func() error {
@@ -139,32 +153,52 @@ func (tr *traffic) watch(t *testing.T, pod string) {
 		socket = os.NewFile(uintptr(fd), "packet socket")
 		t.Cleanup(func() { socket.Close() })
 		all := binary.NativeEndian.Uint16([]byte{0, unix.ETH_P_ALL})
-		return errors.Join(unix.SetsockoptInt(fd, unix.SOL_PACKET, unix.PACKET_IGNORE_OUTGOING, 1),
+		return errors.Join(unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_TIMESTAMPNS_NEW, 1),
 			unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 8<<20),
 			unix.Bind(fd, &unix.SockaddrLinklayer{Protocol: all, Ifindex: links[i].Attrs().Index}))
 	}))
+	raw, err := socket.SyscallConn()
+	testnet.Must(t, err)
+	c := &capture{}
 	tr.workers.Go(func() {
-		const etherType, protocol = 12, 23 // offsets in the frame
-		for frame := make([]byte, 128); ; {
-			n, err := socket.Read(frame)
-			if err != nil {
-				return
+		frame, control := make([]byte, 128), make([]byte, unix.CmsgSpace(16))
+		_ = raw.Read(func(fd uintptr) bool { // until the socket is closed or its device is gone
+			for {
+				n, _, _, from, err := unix.Recvmsg(int(fd), frame, control, 0)
+				link, ok := from.(*unix.SockaddrLinklayer)
+				if err != nil || !ok {
+					return !errors.Is(err, unix.EAGAIN)
+				}
+				stamp := control[unix.CmsgLen(0):]
+				at := time.Unix(int64(binary.NativeEndian.Uint64(stamp)), int64(binary.NativeEndian.Uint64(stamp[8:])))
+				tr.record(c, frame[:n], link.Pkttype == unix.PACKET_OUTGOING, at)
 			}
-			ipv4 := binary.BigEndian.Uint16(frame[etherType:]) == unix.ETH_P_IP
-			if ipv4 && (frame[protocol] == unix.IPPROTO_TCP || frame[protocol] == unix.IPPROTO_ICMP) {
-				tr.arrived(sha256.Sum256(frame[:n]))
-			}
-		}
+		})
 	})
+	return c
 }
 
-func (tr *traffic) arrived(frame [sha256.Size]byte) {
+func (tr *traffic) record(c *capture, frame []byte, outgoing bool, at time.Time) {
+	const protocol = 23 // its offset in the frame
+	etherType := binary.BigEndian.Uint16(frame[12:])
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	if tr.frames[frame] {
-		tr.twice++
+	switch {
+	case outgoing && !c.announced.IsZero():
+	case outgoing && etherType == unix.ETH_P_RARP:
+		c.announced = at
+	case outgoing:
+		c.chatter++
+	case etherType == unix.ETH_P_IP && (frame[protocol] == unix.IPPROTO_TCP || frame[protocol] == unix.IPPROTO_ICMP):
+		if c.delivered.IsZero() {
+			c.delivered = at
+		}
+		sum := sha256.Sum256(frame)
+		if tr.frames[sum] {
+			tr.twice++
+		}
+		tr.frames[sum] = true
 	}
-	tr.frames[frame] = true
 }
 
 // settle waits until 100 new pings in a row were answered and the TCP stream has advanced. It returns the number of the
@@ -205,6 +239,8 @@ type outage struct {
 	added time.Duration
 	// silence is the longest time without an answer. It includes the time that the resumed guest needs to answer.
 	silence time.Duration
+	// firstLost is when the first lost ping was sent, and answeredAgain when the first answer after the last lost one came.
+	firstLost, answeredAgain time.Time
 }
 
 // outage evaluates the pings between two results of settle.
@@ -219,7 +255,10 @@ func (tr *traffic) outage(first, last int, p pause) (o outage) {
 		}
 		from, to := tr.pings[i].sent, tr.pings[i+1].sent
 		paused := min(to.Sub(from), to.Sub(p.from), p.to.Sub(from), p.to.Sub(p.from))
-		o.lost++
+		if o.lost++; o.lost == 1 {
+			o.firstLost = from
+		}
+		o.answeredAgain = tr.pings[i+1].answered
 		o.added += to.Sub(from) - max(paused, 0)
 	}
 	return o
@@ -227,7 +266,7 @@ func (tr *traffic) outage(first, last int, p pause) (o outage) {
 
 // checkMigration logs what the pings between two results of settle show of a migration, and fails the test if the network
 // added more than 100 ms to QEMU's pause.
-func (tr *traffic) checkMigration(t *testing.T, name string, first, last int, p pause) {
+func (tr *traffic) checkMigration(t *testing.T, name string, first, last int, p pause) outage {
 	t.Helper()
 	o := tr.outage(first, last, p)
 	t.Logf("%s: QEMU paused for %d ms and the network added %d ms; %d pings were lost; the longest silence was %d ms",
@@ -235,4 +274,5 @@ func (tr *traffic) checkMigration(t *testing.T, name string, first, last int, p 
 	if o.added > 100*time.Millisecond {
 		t.Errorf("%s: want at most 100 ms added", name)
 	}
+	return o
 }

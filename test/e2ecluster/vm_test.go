@@ -19,10 +19,11 @@ import (
 )
 
 // machinesPatch gives the example's Network a pool of four addresses in each family, a prefix that the guest reaches
-// through the gateway, and DNS settings.
+// through the gateway, and DNS settings. It lets the client be a next hop.
 const machinesPatch = `{"spec": {"prefixes": ["10.20.0.0/24", "10.21.0.0/24", "fd00:20::/64"],
 	"gateway": {"addresses": ["10.20.0.1", "10.21.0.1", "fd00:20::1"]},
 	"allocation": {"ranges": ["10.20.0.8/30", "fd00:20::8/126"]},
+	"grants": [{"namespaces": ["default"], "podLabels": {"run": "client"}, "roles": ["router"]}],
 	"dhcp": {"dnsServers": ["10.20.0.53"], "searchDomains": ["example.org"]}}}`
 
 // A QEMU guest without network settings gets them from picot, keeps its addresses while it is stopped, and migrates live.
@@ -30,29 +31,46 @@ const machinesPatch = `{"spec": {"prefixes": ["10.20.0.0/24", "10.21.0.0/24", "f
 func TestVirtualMachine(t *testing.T) {
 	c := start(t)
 	k := c.installKubeVirt(t)
-	for _, x := range []struct{ binding, deviceType string }{{"managedTap", "veth"}, {"tap", "tap"}} {
-		t.Run(x.binding, func(t *testing.T) {
-			k.binding = x.binding
-			t.Cleanup(func() {
-				if t.Failed() {
-					t.Log(c.try("kubectl logs --prefix -l kubevirt.io=virt-launcher; kubectl get nep,fdb,neigh -o wide; kubectl picot show drops"))
-				}
-				c.try(`kubectl delete virtualmachineinstancemigrations,virtualmachineinstances,pods --all --now
-					kubectl annotate network machines picot.dev/allow-disruption=true; kubectl delete --ignore-not-found -f examples/virtual-machine.yaml`)
-			})
-			c.explainFailure(t)
-			c.run(t, fmt.Sprintf(`sed 's/"type": "picot"/&, "deviceType": "%s"/' examples/virtual-machine.yaml | kubectl apply -f -
-				kubectl patch network machines --type=merge -p '%s'`, x.deviceType, machinesPatch))
-			client := c.startClient(t)
-
+	for _, binding := range []string{"managedTap", "bridge", "tap"} {
+		t.Run(binding, func(t *testing.T) {
+			client := k.createVM(t, binding)
 			vm := k.bootsAndKeepsItsAddresses(t, client)
 			k.migrates(t, client, vm)
-
 			k.stop(t)
 			c.run(t, "kubectl delete virtualmachine fedora")
 			c.await(t, `[ -z "$(kubectl get neigh -o wide | grep -wF `+string(vm.Addresses[0])+`)" ]`)
 		})
 	}
+}
+
+// createVM applies the example with a binding, until the end of the test. It returns the result of startClient.
+func (k *kubeVirt) createVM(t *testing.T, binding string) (client string) {
+	t.Helper()
+	c := k.c
+	k.binding, k.network = binding, "machines"
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log(c.try("kubectl logs --prefix -l kubevirt.io=virt-launcher; kubectl get nep,fdb,neigh -o wide; kubectl picot show drops"))
+		}
+		c.try(`kubectl delete virtualmachineinstancemigrations,virtualmachineinstances,pods --all --now
+			for name in machines other; do kubectl annotate network $name picot.dev/allow-disruption=true || true; done
+			kubectl delete --ignore-not-found -f examples/virtual-machine.yaml
+			kubectl delete --ignore-not-found network/other network-attachment-definitions/{other,other-clients}`)
+	})
+	c.explainFailure(t)
+	deviceType := "veth"
+	if binding == "tap" {
+		deviceType = "tap"
+	}
+	c.run(t, fmt.Sprintf(`sed 's/"type": "picot"/&, "deviceType": "%s"/; s/interfaces: .*/interfaces: %s/' examples/virtual-machine.yaml | kubectl apply -f -
+		kubectl patch network machines --type=merge -p '%s'`, deviceType, interfaces[binding], machinesPatch))
+	client = c.startClient(t)
+	// Guests get a default route only if the Network has one. No packet takes it, so any live next hop will do.
+	var e v1alpha1.NetworkEndpoint
+	c.get(t, "nep client.net1", &e)
+	c.run(t, fmt.Sprintf(`kubectl patch network machines --type=merge -p '{"spec": {"routes": [{"to": "0.0.0.0/0", "via": [%q]}, {"to": "::/0", "via": [%q]}]}}'`,
+		e.Spec.Addresses[0], e.Spec.Addresses[1]))
+	return client
 }
 
 // podInMachines returns a script that creates a pod in the example's network. The pod sleeps for the given number of seconds.
@@ -75,9 +93,11 @@ func (c *cluster) startClient(t *testing.T) string {
 // bootsAndKeepsItsAddresses starts the VM on node1, stops it, lets other pods empty the pool, and starts it on node2. It
 // returns the VM's MAC and addresses.
 func (k *kubeVirt) bootsAndKeepsItsAddresses(t *testing.T, client string) v1alpha1.NetworkEndpointSpec {
+	k.dhcpServer = picotServer
 	k.start(t, "node1")
 	before := k.endpoint(t)
 	k.checkGuest(t, client, before)
+	k.checkDevices(t)
 	k.stop(t)
 
 	// The client and the stopped VM have two of the four addresses, so one of three more pods must be refused.
@@ -85,6 +105,7 @@ func (k *kubeVirt) bootsAndKeepsItsAddresses(t *testing.T, client string) v1alph
 	k.c.run(t, podInMachines("other3", 3600))
 	k.c.await(t, `kubectl get events --field-selector involvedObject.uid=$(kubectl get pod other3 -o jsonpath={.metadata.uid}) | grep 'no free'`)
 
+	k.dhcpServer = podServer
 	k.start(t, "node2")
 	if after := k.endpoint(t); after.MAC != before.MAC || !slices.Equal(after.Addresses, before.Addresses) {
 		t.Fatalf("the VM had %s %s, and has %s %s after its restart", before.MAC, before.Addresses, after.MAC, after.Addresses)
@@ -106,7 +127,8 @@ func (k *kubeVirt) migrates(t *testing.T, client string, vm v1alpha1.NetworkEndp
 		tr.checkMigration(t, name, first, tr.settle(t), paused)
 	}
 	complete("to the client's node", tr.settle(t), k.beginMigration(t, tr))
-	complete("and back", tr.settle(t), k.beginMigration(t, tr))
+	k.migratesSlowly(t, tr)
+	k.migratesPaused(t, tr)
 
 	first, target := tr.settle(t), k.beginMigration(t, tr)
 	k.running.execute(t, "migrate_cancel", "")
@@ -129,6 +151,85 @@ func (k *kubeVirt) migrates(t *testing.T, client string, vm v1alpha1.NetworkEndp
 	k.endMigration(t, target)
 	t.Logf("with the agents killed just before the switch, the longest silence was %d ms", tr.outage(first, tr.settle(t), paused).silence.Milliseconds())
 	k.checkGuest(t, client, vm)
+	k.migratesToAnotherNetwork(t, tr, vm)
+}
+
+// migratesToAnotherNetwork changes the networkName of the running VM, which KubeVirt applies by a migration. The guest keeps
+// its MAC, and gets an address of the new Network when its link comes up again.
+func (k *kubeVirt) migratesToAnotherNetwork(t *testing.T, tr *traffic, before v1alpha1.NetworkEndpointSpec) {
+	const networks = `{"networks": [{"name": "lan", "multus": {"networkName": "other"}}]}`
+	k.c.run(t, `kubectl apply -f - <<<'{"apiVersion": "picot.dev/v1alpha1", "kind": "Network", "metadata": {"name": "other"},
+			"spec": {"namespaceSelector": {}, "prefixes": ["10.22.0.0/24", "fd00:22::/64"], "gateway": {"addresses": ["10.22.0.1", "fd00:22::1"]}}}'
+		for name in machines clients; do kubectl get network-attachment-definitions $name -o json; done |
+			sed 's/machines/other/g; s/clients/other-clients/g' | kubectl create -f -
+		kubectl run neighbor --image=busybox:1.35 --annotations=k8s.v1.cni.cncf.io/networks=other-clients -- sleep 3600
+		kubectl patch virtualmachine fedora --type=merge -p '{"spec": {"template": {"spec": `+networks+`}}}'
+		kubectl patch virtualmachineinstance fedora --type=merge -p '{"spec": `+networks+`}'`)
+	k.network = "other"
+	target := k.beginMigration(t, tr)
+	k.running.finishMigration(t, target.qemu)
+	k.endMigration(t, target)
+	after := k.endpoint(t)
+	if after.MAC != before.MAC {
+		t.Fatalf("the guest has the MAC %s, and its endpoint in the other Network %s", before.MAC, after.MAC)
+	}
+	target.execute(t, "set_link", `"name": "net", "up": false`)
+	k.c.await(t, "grep 'carrier lost' "+target.files+".log")
+	target.execute(t, "set_link", `"name": "net", "up": true`)
+	k.c.await(t, "kubectl exec neighbor -- ping -c 1 -W 1 "+string(after.Addresses[0]))
+}
+
+// migratesSlowly checks that the frames of the target pod's own devices move no traffic, and that a source pod which stays
+// for ten seconds after the switch gets none back.
+func (k *kubeVirt) migratesSlowly(t *testing.T, tr *traffic) {
+	first, target := tr.settle(t), k.beginMigration(t, tr)
+	testnet.Eventually(t, time.Minute, "the target's bridge and veth to send frames", func() error {
+		if k.binding != "tap" && tr.seenAt(target.veth).chatter == 0 {
+			return errors.New("they have sent none")
+		}
+		return nil
+	})
+	tr.settle(t)
+	k.awaitReason(t, target, v1alpha1.ReasonStandby)
+	paused := k.running.finishMigration(t, target.qemu)
+	k.markMigrated(t, target)
+	for time.Since(paused.to) < 10*time.Second {
+		tr.settle(t)
+	}
+	k.awaitReason(t, k.running, v1alpha1.ReasonMigrated)
+	k.endMigration(t, target)
+	tr.checkMigration(t, "and back", first, tr.settle(t), paused)
+}
+
+// migratesPaused migrates a paused guest, which announces itself only when it is resumed: once before the source pod ends, and
+// once after that.
+func (k *kubeVirt) migratesPaused(t *testing.T, tr *traffic) {
+	for _, sourceEnded := range []bool{false, true} {
+		first, target := tr.settle(t), k.beginMigration(t, tr)
+		k.running.execute(t, "stop", "")
+		stopped := k.running.await(t, "STOP")
+		k.running.copyRest(t, target.qemu)
+		if sourceEnded {
+			k.endMigration(t, target)
+		} else {
+			k.markMigrated(t, target)
+		}
+		if !tr.seenAt(target.veth).announced.IsZero() {
+			t.Error("the paused guest has announced itself")
+		}
+		target.execute(t, "cont", "")
+		tr.checkMigration(t, fmt.Sprint("paused, and resumed after the end of the source pod: ", sourceEnded),
+			first, tr.settle(t), pause{stopped, target.await(t, "RESUME")})
+		if !sourceEnded {
+			k.endMigration(t, target)
+		}
+	}
+}
+
+// awaitReason waits until the condition Ready of a pod's endpoint has a reason.
+func (k *kubeVirt) awaitReason(t *testing.T, l *launcher, reason string) {
+	t.Helper()
+	k.c.run(t, fmt.Sprintf(`kubectl wait nep/%s.%s --for=jsonpath='{.status.conditions[?(@.type=="Ready")].reason}'=%s`, l.Name, podInterface, reason))
 }
 
 // endpoint returns the spec of the running guest's NetworkEndpoint, which has an IPv4 and then an IPv6 address.
@@ -153,9 +254,12 @@ func (k *kubeVirt) checkGuest(t *testing.T, client string, vm v1alpha1.NetworkEn
 		"10.20.0.0/24 dev eth0 .*mtu " + mtu,
 		"fd00:20::/64 dev eth0 .*mtu " + mtu,
 		"10.21.0.0/24 via 10.20.0.1 ",
-		"nameserver 10.20.0.53",
-		"(domain|search) example.org",
+		"default via 10.20.0.1 .*mtu " + mtu,
+		"default via fe80:.*mtu " + mtu,
 		"host fedora",
+	}
+	if k.binding != "bridge" { // whose own DHCP server offers the pod's DNS settings
+		want = append(want, "nameserver 10.20.0.53", "(domain|search) example.org")
 	}
 	for _, address := range vm.Addresses {
 		testnet.Eventually(t, time.Minute, "the guest's settings", func() error {

@@ -24,7 +24,9 @@ func TestMigrationOnALinuxBridge(t *testing.T) {
 		return ns
 	}
 	launch := func(name string, arguments ...string) *qemu {
-		attach(name, "02:00:00:00:00:02").Start(t, files+"/launcher", append([]string{name, "managedTap", podInterface}, arguments...)...)
+		ns := attach(name, "02:00:00:00:00:02")
+		ns.Exec(t, "testdata/vm/handler", "managedTap", podInterface)
+		ns.Start(t, files+"/launcher", append([]string{name, podInterface}, arguments...)...)
 		return dialQEMU(t, files+"/"+name)
 	}
 

@@ -1,36 +1,31 @@
-# A pod as KubeVirt creates it for the VM of examples/virtual-machine.yaml, as a Go template. In place of KubeVirt's
-# image it mounts the node's programs.
-apiVersion: v1
-kind: Pod
+# A Go template of a patch for a launcher pod that KubeVirt made (k8s/apitest/testdata/kubevirt). It replaces the names and
+# UIDs, and mounts the node's programs in place of KubeVirt's image. The pod keeps its user and its capabilities.
 metadata:
   name: {{.Name}}
+  uid: null
   labels:
-    kubevirt.io: virt-launcher
     kubevirt.io/created-by: {{.InstanceUID}}
-    vm.kubevirt.io/name: fedora
-    vmi.kubevirt.io/id: fedora
-    {{- if .SourceNode}}
-    kubevirt.io/nodeName: {{.SourceNode}}
-    kubevirt.io/migrationJobUID: {{.MigrationUID}}
-    {{- end}}
+    kubevirt.io/nodeName: {{or .SourceNode "null"}}
+    kubevirt.io/migrationJobUID: {{or .MigrationUID "null"}}
   annotations:
-    kubevirt.io/domain: fedora
-    k8s.v1.cni.cncf.io/networks: '[{"name": "machines", "namespace": "default", "interface": "{{.Interface}}"}]'
-    {{- if .SourceNode}}
-    kubevirt.io/migrationJobName: {{.Migration}}
-    {{- end}}
+    k8s.v1.cni.cncf.io/network-status: null
+    k8s.v1.cni.cncf.io/networks: '[{"name":"{{.Network}}","namespace":"default","interface":"{{.Interface}}"}]'
+    kubevirt.io/migrationJobName: {{or .Migration "null"}}
   ownerReferences:
+  - $patch: replace
   - {apiVersion: kubevirt.io/v1, kind: VirtualMachineInstance, name: fedora, uid: {{.InstanceUID}}, controller: true, blockOwnerDeletion: true}
 spec:
   nodeName: {{.Node}}
-  hostname: fedora
-  restartPolicy: Never
-  terminationGracePeriodSeconds: 1
+  initContainers: null # it only prints the console
   containers:
   - name: compute
     image: busybox:1.35
-    command: [/vm/launcher, {{.Name}}, {{.Binding}}, {{.Interface}}{{if .SourceNode}}, -incoming, defer{{end}}]
-    securityContext: {privileged: true}
+    # The pod ends as Succeeded, however QEMU ends.
+    command: [/usr/bin/bash, -c, 'trap "exit 0" TERM; "$@" & wait', "-",
+      /vm/launcher, {{.Name}}, {{.Interface}}{{if .SourceNode}}, -incoming, defer{{else}}, -S{{end}}]
+    resources: # no device plugin runs
+      limits: null
+      requests: {devices.kubevirt.io/tun: null, memory: null}
     volumeMounts:
     - {name: vm, mountPath: /vm}
     - {name: usr, mountPath: /usr, readOnly: true}
@@ -39,3 +34,4 @@ spec:
   volumes:
   - {name: vm, hostPath: {path: {{.Files}}}}
   - {name: usr, hostPath: {path: /usr}}
+status: null

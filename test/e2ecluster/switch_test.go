@@ -1,0 +1,114 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ecluster
+
+import (
+	"bufio"
+	"flag"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"picot.dev/picot/internal/lab/testnet"
+)
+
+var migrations = flag.Int("migrations", 2, "the number of migrations in TestMigrationTimes, at most 40")
+
+// A guest migrates between two nodes again and again, while a pod on node1 sends to it. The test logs how long each step of
+// each switch took. It needs an idle machine.
+func TestMigrationTimes(t *testing.T) {
+	k := start(t).installKubeVirt(t)
+	client := k.createVM(t, "managedTap")
+	k.start(t, "node2")
+	vm := k.endpoint(t)
+	k.checkGuest(t, client, vm)
+	tr := startTraffic(t, client, string(vm.Addresses[0]))
+	reported := k.c.watchFDB(t)
+
+	var paused, added, switched []time.Duration
+	for i := range *migrations {
+		target := k.beginMigration(t, tr)
+		writes, busy := k.c.fdbWrites(t)
+		first := tr.settle(t)
+		p := k.running.finishMigration(t, target.qemu)
+		last := tr.settle(t)
+		writesAfter, busyAfter := k.c.fdbWrites(t)
+
+		o := tr.checkMigration(t, fmt.Sprintf("migration %d, to %s", i+1, target.Node), first, last, p)
+		seen := tr.seenAt(target.veth)
+		if seen.announced.IsZero() || seen.delivered.IsZero() {
+			t.Fatalf("the target's veth lacks the guest's announcement or a frame for the guest: %+v", seen)
+		}
+		at := func(event time.Time) string {
+			if event.IsZero() {
+				return "none"
+			}
+			return fmt.Sprintf("%+.1f", event.Sub(p.to).Seconds()*1000)
+		}
+		t.Logf("  ms after the guest resumed: first lost ping %s, pause %s, announcement on the veth %s, FDBEntry in a watch %s, "+
+			"first frame delivered %s, first answer %s; the API server answered %.0f FDBEntry writes in %.1f ms",
+			at(o.firstLost), at(p.from), at(seen.announced), at(reported(t, target.Name+"."+podInterface)),
+			at(seen.delivered), at(o.answeredAgain), writesAfter-writes, (busyAfter-busy)*1000)
+		paused, added, switched = append(paused, p.to.Sub(p.from)), append(added, o.added), append(switched, seen.delivered.Sub(seen.announced))
+		k.endMigration(t, target)
+	}
+	logRange(t, "QEMU's pause", paused)
+	logRange(t, "added by the network", added)
+	logRange(t, "from the announcement to the first frame delivered", switched)
+}
+
+func logRange(t *testing.T, name string, times []time.Duration) {
+	t.Helper()
+	slices.Sort(times)
+	n := len(times)
+	t.Logf("%s, in %d migrations: min %d ms, median %d ms, max %d ms",
+		name, n, times[0].Milliseconds(), ((times[(n-1)/2] + times[n/2]) / 2).Milliseconds(), times[n-1].Milliseconds())
+}
+
+// watchFDB watches the FDBEntries, as the agents do. The result returns when an entry first named an endpoint.
+func (c *cluster) watchFDB(t *testing.T) func(t *testing.T, endpoint string) time.Time {
+	t.Helper()
+	cmd := c.command(`exec kubectl get fdb --watch -o jsonpath='{.status.endpoint.name}{"\n"}'`)
+	out, err := cmd.StdoutPipe()
+	testnet.Must(t, err)
+	testnet.Must(t, cmd.Start())
+	var times sync.Map
+	var reader sync.WaitGroup
+	reader.Go(func() {
+		for lines := bufio.NewScanner(out); lines.Scan(); {
+			times.LoadOrStore(lines.Text(), time.Now())
+		}
+	})
+	t.Cleanup(func() {
+		_ = cmd.Process.Kill()
+		reader.Wait()
+		_ = cmd.Wait()
+	})
+	return func(t *testing.T, endpoint string) time.Time {
+		t.Helper()
+		stored, _ := times.Load(endpoint)
+		at, ok := stored.(time.Time)
+		if !ok {
+			t.Fatalf("no FDBEntry has named endpoint %s", endpoint)
+		}
+		return at
+	}
+}
+
+var fdbWriteMetric = regexp.MustCompile(`(?m)^apiserver_request_duration_seconds_(count|sum)\{.*resource="fdbentries".*verb="(?:PATCH|POST|DELETE)".*\} (\S+)$`)
+
+// fdbWrites returns how many writes of FDBEntries the API server has answered, and how many seconds they took in all.
+func (c *cluster) fdbWrites(t *testing.T) (count, seconds float64) {
+	t.Helper()
+	totals := map[string]float64{}
+	for _, m := range fdbWriteMetric.FindAllStringSubmatch(c.run(t, "kubectl get --raw /metrics | grep -F fdbentries"), -1) {
+		value, err := strconv.ParseFloat(m[2], 64)
+		testnet.Must(t, err)
+		totals[m[1]] += value
+	}
+	return totals["count"], totals["sum"]
+}
