@@ -820,8 +820,9 @@ spec:
       request.resource.resource != 'networkendpoints' || request.operation != 'DELETE' ||
       has(oldObject.spec.reservedFor) && has(oldObject.spec.interface) ||
       oldObject.metadata.?labels[?'picot.dev/attachment'].hasValue() && (!has(oldObject.metadata.ownerReferences) ||
-      !oldObject.?status.?conditions.orValue([]).exists(c, c.type == 'Ready' && c.status == 'True'))
-    message: the controller deletes only a pod's endpoint that has no owner or is not ready, and the reservation of a VM's interface
+      !oldObject.?status.?conditions.orValue([]).exists(c, c.type == 'Ready' &&
+      (c.status == 'True' || c.reason in ['Standby', 'Migrated', 'FramesDropped'])))
+    message: the controller deletes only a pod's endpoint that has no owner or is not connected, and the reservation of a VM's interface
   - expression: >-
       request.resource.resource != 'srv6nodes' || request.?subResource.orValue('') == 'status' ||
       (object == null || object.metadata.?labels[?'app.kubernetes.io/managed-by'].orValue('') == 'picot') &&
@@ -1126,8 +1127,16 @@ spec:
     expression: variables.routes.filter(r, !variables.gateways.exists(a, a.family() == cidr(r.to).ip().family()))
   - name: notRoutable
     expression: >-
-      variables.routes.filter(r, cidr(r.to).ip().isLinkLocalUnicast() ||
-      [cidr('0.0.0.0/8'), cidr('::/128')].exists(p, p.containsCIDR(string(r.to))))
+      variables.routes.filter(r, [cidr('0.0.0.0/8'), cidr('::/128')].exists(p, p.containsCIDR(string(r.to))))
+  - name: linkLocal
+    expression: variables.routes.map(r, cidr(r.to)).filter(p, p.ip().isLinkLocalUnicast())
+  - name: overlapsServer
+    expression: variables.linkLocal.filter(p, p.containsIP('169.254.192.0') || cidr('169.254.192.0/19').containsIP(p.ip()))
+  # The pattern matches the routers' anycast address, and the addresses that are derived from a MAC.
+  - name: takenLinkLocal
+    expression: >-
+      variables.linkLocal.filter(p, p.ip().family() == 6 && (p.prefixLength() < 128 || p.ip() in variables.gateways ||
+      string(p.ip()).matches('::$|^fe80::([0-9a-f]+:)?[0-9a-f]*ff:fe[0-9a-f]{2}:[0-9a-f]+$')))
   - name: inside
     expression: variables.routes.filter(r, variables.prefixes.exists(p, p.containsCIDR(string(r.to))))
   - name: viaOutside
@@ -1145,6 +1154,14 @@ spec:
     messageExpression: >-
       'spec.routes: routers do not forward packets to ' + variables.notRoutable[0].to + ': ' +
       'remove the route, or write 0.0.0.0/0 or ::/0 for a default route'
+  - expression: size(variables.overlapsServer) == 0
+    messageExpression: >-
+      'spec.routes: ' + string(variables.overlapsServer[0]) + ' overlaps 169.254.192.0/19, the link-local range of the DHCP server of picot: ' +
+      'name only the addresses that you need, such as 169.254.169.254/32'
+  - expression: size(variables.takenLinkLocal) == 0
+    messageExpression: >-
+      'spec.routes: ' + string(variables.takenLinkLocal[0]) + ' has link-local addresses of hosts or of the gateway: ' +
+      'name one address that no MAC implies, such as fe80::a9fe:a9fe/128'
   - expression: size(variables.inside) == 0
     messageExpression: >-
       'spec.routes: ' + variables.inside[0].to + ' is inside a prefix of the network: ' +
