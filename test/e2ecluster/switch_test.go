@@ -21,6 +21,9 @@ var migrations = flag.Int("migrations", 2, "the number of migrations in TestMigr
 // A guest migrates between two nodes again and again, while a pod on node1 sends to it. The test logs how long each step of
 // each switch took. It needs an idle machine.
 func TestMigrationTimes(t *testing.T) {
+	if *migrations < 1 || *migrations > 40 { // the numbers of the pings last ten minutes
+		t.Fatalf("invalid -migrations %d: want 1..40", *migrations)
+	}
 	k := start(t).installKubeVirt(t)
 	client := k.createVM(t, "managedTap")
 	k.start(t, "node2")
