@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"text/template"
@@ -114,16 +115,18 @@ func (k *kubeVirt) start(t *testing.T, node string) {
 func (k *kubeVirt) bootWithOneServer(t *testing.T) {
 	t.Helper()
 	l := k.running
-	flood := "nsenter --net=" + l.netns + " ip link set " + strings.TrimPrefix(podInterface, "pod") + "-nic type bridge_slave bcast_flood "
-	hinder, restore := flood+"off", flood+"on"
 	if k.dhcpServer == picotServer {
-		udhcpd := fmt.Sprintf("$(pgrep --ns %d --nslist net -f udhcpd)", l.pid)
-		hinder, restore = "kill -STOP "+udhcpd, "kill -CONT "+udhcpd
+		pid, err := strconv.Atoi(strings.TrimSpace(k.c.run(t, fmt.Sprintf("pgrep --ns %d --nslist net -f udhcpd", l.pid))))
+		testnet.Must(t, err)
+		defer testnet.Pause(t, pid)()
+	} else {
+		flood := "nsenter --net=" + l.netns + " ip link set " + strings.TrimPrefix(podInterface, "pod") + "-nic type bridge_slave bcast_flood "
+		k.c.run(t, flood+"off")
+		defer k.c.run(t, flood+"on")
 	}
-	k.c.run(t, hinder)
 	l.execute(t, "cont", "")
 	k.c.await(t, "grep leased "+l.files+".log")
-	k.c.run(t, fmt.Sprintf("%s; grep -w 'offered .* from %s' %s.log", restore, k.dhcpServer, l.files))
+	k.c.run(t, fmt.Sprintf("grep -w 'offered .* from %s' %s.log", k.dhcpServer, l.files))
 }
 
 // stop stops the VM, and waits until its pods and their endpoints are gone.
