@@ -96,20 +96,23 @@ func (u *unplugged) isObsolete(ctx context.Context, e *v1alpha1.NetworkEndpoint,
 	wanted := map[v1alpha1.NetworkName]bool{}
 	// The instance has the former interfaces of its VirtualMachine until KubeVirt applies a change.
 	for _, kind := range slices.Compact([]string{owner.Kind, kindInstance}) {
-		list, err := multus.ReadVMInterfaces(ctx, u.client, kind, e.Namespace, owner.Name)
-		if apierrors.IsNotFound(err) && kind == owner.Kind {
+		vm, err := multus.ReadVM(ctx, u.client, kind, e.Namespace, owner.Name)
+		switch {
+		case apierrors.IsNotFound(err) && kind == owner.Kind:
 			return false, nil // Kubernetes deletes the reservation
-		} else if err != nil && !apierrors.IsNotFound(err) {
+		case apierrors.IsNotFound(err):
+			continue
+		case err != nil:
 			return false, err
 		}
-		i := slices.IndexFunc(list, func(x multus.VMInterface) bool { return x.ID == e.Spec.Interface && !x.Unplugged })
-		if i < 0 {
+		x := vm.Interface(e.Spec.Interface)
+		if x.ID == "" || x.Unplugged {
 			continue
 		}
 		if exists = true; len(all) == 1 {
 			return false, nil
 		}
-		for _, name := range multus.Definitions(e.Namespace, list[i].Definition) {
+		for _, name := range multus.Definitions(e.Namespace, x.Definition) {
 			network, err := multus.ReadNetwork(ctx, u.client, name)
 			if err != nil {
 				return false, err

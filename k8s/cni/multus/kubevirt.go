@@ -3,6 +3,7 @@
 package multus
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -13,25 +14,53 @@ import (
 	"slices"
 	"strings"
 
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/k8s/client"
 )
 
-// VMInterface is an interface that KubeVirt asks Multus for.
+// VM holds what picot uses of a VirtualMachine or VirtualMachineInstance of KubeVirt. It must not get the volumes,
+// which can contain the guest's passwords.
+type VM struct {
+	metav1.ObjectMeta
+	// TemplateAnnotations are those that a VirtualMachine gives to its next instance.
+	TemplateAnnotations map[string]string
+	Interfaces          []VMInterface
+	// DNS holds the pod's name servers and search domains. It is empty if they come from the cluster or the node.
+	DNS corev1.PodDNSConfig
+}
+
+// VMInterface is an interface in the spec of a VM.
 type VMInterface struct {
-	// ID identifies the interface within its VM. It is "pod" and a hash of the interface's name in the VM's
-	// spec, which is also how KubeVirt usually names the interface in the pod.
+	Name string
+	// ID is "pod" and a hash of Name, which is how KubeVirt usually names the interface in the pod.
 	ID string
-	// Alias is the other name that the interface can have in a pod: eth0 if it replaces the cluster's network,
+	// Alias is the other name that the interface can have in a pod: eth0 if it is the pod's first network,
 	// and otherwise net1, net2 and so on, as in the pods of KubeVirt before version 1.0.
 	Alias string
-	// Definition names the NetworkAttachmentDefinition, in a form that [Definitions] reads.
+	// Definition names the NetworkAttachmentDefinition, in a form that [Definitions] reads. It is empty for the
+	// cluster's network.
 	Definition string
-	// Unplugged is true if the spec asks KubeVirt to remove the interface.
-	Unplugged bool
 	// MAC is the address that a running guest has on the interface, or "".
 	MAC string
+
+	Unplugged  bool // the spec asks KubeVirt to remove the interface
+	Bridge     bool // the interface has the binding bridge
+	MultiQueue bool // libvirt opens the interface's tap with several queues
+}
+
+// InPodAs reports whether KubeVirt connects x to the pod's interface ifname.
+func (x *VMInterface) InPodAs(ifname string) bool { return ifname == x.ID || ifname == x.Alias }
+
+// Interface returns the interface that KubeVirt connects to the pod's interface ifname, or the zero value.
+func (vm *VM) Interface(ifname string) VMInterface {
+	for _, x := range vm.Interfaces {
+		if x.InPodAs(ifname) {
+			return x
+		}
+	}
+	return VMInterface{}
 }
 
 var interfaceID = regexp.MustCompile(`^pod[0-9a-f]{11}$`)
@@ -39,57 +68,57 @@ var interfaceID = regexp.MustCompile(`^pod[0-9a-f]{11}$`)
 // IsInterfaceID reports whether the name of a pod's interface has the form of [VMInterface.ID].
 func IsInterfaceID(ifname string) bool { return interfaceID.MatchString(ifname) }
 
-// instanceSpec holds the fields of a VirtualMachineInstance's spec that describe its interfaces.
+// ReadVM reads a VirtualMachine or VirtualMachineInstance from the API server.
+func ReadVM(ctx context.Context, api *client.Client, kind, namespace, name string) (vm *VM, err error) {
+	body, err := api.Core().RESTClient().Get().Timeout(requestTimeout).SetHeader("Accept", "application/json").
+		AbsPath("/apis/kubevirt.io/v1/namespaces", namespace, strings.ToLower(kind)+"s", name).DoRaw(ctx)
+	if err == nil {
+		vm, err = ParseVM(body)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read %s %s/%s: %w", kind, namespace, name, err)
+	}
+	return vm, nil
+}
+
+// instanceSpec is the spec of a VirtualMachineInstance (kubevirt.io/api, core/v1/types.go).
 type instanceSpec struct {
 	Domain struct {
+		CPU     struct{ Cores, Sockets, Threads int }
 		Devices struct {
-			Interfaces []device `json:"interfaces"`
-		} `json:"devices"`
-	} `json:"domain"`
+			NetworkInterfaceMultiqueue bool
+			Interfaces                 []device
+		}
+	}
 	Networks []struct {
-		Name   string `json:"name"`
-		Multus *struct {
-			NetworkName string `json:"networkName"`
-			Default     bool   `json:"default"`
-		} `json:"multus"`
-	} `json:"networks"`
+		Name   string
+		Multus struct {
+			NetworkName string
+			Default     bool
+		}
+	}
+	DNSPolicy corev1.DNSPolicy
+	DNSConfig corev1.PodDNSConfig
 }
 
 type device struct {
-	Name  string `json:"name"`
-	State string `json:"state"`
+	Name, State, Model string
+	Bridge             *struct{}
 }
 
-// ReadVMInterfaces returns the interfaces in the spec of a VirtualMachine or VirtualMachineInstance. It keeps
-// nothing else of the spec, which can contain the guest's passwords.
-func ReadVMInterfaces(ctx context.Context, api *client.Client, kind, namespace, name string) ([]VMInterface, error) {
-	body, err := api.Core().RESTClient().Get().Timeout(requestTimeout).
-		AbsPath("/apis/kubevirt.io/v1/namespaces", namespace, strings.ToLower(kind)+"s", name).DoRaw(ctx)
-	var list []VMInterface
-	if err == nil {
-		list, err = parseVMInterfaces(body)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read the interfaces of %s %s/%s: %w", kind, namespace, name, err)
-	}
-	return list, nil
-}
-
-func parseVMInterfaces(body []byte) (list []VMInterface, err error) {
+// ParseVM reads a VirtualMachine or VirtualMachineInstance from its JSON form.
+func ParseVM(body []byte) (*VM, error) {
 	var object struct {
-		metav1.TypeMeta
-		Spec struct {
+		Kind     string
+		Metadata metav1.ObjectMeta
+		Spec     struct {
 			instanceSpec
 			Template struct {
-				Spec instanceSpec `json:"spec"`
-			} `json:"template"`
-		} `json:"spec"`
-		Status struct {
-			Interfaces []struct {
-				Name string `json:"name"`
-				MAC  string `json:"mac"`
-			} `json:"interfaces"`
-		} `json:"status"`
+				Metadata struct{ Annotations map[string]string }
+				Spec     instanceSpec
+			}
+		}
+		Status struct{ Interfaces []struct{ Name, MAC string } }
 	}
 	if err := json.Unmarshal(body, &object); err != nil {
 		return nil, err
@@ -104,19 +133,30 @@ func parseVMInterfaces(body []byte) (list []VMInterface, err error) {
 			macs[x.Name] = mac.String()
 		}
 	}
+	vm := &VM{ObjectMeta: object.Metadata, TemplateAnnotations: object.Spec.Template.Metadata.Annotations, Interfaces: spec.interfaces(macs)}
+	if spec.DNSPolicy == corev1.DNSNone {
+		vm.DNS = corev1.PodDNSConfig{Nameservers: spec.DNSConfig.Nameservers, Searches: spec.DNSConfig.Searches}
+	}
+	return vm, nil
+}
+
+func (spec *instanceSpec) interfaces(macs map[string]string) (list []VMInterface) {
+	cpu, devices := spec.Domain.CPU, spec.Domain.Devices
+	// KubeVirt gives a virtio interface one queue for each CPU, if the VM asks for that.
+	queues := devices.NetworkInterfaceMultiqueue && max(cpu.Cores, cpu.Sockets, cpu.Threads) > 1
 	secondary := 0
 	for _, n := range spec.Networks {
-		if n.Multus == nil {
-			continue
-		}
 		sum := sha256.Sum256([]byte(n.Name))
-		x := VMInterface{ID: "pod" + hex.EncodeToString(sum[:])[:11], Alias: "eth0", Definition: n.Multus.NetworkName,
-			Unplugged: slices.Contains(spec.Domain.Devices.Interfaces, device{n.Name, "absent"}), MAC: macs[n.Name]}
-		if !n.Multus.Default {
+		x := VMInterface{Name: n.Name, ID: "pod" + hex.EncodeToString(sum[:])[:11], Alias: "eth0", Definition: n.Multus.NetworkName, MAC: macs[n.Name]}
+		if x.Definition != "" && !n.Multus.Default {
 			secondary++
 			x.Alias = fmt.Sprint("net", secondary)
 		}
+		if i := slices.IndexFunc(devices.Interfaces, func(d device) bool { return d.Name == n.Name }); i >= 0 {
+			d := devices.Interfaces[i]
+			x.Unplugged, x.Bridge, x.MultiQueue = d.State == "absent", d.Bridge != nil, queues && cmp.Or(d.Model, "virtio") == "virtio"
+		}
 		list = append(list, x)
 	}
-	return list, nil
+	return list
 }

@@ -59,17 +59,30 @@ const someInterfaces = `{"kind": "VirtualMachineInstance", "status": {"interface
 	{"name": "lan", "multus": {"networkName": "ns/red", "default": true}}, {"name": "b", "multus": {"networkName": "blue"}}]}}`
 
 func TestInterfacesOfAVMHaveKubeVirtsNames(t *testing.T) {
-	const want = "[{podca978112ca1 net1 red false 02:ab:00:00:00:07} {pod094a367b026 eth0 ns/red false } {pod3e23e816003 net2 blue true }]"
-	if got, err := parseVMInterfaces([]byte(someInterfaces)); fmt.Sprint(got) != want {
-		t.Errorf("got %v, %v, want %s", got, err, want)
+	vm, err := ParseVM([]byte(someInterfaces))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for ifname, want := range map[string]VMInterface{
+		"podca978112ca1": {Name: "a", ID: "podca978112ca1", Alias: "net1", Definition: "red", MAC: "02:ab:00:00:00:07"},
+		"pod094a367b026": {Name: "lan", ID: "pod094a367b026", Alias: "eth0", Definition: "ns/red"},
+		"net2":           {Name: "b", ID: "pod3e23e816003", Alias: "net2", Definition: "blue", Unplugged: true},
+		"net3":           {},
+	} {
+		if got := vm.Interface(ifname); got != want {
+			t.Errorf("%s: got %+v, want %+v", ifname, got, want)
+		}
 	}
 }
 
 func FuzzVMInterfaces(f *testing.F) {
 	f.Add([]byte(someInterfaces))
 	f.Fuzz(func(t *testing.T, body []byte) {
-		list, _ := parseVMInterfaces(body)
-		for _, x := range list {
+		vm, err := ParseVM(body)
+		if err != nil {
+			return
+		}
+		for _, x := range vm.Interfaces {
 			if !IsInterfaceID(x.ID) || IsInterfaceID(x.Alias) {
 				t.Errorf("invalid interface %+v", x)
 			}

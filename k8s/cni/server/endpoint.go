@@ -86,10 +86,6 @@ func (s *Server) attach(ctx context.Context, r *cniapi.Request) (_ []cniapi.Atta
 	if _, err := s.virtualMachine(ctx, objects); err != nil {
 		return nil, err
 	}
-	instance, err := s.readInstanceNetworks(ctx, objects)
-	if err != nil {
-		return nil, err
-	}
 	defer func() {
 		if err != nil {
 			undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
@@ -127,7 +123,7 @@ func (s *Server) attach(ctx context.Context, r *cniapi.Request) (_ []cniapi.Atta
 		network, _ := s.o.Source.Network(r.Attachments[i].Network)
 		r.Attachments[i].NetworkRoutes = networkRoutes(&network, &e.Spec)
 		if stored, ok := s.o.Source.Endpoint(keyOf(e)); ok && objects.vm != nil && !r.Attachments[i].Guest {
-			x.Lease = prepareLauncher(&r.Attachments[i], &network, &stored.Endpoint, instance)
+			x.Lease = prepareLauncher(&r.Attachments[i], &network, &stored.Endpoint, objects.vm.instance)
 		}
 		s.records.add(x)
 	}

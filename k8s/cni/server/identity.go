@@ -43,23 +43,23 @@ type part struct {
 func (p part) reservation() string { return cmp.Or(p.Spec.Reservation, p.Name) }
 
 // interfaceID returns the [multus.VMInterface.ID] of an interface of a VM's pod. It returns "" if the VM's spec
-// has no such interface.
-func (s *Server) interfaceID(ctx context.Context, namespace string, vm *virtualMachine, ifname string) (string, error) {
+// has no such interface of Multus. KubeVirt can add the cluster's network to an instance by itself, so the
+// reservation of that must not depend on the spec of the VirtualMachine.
+func (vm *virtualMachine) interfaceID(ifname string) string {
 	if multus.IsInterfaceID(ifname) {
-		return ifname, nil
+		return ifname
 	}
-	list, err := multus.ReadVMInterfaces(ctx, s.o.Client, kindInstance, namespace, vm.Name)
-	if i := slices.IndexFunc(list, func(x multus.VMInterface) bool { return x.Alias == ifname }); i >= 0 {
-		return list[i].ID, nil
+	if x := vm.instance.Interface(ifname); x.Definition != "" {
+		return x.ID
 	}
-	return "", err
+	return ""
 }
 
 // identify makes res the reservation of one interface of its VM: it sets the fields iface and former, and
 // changes the name and the seed if another interface has them.
-func (s *Server) identify(ctx context.Context, res *reservation, pod *metav1.ObjectMeta, a *cniapi.Attachment) (err error) {
-	if res.iface, err = s.interfaceID(ctx, pod.Namespace, res.vm, a.Interface); res.iface == "" {
-		return err
+func (s *Server) identify(ctx context.Context, res *reservation, pod *metav1.ObjectMeta, a *cniapi.Attachment) error {
+	if res.iface = res.vm.interfaceID(a.Interface); res.iface == "" {
+		return nil
 	}
 	parts, err := s.readParts(ctx, res, pod, a)
 	if err != nil {
@@ -83,11 +83,10 @@ func (s *Server) identify(ctx context.Context, res *reservation, pod *metav1.Obj
 		return nil
 	}
 	// The source of this migration has no endpoint for the interface. That is new, or in another plugin's network.
-	list, err := multus.ReadVMInterfaces(ctx, s.o.Client, kindInstance, pod.Namespace, res.vm.Name)
-	if i := slices.IndexFunc(list, func(x multus.VMInterface) bool { return x.ID == res.iface && x.MAC != "" }); i >= 0 {
-		res.former = formerMAC{mac: list[i].MAC, running: true}
+	if mac := res.vm.instance.Interface(res.iface).MAC; mac != "" {
+		res.former = formerMAC{mac: mac, running: true}
 	}
-	return err
+	return nil
 }
 
 // readParts reads the endpoints of a VM's running instance, followed by the reservations that the VM owns.
@@ -109,10 +108,7 @@ func (s *Server) readParts(ctx context.Context, res *reservation, pod *metav1.Ob
 				continue
 			}
 			ifname := e.Name[strings.LastIndexByte(e.Name, '.')+1:]
-			iface, err := s.interfaceID(ctx, pod.Namespace, vm, ifname)
-			if err != nil {
-				return nil, err
-			}
+			iface := vm.interfaceID(ifname)
 			if e.Name != a.Endpoint && cniapi.IsEndpointOf(e.Name, pod.Name) {
 				iface = cmp.Or(iface, ifname) // it is unknown, but it cannot be the new one
 			}

@@ -3,11 +3,6 @@
 package server
 
 import (
-	"context"
-	"crypto/sha256"
-	"encoding/hex"
-	"encoding/json"
-	"fmt"
 	"net/netip"
 	"slices"
 
@@ -16,6 +11,7 @@ import (
 	"picot.dev/picot/internal/hostroutes"
 	"picot.dev/picot/internal/model"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/multus"
 	"picot.dev/picot/router"
 )
 
@@ -32,64 +28,11 @@ type podLease struct {
 	DNS corev1.PodDNSConfig `json:"dns,omitzero"`
 }
 
-// instanceNetworks holds the fields of a VirtualMachineInstance's spec that decide what KubeVirt's server offers.
-type instanceNetworks struct {
-	Domain struct {
-		Devices struct{ Interfaces []instanceInterface }
-	}
-	Networks []struct {
-		Name   string
-		Multus *struct{ Default bool }
-	}
-	DNSPolicy corev1.DNSPolicy
-	DNSConfig corev1.PodDNSConfig
-}
-
-type instanceInterface struct {
-	Name   string
-	Bridge *struct{}
-}
-
-// readInstanceNetworks reads the bindings of a pod's VM. The result is empty for an ordinary pod.
-func (s *Server) readInstanceNetworks(ctx context.Context, o *podObjects) (*instanceNetworks, error) {
-	var instance struct{ Spec instanceNetworks }
-	if o.vm == nil {
-		return &instance.Spec, nil
-	}
-	body, err := s.o.Client.Core().RESTClient().Get().SetHeader("Accept", "application/json").
-		AbsPath("/apis", kubeVirtGroup, "v1/namespaces", o.pod.Namespace, "virtualmachineinstances", o.vm.Name).DoRaw(ctx)
-	if err == nil {
-		err = json.Unmarshal(body, &instance)
-	}
-	if err != nil {
-		return nil, retryLater("read %s %s/%s: %v", kindInstance, o.pod.Namespace, o.vm.Name, err)
-	}
-	return &instance.Spec, nil
-}
-
-// bridges reports whether the pod's interface with this name has the binding bridge. KubeVirt names that interface
-// after a hash of the network's name in the VM, or after its position if the VM is older than that scheme.
-func (v *instanceNetworks) bridges(ifname string) bool {
-	position := 0
-	for _, n := range v.Networks {
-		names := []string{router.ClusterInterface}
-		if n.Multus != nil && !n.Multus.Default {
-			position++
-			sum := sha256.Sum256([]byte(n.Name))
-			names = []string{"pod" + hex.EncodeToString(sum[:])[:11], fmt.Sprint("net", position)}
-		}
-		if slices.Contains(names, ifname) {
-			return slices.ContainsFunc(v.Domain.Devices.Interfaces, func(i instanceInterface) bool { return i.Name == n.Name && i.Bridge != nil })
-		}
-	}
-	return false
-}
-
 // prepareLauncher changes the attachment of a launcher pod, so that KubeVirt's DHCP server agrees with picot's or is
 // silent. It returns that server's lease, or nil if the interface has another binding than bridge.
-func prepareLauncher(a *cniapi.Attachment, n *model.Network, e *model.Endpoint, instance *instanceNetworks) *podLease {
-	var lease podLease
-	bridge, address := instance.bridges(a.Interface), leasedAddress(n, e)
+func prepareLauncher(a *cniapi.Attachment, n *model.Network, e *model.Endpoint, instance *multus.VM) *podLease {
+	lease := podLease{DNS: instance.DNS}
+	bridge, address := instance.Interface(a.Interface).Bridge, leasedAddress(n, e)
 	switch {
 	case bridge && n.DHCP.ServerInNetwork && a.Interface != router.ClusterInterface: // a runtime needs an address on eth0
 		lease.Silent, a.Launcher = true, true
@@ -105,9 +48,6 @@ func prepareLauncher(a *cniapi.Attachment, n *model.Network, e *model.Endpoint, 
 	}
 	if !bridge {
 		return nil
-	}
-	if instance.DNSPolicy == corev1.DNSNone {
-		lease.DNS = corev1.PodDNSConfig{Nameservers: instance.DNSConfig.Nameservers, Searches: instance.DNSConfig.Searches}
 	}
 	return &lease
 }

@@ -9,22 +9,18 @@ import (
 	"strings"
 	"testing"
 
-	corev1 "k8s.io/api/core/v1"
-	"sigs.k8s.io/yaml"
-
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/multus"
 )
 
-func recordedInstance(t *testing.T, file string) *instanceNetworks {
+func recordedInstance(t *testing.T, file string) *multus.VM {
 	text, err := os.ReadFile("../../apitest/testdata/kubevirt/" + file)
 	testnet.Must(t, err)
 	for document := range strings.SplitSeq(string(text), "\n---\n") {
 		if strings.Contains(document, "\nkind: "+kindInstance+"\n") {
-			var instance struct{ Spec instanceNetworks }
-			testnet.Must(t, yaml.Unmarshal([]byte(document), &instance))
-			return &instance.Spec
+			return parseVM(t, document)
 		}
 	}
 	t.Fatalf("%s has no instance", file)
@@ -39,7 +35,7 @@ func TestBindingIsFoundByTheNameOfThePodsInterface(t *testing.T) {
 		{"bridge.yaml", "pod094a367b026", true}, {"bridge.yaml", "net1", true}, {"bridge.yaml", "eth0", false},
 		{"managedtap.yaml", "pod094a367b026", false}, {"default-network.yaml", "net1", false},
 	} {
-		if got := recordedInstance(t, c.file).bridges(c.ifname); got != c.want {
+		if got := recordedInstance(t, c.file).Interface(c.ifname).Bridge; got != c.want {
 			t.Errorf("%s of %s: got %t", c.ifname, c.file, got)
 		}
 	}
@@ -81,7 +77,7 @@ func TestOnlySettingsThatAGuestMissesAreDefects(t *testing.T) {
 			n.Prefixes = append(n.Prefixes, prefix("10.0.1.0/24"))
 		}
 		e, instance := &model.Endpoint{Addresses: []netip.Addr{addr("10.0.0.9")}}, recordedInstance(t, "bridge.yaml")
-		instance.DNSPolicy, instance.DNSConfig.Nameservers = corev1.DNSNone, []string{"10.0.0.53"}
+		instance.DNS.Nameservers = []string{"10.0.0.53"}
 		if c.before != nil {
 			c.before(n)
 		}

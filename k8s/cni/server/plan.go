@@ -62,7 +62,7 @@ func (s *Server) plan(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachme
 			return nil, err
 		}
 		all[i].Tap = objects.tap
-		all[i].Tap.MultiQueue = vm != nil && vm.hasQueues(w.Interface)
+		all[i].Tap.MultiQueue = vm != nil && vm.instance.Interface(w.Interface).MultiQueue
 		if err := s.checkNetwork(namespace, w.Network); err != nil {
 			return nil, err
 		}

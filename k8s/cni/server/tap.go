@@ -30,15 +30,3 @@ func tapOf(pod *corev1.Pod) (tap cniapi.Tap) {
 	}
 	return tap
 }
-
-// hasQueues reports whether libvirt opens the pod's interface ifname with several queues. A tap must be created in
-// that mode. KubeVirt gives a virtio interface one queue for each CPU, if the VM asks for that.
-func (vm *virtualMachine) hasQueues(ifname string) bool {
-	d := &vm.instance.Spec.Domain
-	for _, i := range d.Devices.Interfaces {
-		if vm.isInterface(i.Name, ifname) {
-			return d.Devices.NetworkInterfaceMultiqueue && cmp.Or(i.Model, "virtio") == "virtio" && max(d.CPU.Cores, d.CPU.Sockets, d.CPU.Threads) > 1
-		}
-	}
-	return false
-}

@@ -4,9 +4,6 @@ package server
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
-	"encoding/json"
 	"strings"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -14,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation"
 
-	"picot.dev/picot/router"
+	"picot.dev/picot/k8s/cni/multus"
 )
 
 // These names are KubeVirt's (kubevirt.io/api, core/v1/types.go).
@@ -38,59 +35,8 @@ type virtualMachine struct {
 	// Owner refers to the VirtualMachine, or to the VirtualMachineInstance if that has no VirtualMachine.
 	Owner metav1.OwnerReference
 
-	instance *kubeVirtObject
-	machine  *kubeVirtObject // machine is nil if the instance has no VirtualMachine.
-}
-
-// kubeVirtObject holds the fields of a VirtualMachine or VirtualMachineInstance that picot uses. It must not get
-// the volumes, which can contain the guest's passwords.
-type kubeVirtObject struct {
-	metav1.ObjectMeta `json:"metadata"`
-	Spec              struct {
-		// Only a VirtualMachine has a template, and only an instance has the other fields.
-		Template struct {
-			Metadata struct{ Annotations map[string]string }
-		}
-		Networks []vmNetwork
-		Domain   struct {
-			CPU     struct{ Cores, Sockets, Threads int }
-			Devices struct {
-				NetworkInterfaceMultiqueue bool
-				Interfaces                 []struct{ Name, Model string }
-			}
-		}
-	}
-	Status struct {
-		Interfaces []struct{ Name, PodInterfaceName string }
-	}
-}
-
-// vmNetwork connects the VM's interface of the same name.
-type vmNetwork struct {
-	Name   string
-	Multus struct {
-		NetworkName string // NetworkName names a NetworkAttachmentDefinition. It is empty for the pod network.
-		Default     bool
-	}
-}
-
-// isInterface reports whether KubeVirt connects the VM's interface "name" to the pod's interface ifname.
-func (vm *virtualMachine) isInterface(name, ifname string) bool {
-	if sum := sha256.Sum256([]byte(name)); ifname == "pod"+hex.EncodeToString(sum[:])[:11] {
-		return true
-	}
-	for _, n := range vm.instance.Spec.Networks {
-		if n.Name == name && n.Multus.Default {
-			return ifname == router.ClusterInterface
-		}
-	}
-	// The pods of a VM that an old KubeVirt has started have net1, net2 and so on.
-	for _, s := range vm.instance.Status.Interfaces {
-		if s.Name == name {
-			return ifname == s.PodInterfaceName
-		}
-	}
-	return false
+	instance *multus.VM
+	machine  *multus.VM // machine is nil if the instance has no VirtualMachine.
 }
 
 // The method virtualMachine returns the VM of a pod, or nil for an ordinary pod. Only the first call for a
@@ -135,24 +81,18 @@ func kubeVirtOwner(object *metav1.ObjectMeta, kind string) *metav1.OwnerReferenc
 
 // readOwner reads a VirtualMachine or VirtualMachineInstance. It returns nil and no error if
 // no object has the name and the UID of the reference.
-func (s *Server) readOwner(ctx context.Context, namespace string, owner *metav1.OwnerReference) (*kubeVirtObject, error) {
-	body, err := s.o.Client.Core().RESTClient().Get().
-		AbsPath("/apis", kubeVirtGroup, "v1/namespaces", namespace, strings.ToLower(owner.Kind)+"s", owner.Name).DoRaw(ctx)
-	var object kubeVirtObject
-	if err == nil {
-		err = json.Unmarshal(body, &object)
-	}
+func (s *Server) readOwner(ctx context.Context, namespace string, owner *metav1.OwnerReference) (*multus.VM, error) {
+	object, err := multus.ReadVM(ctx, s.o.Client, owner.Kind, namespace, owner.Name)
 	switch {
 	case apierrors.IsNotFound(err), err == nil && object.UID != owner.UID:
 		return nil, nil
 	case apierrors.IsForbidden(err):
-		return nil, retryLater("read %s %s/%s: %v: install picot's chart or manifests again", owner.Kind, namespace, owner.Name, err)
+		return nil, retryLater("%v: install picot's chart or manifests again", err)
 	case err != nil:
-		return nil, retryLater("read %s %s/%s: %v", owner.Kind, namespace, owner.Name, err)
+		return nil, retryLater("%v", err)
 	}
 	// The checker keeps the object in memory.
-	template := &object.Spec.Template.Metadata
-	object.Annotations, template.Annotations = requestsIn(object.Annotations), requestsIn(template.Annotations)
+	object.Annotations, object.TemplateAnnotations = requestsIn(object.Annotations), requestsIn(object.TemplateAnnotations)
 	object.Labels, object.ManagedFields = nil, nil
-	return &object, nil
+	return object, nil
 }

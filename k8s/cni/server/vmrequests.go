@@ -29,7 +29,7 @@ func (vm *virtualMachine) annotations() (all map[string]string, place string) {
 	if vm.machine == nil {
 		return vm.instance.Annotations, "metadata of the VirtualMachineInstance"
 	}
-	return vm.machine.Spec.Template.Metadata.Annotations, "spec.template.metadata of the VirtualMachine"
+	return vm.machine.TemplateAnnotations, "spec.template.metadata of the VirtualMachine"
 }
 
 // requests returns the entries of picot.dev/networks that the VM has now, and those that it started with. An invalid
@@ -45,7 +45,7 @@ func (vm *virtualMachine) requests(pod *metav1.ObjectMeta) (now, atStart []cniap
 
 // selects reports whether an entry is meant for the pod's interface ifname in a Network.
 func (vm *virtualMachine) selects(w *cniapi.Selection, network, ifname string) bool {
-	return cmp.Or(w.Network, network) == network && (w.Interface == "" || w.Interface == ifname || vm.isInterface(w.Interface, ifname))
+	return cmp.Or(w.Network, network) == network && (w.Interface == "" || w.Interface == ifname || vm.instance.Interface(ifname).Name == w.Interface)
 }
 
 // entryFor returns the entry of a list that is meant for an interface, or the zero value if there is none.
@@ -66,16 +66,15 @@ func (vm *virtualMachine) entryFor(list []cniapi.Selection, network, ifname stri
 
 // sharesDefinition reports whether another interface of the VM has the NetworkAttachmentDefinition of ifname.
 func (vm *virtualMachine) sharesDefinition(ifname string) bool {
-	all := vm.instance.Spec.Networks
-	i := slices.IndexFunc(all, func(n vmNetwork) bool { return vm.isInterface(n.Name, ifname) })
-	return i >= 0 && slices.ContainsFunc(all, func(n vmNetwork) bool {
-		return n.Name != all[i].Name && n.Multus.NetworkName == all[i].Multus.NetworkName
+	own := vm.instance.Interface(ifname)
+	return own.Name != "" && slices.ContainsFunc(vm.instance.Interfaces, func(n multus.VMInterface) bool {
+		return n.Name != own.Name && n.Definition == own.Definition
 	})
 }
 
 // selectionsOf is like selections, and adds the requests of the pod's VM, which may be nil.
 func selectionsOf(r *cniapi.Request, pod *metav1.ObjectMeta, vm *virtualMachine) ([]cniapi.Selection, error) {
-	if vm != nil && r.Network == "" && len(vm.instance.Spec.Networks) > 0 {
+	if vm != nil && r.Network == "" && len(vm.instance.Interfaces) > 0 {
 		// picot runs behind the cluster's own plugin, where it would add interfaces that the guest does not get.
 		return nil, nil
 	}
@@ -150,11 +149,11 @@ func (c *checker) absentFromVM(ctx context.Context, vm *virtualMachine, pod *cor
 // awaits reports whether an entry selects an interface that is being hot-plugged: the instance has it, but the pod
 // does not yet.
 func (c *checker) awaits(ctx context.Context, vm *virtualMachine, pod *corev1.Pod, has []attached, w *cniapi.Selection) bool {
-	return vm != nil && slices.ContainsFunc(vm.instance.Spec.Networks, func(n vmNetwork) bool {
-		if cmp.Or(w.Interface, n.Name) != n.Name || slices.ContainsFunc(has, func(a attached) bool { return vm.isInterface(n.Name, a.Interface) }) {
+	return vm != nil && slices.ContainsFunc(vm.instance.Interfaces, func(n multus.VMInterface) bool {
+		if cmp.Or(w.Interface, n.Name) != n.Name || slices.ContainsFunc(has, func(a attached) bool { return n.InPodAs(a.Interface) }) {
 			return false
 		}
-		for _, name := range multus.Definitions(pod.Namespace, n.Multus.NetworkName) {
+		for _, name := range multus.Definitions(pod.Namespace, n.Definition) {
 			network := c.networkOf(ctx, name)
 			return network != "" && cmp.Or(w.Network, network) == network
 		}
@@ -165,8 +164,8 @@ func (c *checker) awaits(ctx context.Context, vm *virtualMachine, pod *corev1.Po
 // describeInterfaces lists the VM's interfaces of picot for a message, such as " (it has lan in red)".
 func (vm *virtualMachine) describeInterfaces(has []attached) string {
 	var list []string
-	for _, n := range vm.instance.Spec.Networks {
-		if i := slices.IndexFunc(has, func(a attached) bool { return vm.isInterface(n.Name, a.Interface) }); i >= 0 {
+	for _, n := range vm.instance.Interfaces {
+		if i := slices.IndexFunc(has, func(a attached) bool { return n.InPodAs(a.Interface) }); i >= 0 {
 			list = append(list, n.Name+" in "+string(has[i].Endpoint.Spec.Network))
 		}
 	}

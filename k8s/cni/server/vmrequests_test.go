@@ -13,10 +13,20 @@ import (
 
 	"picot.dev/picot/internal/lab/testnet"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/multus"
 )
 
 // lanInPod is the pod's interface for the VM's interface "lan".
 const lanInPod = "pod094a367b026"
+
+func parseVM(t *testing.T, document string) *multus.VM {
+	t.Helper()
+	body, err := yaml.YAMLToJSON([]byte(document))
+	testnet.Must(t, err)
+	vm, err := multus.ParseVM(body)
+	testnet.Must(t, err)
+	return vm
+}
 
 // recordedVM returns the instance and the pod that KubeVirt made, with an empty VirtualMachine.
 func recordedVM(t *testing.T, file string) (*virtualMachine, *corev1.Pod) {
@@ -24,8 +34,8 @@ func recordedVM(t *testing.T, file string) (*virtualMachine, *corev1.Pod) {
 	text, err := os.ReadFile("../../apitest/testdata/kubevirt/" + file)
 	testnet.Must(t, err)
 	instance, rest, _ := strings.Cut(string(text), "\n---\n")
-	vm, pod := &virtualMachine{machine: &kubeVirtObject{}}, &corev1.Pod{}
-	testnet.Must(t, yaml.Unmarshal([]byte(instance), &vm.instance), yaml.Unmarshal([]byte(rest), pod))
+	vm, pod := &virtualMachine{instance: parseVM(t, instance), machine: &multus.VM{}}, &corev1.Pod{}
+	testnet.Must(t, yaml.Unmarshal([]byte(rest), pod))
 	vm.instance.Annotations = requestsIn(vm.instance.Annotations)
 	return vm, pod
 }
@@ -52,7 +62,7 @@ func TestVMEntryAppliesToTheInterfaceThatItSelects(t *testing.T) {
 			pod.Annotations[cniapi.NetworksAnnotation] = "[{" + c.atStart + "}]"
 		}
 		if c.now != "" {
-			vm.machine.Spec.Template.Metadata.Annotations = map[string]string{cniapi.NetworksAnnotation: "[{" + c.now + "}]"}
+			vm.machine.TemplateAnnotations = map[string]string{cniapi.NetworksAnnotation: "[{" + c.now + "}]"}
 		}
 		list, err := selectionsOf(&cniapi.Request{Network: "machines", Interface: c.ifname, MAC: c.mac}, &pod.ObjectMeta, vm)
 		got := fmt.Sprint(err)
@@ -86,7 +96,7 @@ func TestRequestWithoutEffectIsReported(t *testing.T) {
 		"for Multus, name only": {template: pairs{multusNetworksKey: `[{"name": "a"}]`}},
 	} {
 		vm, pod := recordedVM(t, "tap.yaml")
-		vm.machine.Annotations, vm.machine.Spec.Template.Metadata.Annotations = c.outer, c.template
+		vm.machine.Annotations, vm.machine.TemplateAnnotations = c.outer, c.template
 		if pod.Annotations, pod.Labels = c.annotations, c.labels; c.plain {
 			vm = nil
 		}
@@ -98,22 +108,22 @@ func TestRequestWithoutEffectIsReported(t *testing.T) {
 }
 
 func TestTapFitsTheLauncher(t *testing.T) {
-	vm, pod := recordedVM(t, "tap.yaml")
+	_, pod := recordedVM(t, "tap.yaml")
 	for _, user := range []int64{launcherUser, 0} {
 		if tap := tapOf(pod); tap.Owner == nil || *tap.Owner != user || !tap.ShowAddresses {
 			t.Errorf("got %+v, want the owner %d and addresses", tap, user)
 		}
 		pod.Spec.Containers[0].SecurityContext.RunAsUser = new(int64(0))
 	}
-	d := &vm.instance.Spec.Domain
 	for _, c := range []struct {
 		asks  bool
 		cores int
 		model string
 		want  bool
 	}{{true, 2, "", true}, {true, 1, "", false}, {false, 2, "", false}, {true, 2, "e1000", false}} {
-		d.Devices.NetworkInterfaceMultiqueue, d.CPU.Cores, d.Devices.Interfaces[0].Model = c.asks, c.cores, c.model
-		if vm.hasQueues(lanInPod) != c.want {
+		vm := parseVM(t, fmt.Sprintf(`spec: {networks: [{name: lan}], domain: {cpu: {cores: %d},
+  devices: {networkInterfaceMultiqueue: %t, interfaces: [{name: lan, model: %q}]}}}`, c.cores, c.asks, c.model))
+		if vm.Interface(lanInPod).MultiQueue != c.want {
 			t.Errorf("%+v: wrong mode", c)
 		}
 	}
