@@ -61,7 +61,8 @@ func (s *suspect) add(now time.Time, r walk.Refusal) {
 	}
 	s.count++
 	s.latest, s.latestAt = r, now
-	if r.Reason == walk.ReasonUnansweredUnknown {
+	// A finding keeps its address, because each new text is an Event, and the workload chooses the addresses.
+	if r.Reason == walk.ReasonUnansweredUnknown && (s.outside < minRefusals || r == s.latestOutside) {
 		s.outside++
 		s.latestOutside, s.outsideAt = r, now
 	}
@@ -116,7 +117,8 @@ func (s *suspect) describe(r walk.Refusal, n *table.NetworkView) finding.Finding
 		f.Cause = fmt.Sprintf("the workload uses the address %s, and picot resolves only addresses in spec.prefixes of Network %s", r.IP, n.Name)
 		f.Remedy = fmt.Sprintf("add the subnet of %s to spec.prefixes, and set spec.portSecurity: mac, because port security mac+ip allows only an endpoint's addresses", r.IP)
 		if len(n.Prefixes) > 0 {
-			f.Remedy = "let the workload use its endpoint's addresses; or " + f.Remedy
+			// A VM that has migrated from another Network still has the lease of that one.
+			f.Remedy = "renew the workload's DHCP lease, so that it uses its endpoint's addresses. Only if you have set the address by hand, " + f.Remedy
 		}
 	}
 	return f

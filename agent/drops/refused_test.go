@@ -3,6 +3,7 @@
 package drops
 
 import (
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -76,6 +77,31 @@ func TestWorkloadCannotChangeItsReadinessOften(t *testing.T) {
 		script := strings.Repeat(strings.Repeat("x", period)+"g", 720)[:time.Hour/dropsEvery]
 		if n := strings.Count(play(script), ".B"); n > 10 {
 			t.Errorf("with a good frame after %d samples, the port is blocked %d times in an hour", period, n)
+		}
+	}
+}
+
+func TestWorkloadCannotChangeItsFindingOften(t *testing.T) {
+	var counters fastpath.Counters
+	s, now, texts := suspect{wait: firstWait}, time.Now(), map[string]bool{}
+	for i := range uint32(time.Hour / dropsEvery) {
+		now = now.Add(dropsEvery)
+		s.add(now, walk.Refusal{Reason: walk.ReasonUnansweredUnknown, IP: packet.IPFrom4(0x0a000001 + i)})
+		counters.Verdicts[walk.Remote]++
+		s.judge(now, &table.Port{}, &table.NetworkView{}, &counters)
+		texts[s.found.Cause] = true
+	}
+	if len(texts) < 2 || len(texts) > 10 {
+		t.Errorf("the finding had %d texts in an hour", len(texts))
+	}
+}
+
+func TestFirstRemedyForAnAddressOfAnotherNetworkIsANewLease(t *testing.T) {
+	var n table.NetworkView
+	n.Prefixes = []netip.Prefix{netip.MustParsePrefix("10.1.0.0/24")}
+	for _, reason := range []walk.DropReason{walk.ReasonSpoofedIP, walk.ReasonUnansweredUnknown} {
+		if f := new(suspect).describe(walk.Refusal{Reason: reason, IP: packet.IPFrom4(0x0a000009)}, &n); !strings.HasPrefix(f.Remedy, "renew") {
+			t.Errorf("%v: got the remedy %q", reason, f.Remedy)
 		}
 	}
 }
