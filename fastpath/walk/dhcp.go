@@ -86,11 +86,20 @@ func forServer(n *table.NetworkView, b []byte, l *packet.Layout) bool {
 		(ip.IsMulticast() || ip == packet.IPFrom4(broadcast) || n.IsServerIP(ip) || n.Gateway.Has(ip.Addr()) || model.IsKubeVirtServer(ip.Addr()))
 }
 
+// renewsForeignLease reports whether the DHCPv4 request in frame b renews an address outside the network. A guest that
+// has migrated from another network sends that to its former server. picot refuses it, so that the guest starts again.
+func renewsForeignLease(n *table.NetworkView, p *table.Port, b []byte, l *packet.Layout) bool {
+	return packet.MAC(b) == n.ServerMAC() && l.Source.IsRoutable() && !n.Contains(l.Source) && bootpOf(b, l, bootRequest).client() == p.MAC
+}
+
 // passToAgent sets the verdict of f and returns true if f is a request that the agent answers.
 func (w *Walk) passToAgent(p *table.Port, f *Frame, in *ingress) bool {
 	b, l := f.Bytes(), &in.layout
 	kind := requestKind(b, l)
-	if !answers(in.network, p, kind) || !forServer(in.network, b, l) {
+	if !answers(in.network, p, kind) {
+		return false
+	}
+	if !forServer(in.network, b, l) && (kind != DHCPv4 || !renewsForeignLease(in.network, p, b, l)) {
 		return false
 	}
 	w.punt(kind, p, f)

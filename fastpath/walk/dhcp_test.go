@@ -59,16 +59,17 @@ func TestRequestsForPicotReachTheAgent(t *testing.T) {
 			frame []byte
 			kind  walk.Punt
 		}{
-			"discover":                          {discover(t), walk.DHCPv4},
-			"discover with a VLAN tag":          {Tagged(discover(t), 5), walk.DHCPv4},
-			"renewal":                           {renewal(IPA, id), walk.DHCPv4},
-			"renewal at the link-local address": {renewal(IPA, n.ServerLinkLocal4()), walk.DHCPv4},
-			"renewal at KubeVirt's server":      {renewal(IPA, Addr("169.254.75.11")), walk.DHCPv4},
-			"renewal of a wrong address":        {renewal(IPB, id), walk.DHCPv4},
-			"DHCPv6":                            {solicit(t), walk.DHCPv6},
-			"DHCPv6 by unicast":                 {UDPTo(t, n.ServerMAC(), n.ServerLinkLocal6(), 547), walk.DHCPv6},
-			"solicitation":                      {toAllRouters(t), walk.RouterSolicitation},
-			"solicitation by unicast":           {routerSolicitation(t, n.ServerMAC(), n.ServerLinkLocal6()), walk.RouterSolicitation},
+			"discover":                           {discover(t), walk.DHCPv4},
+			"discover with a VLAN tag":           {Tagged(discover(t), 5), walk.DHCPv4},
+			"renewal":                            {renewal(IPA, id), walk.DHCPv4},
+			"renewal at the link-local address":  {renewal(IPA, n.ServerLinkLocal4()), walk.DHCPv4},
+			"renewal at KubeVirt's server":       {renewal(IPA, Addr("169.254.75.11")), walk.DHCPv4},
+			"renewal of a wrong address":         {renewal(IPB, id), walk.DHCPv4},
+			"renewal of another network's lease": {renewal(Addr("192.0.2.9"), Addr("192.0.2.1")), walk.DHCPv4},
+			"DHCPv6":                             {solicit(t), walk.DHCPv6},
+			"DHCPv6 by unicast":                  {UDPTo(t, n.ServerMAC(), n.ServerLinkLocal6(), 547), walk.DHCPv6},
+			"solicitation":                       {toAllRouters(t), walk.RouterSolicitation},
+			"solicitation by unicast":            {routerSolicitation(t, n.ServerMAC(), n.ServerLinkLocal6()), walk.RouterSolicitation},
 		} {
 			f, got := x.fromPort(c.frame), x.w.Punts[c.kind].Take()
 			if f.Verdict != walk.Answered || !f.ToAgent() || len(got) != 1 {
