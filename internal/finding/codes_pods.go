@@ -18,6 +18,9 @@ const (
 	WorkloadOutsidePrefixes Code = "WorkloadOutsidePrefixes"
 	// AttachFailed means that the CNI plugin has refused an interface of a VM's pod. It is only an Event on the VM.
 	AttachFailed Code = "AttachFailed"
+	// LeaseOutdated means that a migration moves an interface of a running VM to another Network, where the guest's
+	// DHCP lease is not valid. It is only an Event on the VM.
+	LeaseOutdated Code = "LeaseOutdated"
 	// RequestIgnored means that an annotation of a pod or a VM has no effect: it is misspelt, is in the wrong place,
 	// or was changed after the VM started.
 	RequestIgnored Code = "RequestIgnored"

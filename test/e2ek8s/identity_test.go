@@ -107,6 +107,7 @@ func TestInterfaceKeepsItsMACInAnotherNetwork(t *testing.T) {
 	if cancelled.id.mac != source.id.mac || !strings.HasPrefix(cancelled.id.v4, "10.1.0.") {
 		t.Fatalf("the target got %v, and the source has %v", cancelled.id, source.id)
 	}
+	(&askingVM{c: c, name: "db"}).wantEvents("LeaseOutdated: interface lan moves to Network blue")
 	c.pings(source.guest, red.v4)
 	c.stopPod(cancelled.member)
 	c.pings(source.guest, red.v4)

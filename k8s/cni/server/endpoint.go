@@ -223,6 +223,9 @@ func (s *Server) allocate(ctx context.Context, r *cniapi.Request, o *podObjects,
 			return err
 		}
 		e.Spec.Reservation = res.key.Name
+		if res.former.running && res.user == nil {
+			s.warnOfMove(r.Pod, res.vm, a)
+		}
 	case !a.Assigned:
 		if a.Addresses, err = s.o.Allocator.Allocate(ctx, a.Network, types.NamespacedName(keyOf(e)), e.Name, addrs(a.Addresses), routes...); err != nil {
 			return s.allocationFailed(ctx, o.pod, err)

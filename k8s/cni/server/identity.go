@@ -82,7 +82,8 @@ func (s *Server) identify(ctx context.Context, res *reservation, pod *metav1.Obj
 	if pod.Labels[migrationLabel] == "" || slices.ContainsFunc(parts, func(p part) bool { return p.iface == res.iface && p.Spec.ReservedFor == "" }) {
 		return nil
 	}
-	// The source of this migration has no endpoint for the interface. That is new, or in another plugin's network.
+	// The source of this migration has no endpoint for the interface: the interface is new, or comes from another
+	// plugin's network.
 	if mac := res.vm.instance.Interface(res.iface).MAC; mac != "" {
 		res.former = formerMAC{mac: mac, running: true}
 	}

@@ -3,6 +3,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -51,6 +52,14 @@ func (s *Server) RecordOnVM(f finding.Finding) {
 // addFailed records the error of a CNI ADD on the pod's VM, if it has one.
 func (s *Server) addFailed(r *cniapi.Request) {
 	s.queueVMEvent(vmEvent{r.Pod, string(finding.AttachFailed), fmt.Sprintf("Pod %s, interface %s: %s", r.Pod.Name, r.Interface, cut(r.Error, maxValue))})
+}
+
+// warnOfMove tells the owner of a VM that its running guest needs a lease of another Network. The guest cannot
+// notice that, and an idle one sends nothing that would cause a finding.
+func (s *Server) warnOfMove(pod cniapi.Pod, vm *virtualMachine, a *cniapi.Attachment) {
+	s.queueVMEvent(vmEvent{pod, string(finding.LeaseOutdated), fmt.Sprintf(
+		"interface %s moves to Network %s, where the guest's addresses do not work: after the migration, renew the DHCP lease in the guest, or %s",
+		cmp.Or(vm.instance.Interface(a.Interface).Name, a.Interface), a.Network, restartVM)})
 }
 
 func (s *Server) queueVMEvent(e vmEvent) {
