@@ -101,7 +101,7 @@ func decodeNetworks(text string) (list []Selection, err error) {
 	if text[0] == '[' || text[0] == '{' {
 		unknown, err := json.UnmarshalStrict([]byte(text), &list)
 		if err = cmp.Or(err, cmp.Or(unknown...)); err != nil {
-			return nil, fmt.Errorf(`%w: want a list such as [{"name": "red"}], with the fields name, interface, mac, ips, routes, default-route, ipam-claim-reference and bandwidth (ingressRate, egressRate)`, err)
+			return nil, fmt.Errorf(`%w: want a list such as [{"name": "red", "ips": ["10.0.0.5"]}], with the fields name, interface, mac, ips, routes, default-route, ipam-claim-reference and bandwidth (ingressRate, egressRate)`, err)
 		}
 		if len(list) > MaxInterfaces {
 			return nil, tooMany(len(list))

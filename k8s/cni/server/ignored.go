@@ -87,7 +87,11 @@ func ignored(pod *corev1.Pod, vm *virtualMachine, has []attached) (found finding
 		ignoredByVM(pod, vm, len(has) > 0, add)
 	}
 	if keys := keysOf(written, isUnknown); keys != "" {
-		add(fmt.Sprintf("unknown annotation %s in %s", keys, place), "remove it, or write one of "+strings.Join(knownAnnotations(), ", "))
+		remedy := "remove it, or write one of " + strings.Join(knownAnnotations(), ", ")
+		if vm != nil {
+			remedy += ", and " + restartVM
+		}
+		add(fmt.Sprintf("unknown annotation %s in %s", keys, place), remedy)
 	}
 	if keys := keysOf(pod.Labels, func(key string) bool {
 		_, annotated := pod.Annotations[key]
@@ -116,7 +120,8 @@ func ignoredByVM(pod *corev1.Pod, vm *virtualMachine, usesPicot bool, add func(c
 	}); keys != "" {
 		add(fmt.Sprintf("annotation %s in %s was changed after the VM started", keys, place), restartVM)
 	}
-	if _, err := cniapi.ParseVMRequests(now[cniapi.NetworksAnnotation]); err != nil {
+	// If the pod has the invalid annotation too, the VM cannot start, and AttachFailed reports that.
+	if _, err := cniapi.ParseVMRequests(now[cniapi.NetworksAnnotation]); err != nil && now[cniapi.NetworksAnnotation] != pod.Annotations[cniapi.NetworksAnnotation] {
 		add(fmt.Sprintf("invalid annotation %s in %s: %v", cniapi.NetworksAnnotation, place, err), "correct the annotation")
 	}
 	for _, all := range []map[string]string{vm.instance.Annotations, now, outer} {

@@ -145,7 +145,10 @@ func addressIn(n *model.Network, text string) (netip.Prefix, error) {
 	}
 	prefix := n.PrefixOf(p.Addr())
 	if !prefix.IsValid() {
-		return p, refuse("address %s is outside the prefixes of Network %s %v", p.Addr(), n.Name, n.Prefixes)
+		if len(n.Prefixes) == 0 {
+			return p, refuse("address %s is outside the prefixes of Network %s, which has none: add its subnet to spec.prefixes", p.Addr(), n.Name)
+		}
+		return p, refuse("address %s is outside the prefixes of Network %s: ask for an address in %v", p.Addr(), n.Name, n.Prefixes)
 	}
 	if bare {
 		p = netip.PrefixFrom(p.Addr(), prefix.Bits())

@@ -37,7 +37,7 @@ func virtualAddresses(pod *metav1.ObjectMeta, network string, lookUp func(string
 		}
 		n, ok := lookUp(name)
 		if !ok {
-			return nil, refuseAnnotation(pod, virtualKey, "Network %.80q does not exist: correct the name", name)
+			return nil, refuseAnnotation(pod, virtualKey, "Network %.80q does not exist: write the name of a Network, not of an interface", name)
 		}
 		if name != network || slices.Contains(list, ip) {
 			continue
