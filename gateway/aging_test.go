@@ -63,6 +63,20 @@ func TestCopiesOfARowThatVanishedUnseenAreDeleted(t *testing.T) {
 	r.has("deleted", r.Dynamic, map[string]string{"default 172.18.0.1": macA, "a 172.18.0.1": macA})
 }
 
+func TestFollowerThatAgesFasterThanTheSourceIsReported(t *testing.T) {
+	r := topologyReconciler{c: &Controller{cfg: DefaultConfig()}}
+	r.c.cfg.DisableUDNARPNDPFlood = true
+	for _, c := range []struct {
+		source, follower int
+		reported         bool
+	}{{300, 300, false}, {300, 600, false}, {300, 0, false}, {0, 0, false}, {600, 300, true}, {0, 300, true}, {100, 100, true}} {
+		g := topology.Group{Source: &topology.Member{MaxAge: time.Duration(c.source) * time.Second}, Followers: []topology.Member{{MaxAge: time.Duration(c.follower) * time.Second}}}
+		if err := r.checkAgeThresholds(topology.State{Groups: []topology.Group{g}}); (err != nil) != c.reported {
+			t.Errorf("source %d s, follower %d s: %v", c.source, c.follower, err)
+		}
+	}
+}
+
 // A query that is not by UUID scans the whole table. With one such query per follower, a start on a large bridge
 // keeps the southbound server busy for minutes.
 func TestStartNeedsFewTableScansAndRestNone(t *testing.T) {
@@ -115,7 +129,6 @@ type agingLab struct{ *labRig }
 const (
 	labAge       = 12 * time.Second
 	labFollowers = 4
-	labIdle      = 5 // the number of neighbours that the test of the probes adds
 )
 
 // labPath leads from the pod of a follower's network to an external host.
@@ -193,21 +206,6 @@ func (l agingLab) reach(when string) time.Duration {
 	return time.Since(start).Round(time.Millisecond)
 }
 
-// addIdle adds neighbours in the subnet 172.18.n.0/24 to which the default network sends one packet. The
-// returned function counts the ARP requests for them.
-func (l agingLab) addIdle(n int) (requests func() int) {
-	l.t.Helper()
-	l.Run("ip", "netns", "exec", l.ExtNS(), "sh", "-ec", fmt.Sprintf(`for i in $(seq %d); do ip addr add 172.18.%d.$i/16 dev eth0; done
-		nft 'table arp t%[2]d { chain c { type filter hook input priority 0; arp operation request arp daddr ip 172.18.%[2]d.0/24 counter; }; }'`, labIdle, n))
-	l.Run("ip", "netns", "exec", l.PodNS("0"), "sh", "-ec", fmt.Sprintf("for i in $(seq %d); do ping -c 1 -w 50 172.18.%d.$i; done", labIdle, n))
-	return func() int {
-		out := l.Run("ip", "netns", "exec", l.ExtNS(), "nft", "list", "table", "arp", fmt.Sprint("t", n))
-		count, err := strconv.Atoi(regexp.MustCompile(`packets (\d+)`).FindStringSubmatch(out)[1])
-		testnet.Must(l.t, err)
-		return count
-	}
-}
-
 // freeze stops the aging of rows and OVN's probes, so that only an announcement can correct a row.
 func (l agingLab) freeze() {
 	l.t.Helper()
@@ -224,8 +222,8 @@ func (l agingLab) sourceRow(p labPath, column string) string {
 	return strings.TrimSpace(l.Run("ovn-sbctl", "--bare", "--columns="+column, "find", "MAC_Binding", "logical_port="+gr(p.source), `ip="`+p.ip+`"`))
 }
 
-// With picot, the followers' bindings stay as correct as without it, and OVN's probes for them do not multiply.
-func TestLabAgingIsNoWorseThanWithoutPicot(t *testing.T) {
+// A follower learns an announced MAC address also after the source's row would have expired.
+func TestLabAgingLosesNoAnnouncement(t *testing.T) {
 	t.Parallel()
 	stock, l := newAgingLab(t, false), newAgingLab(t, true)
 	stock.reach("without picot")
@@ -234,21 +232,6 @@ func TestLabAgingIsNoWorseThanWithoutPicot(t *testing.T) {
 	// two periods of 3/16 of the age, and counts the answer as use for one age.
 	lastRefresh := time.Now().Add(labAge * 25 / 16)
 	stopStock, stop := stock.talk(), l.talk()
-
-	// A machine that delays picot for a second causes more probes, so the measurement may be repeated.
-	for attempt := 1; ; attempt++ {
-		countStock, count := stock.addIdle(attempt), l.addIdle(attempt)
-		time.Sleep(labAge * 5 / 4) // OVN probes an unused row only during its first age
-		without, with := countStock(), count()
-		t.Logf("ARP requests for %d idle neighbours: %d with picot, %d without", labIdle, with, without)
-		if with <= without+labFollowers*labIdle {
-			break
-		}
-		if attempt == 4 {
-			t.Error("picot causes more than one additional probe per copy")
-			break
-		}
-	}
 
 	for _, p := range labPaths() {
 		l.until("the source's row is gone or was renewed", func() error {

@@ -59,7 +59,7 @@ type Config struct {
 	// gateway router. If CTMark is nil, picot installs no such flows.
 	CTMark func(network string) uint32
 
-	Cooldown time.Duration // the time between two timestamp updates of a copied MAC_Binding row, unless OVN would probe the row
+	Cooldown time.Duration // the age at which a copied MAC_Binding row gets its source's newer timestamp
 	Sweep    time.Duration // how often the controller looks for MAC bindings to refresh and for failed writes to retry
 	// Audit is how often the controller reads each MAC_Binding row that it copied, to detect changes by other
 	// programs. The controller reads less often if the database is slow.

@@ -29,7 +29,7 @@ type mirrorReconciler struct {
 	next    [3]int            // the indexes in wanted of the bridge, follower and address that audit reads next
 	scanned map[string]bool   // the followers whose rows were all read in this database session, or are covered by scans
 	scans   []ovsdb.Condition // the table scans that have yet to be made
-	timer   *time.Timer       // wakes the reconciler when the next timestamp is due
+	timer   *time.Timer       // wakes the reconciler when a source's row will soon expire
 
 	last atomic.Pointer[mirrorPass] // nil until the first run is complete
 }
@@ -200,7 +200,7 @@ func sbGroups(g *groups) []mirror.Group {
 		if t.Source == nil || g.foreign[t.Bridge] {
 			continue
 		}
-		mg := mirror.Group{Source: t.Source.Port, MaxAge: t.Source.MaxAge, Probes: since2503(g.ovnVersion)}
+		mg := mirror.Group{Source: t.Source.Port, MaxAge: t.Source.MaxAge}
 		for _, f := range t.Followers {
 			if f.Port != "" {
 				mg.Followers = append(mg.Followers, f.Port)

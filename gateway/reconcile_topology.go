@@ -188,6 +188,10 @@ func (t *topologyReconciler) checkAgeThresholds(state topology.State) error {
 			if m.MaxAge > 0 && c.cfg.Cooldown+c.cfg.Sweep >= m.MaxAge {
 				return fmt.Errorf("router port %s: mac_binding_age_threshold is %v: %w", m.Port, m.MaxAge, ErrCooldown)
 			}
+			// A copy has the timestamp of the source's row, so it must not expire sooner.
+			if s := g.Source; s != nil && m.MaxAge > 0 && (s.MaxAge == 0 || m.MaxAge < s.MaxAge) {
+				return fmt.Errorf("router port %s: mac_binding_age_threshold is %v, so its bindings expire before those of %s", m.Port, m.MaxAge, s.Port)
+			}
 		}
 	}
 	return nil

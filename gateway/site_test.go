@@ -249,16 +249,17 @@ func TestMirroringTimestampRefreshAndCooldown(t *testing.T) {
 	r.start(nodes())
 	want := map[string]string{"default 172.18.0.1": macA, "a 172.18.0.1": macA}
 	first := r.has("mirrored", r.Dynamic, want)["a 172.18.0.1"]
-	r.do(r.Learn("", "172.18.0.1", macA, time.Now())) // OVN refreshes the source
-	if now := r.has("within the cooldown", r.Dynamic, want)["a 172.18.0.1"]; now != first && now.Timestamp < first.Timestamp+2000 {
+	r.do(r.Learn("", "172.18.0.1", macA, time.Now().Add(time.Millisecond))) // OVN refreshes the source
+	if now := r.has("within the cooldown", r.Dynamic, want)["a 172.18.0.1"]; now != first && time.Now().UnixMilli() < first.Timestamp+2000 {
 		t.Fatalf("written within the cooldown: %+v", now)
 	}
 	testnet.Eventually(t, 0, "refresh", func() error {
-		now := r.has("row", r.Dynamic, want)["a 172.18.0.1"]
+		rows := r.has("row", r.Dynamic, want)
+		now := rows["a 172.18.0.1"]
 		if now.Timestamp == first.Timestamp {
 			return fmt.Errorf("still %d", now.Timestamp)
 		}
-		if now.UUID != first.UUID || now.Timestamp < first.Timestamp+2000 {
+		if now.UUID != first.UUID || now.Timestamp != rows["default 172.18.0.1"].Timestamp {
 			return fmt.Errorf("%+v after %+v", now, first)
 		}
 		return nil

@@ -37,7 +37,7 @@ func (c *Controller) Status() report.Status {
 			gs.Source = cmp.Or(t.Source.Network, "default")
 			if dynamic != nil {
 				totals := dynamic.totals[t.Source.Port]
-				gs.Bindings, gs.Lacking, gs.ExtraProbes = totals.Bindings, totals.Lacking, totals.ExtraProbes
+				gs.Bindings, gs.Lacking = totals.Bindings, totals.Lacking
 			}
 		}
 		for _, i := range slices.Concat(t.Uplinks, t.Localnets) {

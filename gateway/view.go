@@ -134,11 +134,6 @@ func useStatic(policy StaticPolicy, version string) bool {
 	case StaticNever:
 		return false
 	}
-	return since2503(version)
-}
-
-// since2503 reports whether northd's version is known, and is 25.03 or later.
-func since2503(version string) bool {
 	parts := strings.SplitN(version, ".", 3)
 	if len(parts) < 2 {
 		return false

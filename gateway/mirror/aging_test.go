@@ -13,6 +13,7 @@ import (
 const (
 	maxAge    = 300 * time.Second
 	period    = maxAge * 3 / 16
+	sweep     = 10 * time.Second
 	neighbour = "10.0.0.1"
 	seeds     = 16 // the number of simulated runs of each scenario
 )
@@ -101,13 +102,14 @@ func (n *node) age() {
 	}
 }
 
-// reconcile runs the mirror only when the controller would: after a change at the source, or when it is due.
+// reconcile runs the mirror only when the controller would: after a change at the source, when it is due, and
+// once per sweep.
 func (n *node) reconcile() {
-	in := input(n.now, []Group{{Source: "src", Followers: routers()[1:], MaxAge: maxAge, Probes: true}})
+	in := input(n.now, []Group{{Source: "src", Followers: routers()[1:], MaxAge: maxAge}})
 	if r, ok := n.get("src", neighbour); ok {
 		in.Sources = []Row{r}
 	}
-	if slices.Equal(in.Sources, n.sources) && (n.next.IsZero() || n.now.Before(n.next)) {
+	if slices.Equal(in.Sources, n.sources) && (n.next.IsZero() || n.now.Before(n.next)) && n.now.Sub(t0)%sweep != 0 {
 		return
 	}
 	n.check(n.mirror, n.mirror.Expiring(in)...)
@@ -193,29 +195,32 @@ func TestSilentChangeOfAMACIsFoundNoLaterThanWithoutPicot(t *testing.T) {
 	}
 }
 
-func TestProbesDoNotMultiply(t *testing.T) {
-	for tr, factor := range map[traffic]float64{idle: 1, sendOnly: 1.5, bothWays: 1} {
-		sum, _ := compare(func(n *node) float64 { n.runUntil(10*maxAge, tr, nil); return float64(n.probes) })
-		t.Logf("traffic %d: %v probes, without picot %v", tr, sum[1], sum[0])
-		if sum[1] > factor*sum[0] {
-			t.Errorf("traffic %d: more than %v times the probes", tr, factor)
+// A follower probes once per period while it uses a copy, and during a copy's first age.
+func TestProbesOfCopiesAreBounded(t *testing.T) {
+	const ages = 10
+	perAge := float64(maxAge) / float64(period)
+	for tr, most := range map[traffic]float64{idle: 3 * perAge, sendOnly: (ages + 2) * perAge, bothWays: 3 * perAge} {
+		sum, _ := compare(func(n *node) float64 { n.runUntil(ages*maxAge, tr, nil); return float64(n.probes) })
+		t.Logf("traffic %d: %.1f probes, without picot %.1f", tr, sum[1]/seeds, sum[0]/seeds)
+		if sum[1]/seeds > most {
+			t.Errorf("traffic %d: more than %.1f probes", tr, most)
 		}
 	}
 }
 
-func TestLargeBridgeGetsEarlyRefreshesOnlyOnce(t *testing.T) {
-	for followers, want := range map[int]int{maxEarlyCopies: 19, maxEarlyCopies + 1: 10} {
-		m, f := fresh("f1")
-		g := Group{Source: "src", Followers: make([]string, followers), MaxAge: maxAge, Probes: true}
-		g.Followers[0] = "f1"
-		refreshes := 0
-		var in Input
-		for now := t0; now.Sub(t0) < 1050*time.Second; now = m.Totals().Next {
-			in = input(now, []Group{g}, src(neighbour, macA, now.Add(time.Millisecond)))
-			refreshes += settle(t, m, f, in)[Refresh]
+// The neighbour silently changes its MAC address while only the source has heard of it. OVN probes a binding
+// whose timestamp is older than one period, and visits the bindings once per period.
+func TestFirstContactFindsANewMACWithinTwoPeriods(t *testing.T) {
+	var longest time.Duration
+	for seed := range uint64(seeds) {
+		for after := 5 * time.Second; after < 2*maxAge; after += 17 * time.Second {
+			n := newNode(true, seed)
+			n.runUntil(after, idle, nil)
+			n.mac = macB
+			longest = max(longest, n.runUntil(10*maxAge, sendOnly, func() bool { r, _ := n.get("f1", neighbour); return r.MAC == macB }))
 		}
-		if extra := m.GroupTotals(in)["src"].ExtraProbes; refreshes != want || extra != (followers > maxEarlyCopies) {
-			t.Errorf("%d copies: %d refreshes, want %d; extra probes reported: %t", followers, refreshes, want, extra)
-		}
+	}
+	if longest > 2*period+2*time.Second {
+		t.Errorf("found after up to %v, want at most %v", longest, 2*period)
 	}
 }

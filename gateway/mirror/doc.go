@@ -13,11 +13,11 @@
 // has one for the same address.
 //
 //	source row is new or has a new MAC    every follower gets it at once, by insert or update
-//	source timestamp changes              followers' timestamps are updated; aging.go says when
+//	source timestamp changes              followers get it when their own is a cooldown old
 //	source row will soon expire           it is renewed if a follower uses its own row for the address
 //	source has no row for an address      followers' rows are deleted, also those that they learned themselves
 //	follower has a static binding         the follower gets no copy; a row that it learned is still corrected
 //
-// A timestamp written at a follower is the current time in milliseconds. It is never 0, because northd
-// deletes such a row, and never earlier than the timestamp that it replaces.
+// A copy gets the timestamp of the source's row, never the current time. OVN probes only rows with an old
+// timestamp, so a newer one would hide a neighbour's new MAC address for longer.
 package mirror

@@ -24,9 +24,6 @@ type Group struct {
 	// MaxAge is the age at which OVN deletes a MAC_Binding row of the source (mac_binding_age_threshold). It
 	// is 0 if rows never expire.
 	MaxAge time.Duration
-	// Probes is true if ovn-controller sends an ARP request or a Neighbor Solicitation for each MAC_Binding
-	// row whose timestamp is not recent. OVN does so since 25.03.
-	Probes bool
 }
 
 // Input holds the current state from which Plan computes the operations.
@@ -81,8 +78,6 @@ type Op struct {
 	// Previous is set if Kind is Refresh. The write must apply only if the row still has this timestamp. A
 	// newer one is from ovn-controller, and is the only sign that the router uses the row.
 	Previous int64
-
-	early uint8 // the value of row.early after the write
 }
 
 // Result is the database's answer to an [Op].
@@ -111,15 +106,14 @@ const (
 type row struct {
 	uuid, mac, datapath string
 	timestamp           int64
-	written             bool  // true if this process wrote the timestamp
-	early               uint8 // how many of the next refreshes come early, to keep ovn-controller from probing
+	written             bool // true if this process wrote the timestamp
 }
 
 // replace returns the cache entry that replaces r after the row was read from the database again. If the row
-// has the same UUID and timestamp as r, the entry keeps the fields "written" and "early" of r.
+// has the same UUID and timestamp as r, the entry keeps the field "written" of r.
 func (r row) replace(read row) row {
 	if read.uuid == r.uuid && read.timestamp == r.timestamp {
-		read.written, read.early = r.written, r.early
+		read.written = r.written
 	}
 	return read
 }
@@ -141,8 +135,7 @@ type Mirror struct {
 	totals  Totals
 }
 
-// New returns a Mirror that refreshes the timestamp of a row once per cooldown, unless OVN would probe the
-// row in that time.
+// New returns a Mirror that refreshes the timestamp of a copy only if that timestamp is at least cooldown old.
 func New(cooldown time.Duration) *Mirror {
 	return &Mirror{cooldown: cooldown, rows: map[string]map[netip.Addr]row{}, failed: map[Key]failure{}}
 }

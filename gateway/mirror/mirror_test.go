@@ -348,18 +348,26 @@ func TestMirrorTwoSpellingsOfOneAddressAreOneBinding(t *testing.T) {
 	want(t, settle(t, m, f, in), nil)
 }
 
-func TestMirrorTimestampNeverZeroNeverBackwards(t *testing.T) {
+func TestCopyHasTheTimestampOfItsSource(t *testing.T) {
 	m, f := fresh("f1")
-	settle(t, m, f, input(time.UnixMilli(0), one("f1"), src("10.0.0.1", macA, t0)))
-	if r, _ := f.get("f1", "10.0.0.1"); r.Timestamp <= 0 {
-		t.Fatalf("timestamp %d", r.Timestamp)
-	}
-	later := t0.Add(time.Hour)
-	settle(t, m, f, input(later, one("f1"), src("10.0.0.1", macB, later)))
-	// the clock was set back
-	settle(t, m, f, input(t0, one("f1"), src("10.0.0.1", macA, t0)))
-	if r, _ := f.get("f1", "10.0.0.1"); r.MAC != macA || r.Timestamp != later.UnixMilli() {
-		t.Fatalf("%+v, want timestamp %d", r, later.UnixMilli())
+	for _, c := range []struct {
+		what        string
+		now, source time.Duration
+		mac, path   string
+	}{
+		{"insert", 200 * time.Second, 0, macA, "dp"},
+		{"refresh", 290 * time.Second, 250 * time.Second, macA, "dp"},
+		{"new MAC address", 320 * time.Second, 260 * time.Second, macB, "dp"},
+		{"new datapath", 400 * time.Second, 260 * time.Second, macB, "new"},
+		{"new MAC address after the clock was set back", 0, 0, macA, "new"},
+	} {
+		source := src("10.0.0.1", c.mac, t0.Add(c.source))
+		in := input(t0.Add(c.now), one("f1"), source)
+		in.Datapath = func(string) string { return c.path }
+		settle(t, m, f, in)
+		if r, _ := f.get("f1", "10.0.0.1"); r.MAC != c.mac || r.Timestamp != source.Timestamp {
+			t.Errorf("%s: the copy is %+v, the source %+v", c.what, r, source)
+		}
 	}
 }
 
@@ -415,11 +423,11 @@ func TestMirrorCooldown(t *testing.T) {
 	settle(t, m, f, input(t0, one("f1"), src("10.0.0.1", macA, t0)))
 	want(t, settle(t, m, f, input(at(149), one("f1"), src("10.0.0.1", macA, at(140)))), nil)
 	want(t, settle(t, m, f, input(at(150), one("f1"), src("10.0.0.1", macA, at(140)))), map[Kind]int{Refresh: 1})
-	want(t, settle(t, m, f, input(at(299), one("f1"), src("10.0.0.1", macA, at(298)))), nil)
+	want(t, settle(t, m, f, input(at(289), one("f1"), src("10.0.0.1", macA, at(288)))), nil)
 	// a change bypasses it
-	want(t, settle(t, m, f, input(at(299), one("f1"), src("10.0.0.1", macB, at(299)))), map[Kind]int{Change: 1})
+	want(t, settle(t, m, f, input(at(289), one("f1"), src("10.0.0.1", macB, at(289)))), map[Kind]int{Change: 1})
 	// a source that was not seen again refreshes nothing: the follower's row may age
-	want(t, settle(t, m, f, input(at(900), one("f1"), src("10.0.0.1", macB, at(299)))), nil)
+	want(t, settle(t, m, f, input(at(900), one("f1"), src("10.0.0.1", macB, at(289)))), nil)
 }
 
 // With the source refreshed now and then, and a sweep every 10 s, no follower's row ever gets as
@@ -437,7 +445,8 @@ func TestMirrorCooldownNeverReachesExpiry(t *testing.T) {
 				t.Fatalf("source every %d s: the row is %d ms old at %d s", every, now.UnixMilli()-r.Timestamp, s)
 			}
 		}
-		if refreshes > 7200/cooldown {
+		// A copied timestamp can already be old, but two refreshes always advance it by a cooldown.
+		if refreshes > 2*7200/(cooldown-sweep) {
 			t.Errorf("source every %d s: %d refreshes in two hours", every, refreshes)
 		}
 	}

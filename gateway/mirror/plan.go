@@ -43,9 +43,9 @@ func (m *Mirror) Plan(in Input) []Op {
 	m.totals = Totals{Retrying: len(m.failed)}
 	for _, g := range in.Groups {
 		bs := bySource[g.Source]
-		first, s := len(p.ops), m.schedule(&in, g, bs)
+		first := len(p.ops)
 		for _, f := range g.Followers {
-			if p.follower(f, bs, s) < len(m.rows[f]) {
+			if p.follower(f, bs) < len(m.rows[f]) {
 				p.orphans(g.Source, f, bs)
 			}
 		}
@@ -88,7 +88,7 @@ func (p *plan) put(op Op) {
 
 // follower plans the writes that copy the bindings to one router port. It returns for how many of the
 // bindings the port already has a row.
-func (p *plan) follower(port string, bs []binding, s schedule) (found int) {
+func (p *plan) follower(port string, bs []binding) (found int) {
 	path, fixed := p.in.Datapath(port), p.in.static(port)
 	mine, known := p.rows[port]
 	if path == "" || !known {
@@ -111,26 +111,22 @@ func (p *plan) follower(port string, bs []binding, s schedule) (found int) {
 			// if the static binding lacks override_dynamic_mac, or is removed.
 			continue
 		case exists && have.mac == b.mac && have.datapath == path:
-			p.refresh(port, b, have, s)
+			p.refresh(port, b, have)
 			continue
 		}
-		op := Op{Kind: Insert, Port: port, IP: b.ip, MAC: b.mac, Datapath: path, Timestamp: p.now, early: earlyRefreshes}
+		op := Op{Kind: Insert, Port: port, IP: b.ip, MAC: b.mac, Datapath: path, Timestamp: b.timestamp}
 		if exists {
-			op.Kind, op.UUID, op.Timestamp = Change, have.uuid, max(p.now, have.timestamp)
+			op.Kind, op.UUID = Change, have.uuid
 		}
 		p.put(op)
 	}
 	return found
 }
 
-// refresh plans a new timestamp for a follower's copy of the binding b, if one is due.
-func (p *plan) refresh(port string, b binding, have row, s schedule) {
-	at, early, ok := s.refresh(p.now, b, have)
-	switch {
-	case ok && at <= p.now:
-		p.put(Op{Kind: Refresh, Port: port, IP: b.ip, MAC: b.mac, UUID: have.uuid, Timestamp: p.now, Previous: have.timestamp, early: early})
-	case ok && s.period > 0:
-		p.wake(at)
+// refresh plans to give a follower's copy the timestamp of the binding b, if that is newer and the cooldown has passed.
+func (p *plan) refresh(port string, b binding, have row) {
+	if b.timestamp > have.timestamp && p.now-have.timestamp >= p.cooldown.Milliseconds() {
+		p.put(Op{Kind: Refresh, Port: port, IP: b.ip, MAC: b.mac, UUID: have.uuid, Timestamp: b.timestamp, Previous: have.timestamp})
 	}
 }
 
@@ -207,14 +203,14 @@ func (m *Mirror) Done(at time.Time, op Op, r Result) {
 		m.failed[k] = f
 		return
 	case op.Kind == Insert:
-		mine[op.IP] = row{uuid: r.UUID, mac: op.MAC, datapath: op.Datapath, timestamp: op.Timestamp, written: true, early: op.early}
+		mine[op.IP] = row{uuid: r.UUID, mac: op.MAC, datapath: op.Datapath, timestamp: op.Timestamp, written: true}
 	case r.Count == 0 && op.Kind == Refresh:
 		// The row is gone, or ovn-controller has refreshed it. Only a read can tell.
 	case r.Count == 0 || op.Kind == Delete:
 		delete(mine, op.IP)
 	default:
 		have := mine[op.IP]
-		have.mac, have.timestamp, have.written, have.early = op.MAC, op.Timestamp, true, op.early
+		have.mac, have.timestamp, have.written = op.MAC, op.Timestamp, true
 		if op.Kind == Change {
 			have.datapath = op.Datapath
 		}
@@ -227,9 +223,6 @@ func (m *Mirror) Done(at time.Time, op Op, r Result) {
 type GroupTotals struct {
 	Bindings int // the number of MAC bindings that are copied from one router of the bridge to the others
 	Lacking  int // the number of copies of MAC bindings that are still missing or have the wrong MAC address
-	// ExtraProbes is true if the bridge has too many copies to refresh them all before OVN probes them. The
-	// routers then send more probes for the bindings that they use than they would without picot.
-	ExtraProbes bool
 }
 
 // GroupTotals returns statistics for each group of routers in in.Groups. The map's key is the group's Source
@@ -239,7 +232,6 @@ func (m *Mirror) GroupTotals(in Input) map[string]GroupTotals {
 	out := make(map[string]GroupTotals, len(in.Groups))
 	for _, g := range in.Groups {
 		t := GroupTotals{Bindings: len(bySource[g.Source])}
-		t.ExtraProbes = m.schedule(&in, g, bySource[g.Source]).large
 		for _, f := range g.Followers {
 			mine, fixed := m.rows[f], in.static(f)
 			for _, b := range bySource[g.Source] {

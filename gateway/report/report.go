@@ -55,9 +55,6 @@ type GroupStatus struct {
 	Followers []FollowerStatus `json:"followers,omitempty"`
 	Bindings  int              `json:"bindings"` // the number of MAC bindings that are copied from one router to the others
 	Lacking   int              `json:"lacking"`  // the number of MAC_Binding rows that have yet to be copied to the bridge's routers
-	// ExtraProbes is true if the bridge has so many copied bindings that picot cannot keep OVN from probing
-	// the bindings in use more often than it would without picot.
-	ExtraProbes bool `json:"extraProbes,omitempty"`
 	// Saved estimates how many flow table look-ups (OpenFlow resubmits) the switch saves for each external
 	// ARP reply, because only one router receives the reply. It is the number measured for that router,
 	// multiplied by the number of other routers.
@@ -95,11 +92,6 @@ func (s Status) Print(out io.Writer) error {
 	fmt.Fprintln(w, "\nBRIDGE\tOWNER\tSOURCE\tFOLLOWERS\tINGRESS\tBINDINGS\tLACKING\tSAVED")
 	for _, g := range s.Groups {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%v\t%d\t%d\t%d\n", g.Bridge, g.Owner, g.Source, len(g.Followers), g.Ingress, g.Bindings, g.Lacking, g.Saved)
-	}
-	for _, g := range s.Groups {
-		if g.ExtraProbes {
-			fmt.Fprintf(w, "note: bridge %s has so many copied bindings that OVN probes its next hops about four times as often as without picot\n", g.Bridge)
-		}
 	}
 	if s.StaticLeft > 0 {
 		fmt.Fprintf(w, "note: %d static bindings of picot are left to the other program, which must maintain them\n", s.StaticLeft)

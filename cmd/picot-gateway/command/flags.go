@@ -53,7 +53,7 @@ func addGatewayFlags(f *pflag.FlagSet) *gatewayFlags {
 	f.IntVar(&c.VLAN, "vlan", c.VLAN, "VLAN of the gateway routers; negative: from the node's l3-gateway-config annotation")
 	f.BoolVar(&c.IPv4, "ipv4", c.IPv4, "the cluster has IPv4")
 	f.BoolVar(&c.IPv6, "ipv6", c.IPv6, "the cluster has IPv6")
-	f.DurationVar(&c.Cooldown, "cooldown", c.Cooldown, "interval between timestamp refreshes of a copied binding; shorter where OVN would probe the binding")
+	f.DurationVar(&c.Cooldown, "cooldown", c.Cooldown, "age at which a copied binding gets the newer timestamp of its source")
 	f.DurationVar(&c.Sweep, "sweep", c.Sweep, "interval between checks for due refreshes and retries")
 	f.DurationVar(&c.Audit, "audit", c.Audit, "interval in which all copied bindings are checked; longer if that would burden the database")
 	f.DurationVar(&c.AgeThreshold, "age-threshold", c.AgeThreshold, "mac_binding_age_threshold of the routers; must exceed cooldown + sweep")
