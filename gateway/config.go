@@ -80,7 +80,7 @@ func DefaultConfig() Config {
 		OVS: ovsdb.Remote{Endpoints: []string{"unix:/var/run/openvswitch/db.sock"}},
 		NB:  ovnSockets("ovnnb_db.sock"), SB: ovnSockets("ovnsb_db.sock"),
 		OVSRunDir: "/var/run/openvswitch", PhysicalNetwork: "physnet", VLAN: -1, IPv4: true, IPv6: true,
-		Cooldown: 150 * time.Second, Sweep: 10 * time.Second, Audit: time.Minute, AgeThreshold: 300 * time.Second,
+		Cooldown: 150 * time.Second, Sweep: 10 * time.Second, Audit: 2 * time.Second, AgeThreshold: 300 * time.Second,
 		Log: slog.New(slog.DiscardHandler),
 	}
 }

@@ -26,7 +26,7 @@ type mirrorReconciler struct {
 	mirror  *mirror.Mirror
 	session uint64
 	wanted  []mirror.Wanted   // for each bridge, the IP addresses whose MAC bindings are copied and the routers that get them
-	next    [3]int            // the indexes in wanted of the bridge, follower and address that audit reads next
+	next    int               // the position in wanted of the copy that audit reads next; see nextAudit
 	scanned map[string]bool   // the followers whose rows were all read in this database session, or are covered by scans
 	scans   []ovsdb.Condition // the table scans that have yet to be made
 	timer   *time.Timer       // wakes the reconciler when a source's row will soon expire

@@ -187,42 +187,32 @@ func (m *mirrorReconciler) audit(ctx context.Context) time.Duration {
 	if s == nil || s.ID != m.session {
 		return m.c.cfg.Audit
 	}
-	total := 0
-	for _, w := range m.wanted {
-		total += len(w.Followers) * ((len(w.IPs) + rowsPerRead - 1) / rowsPerRead)
-	}
+	keys, total := m.nextAudit()
 	if total == 0 {
 		return m.c.cfg.Audit
 	}
-	port, ips := m.nextAudit()
 	began := time.Now()
-	if !m.mirror.Known(port) {
-		return m.c.cfg.Audit / time.Duration(total)
-	}
-	if changed, err := m.check(ctx, s, keysOf(port, ips)); err != nil || changed {
+	if changed, err := m.check(ctx, s, keys); err != nil || changed {
 		m.loop.kick()
 	}
-	return max(m.c.cfg.Audit/time.Duration(total), 100*time.Since(began))
+	return max(m.c.cfg.Audit/time.Duration(total)*time.Duration(len(keys)), 100*time.Since(began))
 }
 
-// nextAudit selects the next copied MAC bindings that the method audit compares with the database. It returns
-// their router port and their addresses. The caller must ensure that there is at least one copied binding.
-func (m *mirrorReconciler) nextAudit() (port string, ips []netip.Addr) {
-	g, f, i := m.next[0], m.next[1], m.next[2]
-	for {
-		switch {
-		case g >= len(m.wanted):
-			g, f, i = 0, 0, 0
-		case f >= len(m.wanted[g].Followers):
-			g, f, i = g+1, 0, 0
-		case i >= len(m.wanted[g].IPs):
-			f, i = f+1, 0
-		default:
-			end := min(i+rowsPerRead, len(m.wanted[g].IPs))
-			m.next = [3]int{g, f, end}
-			return m.wanted[g].Followers[f], m.wanted[g].IPs[i:end]
+// nextAudit returns the copies that audit reads next, and the number of all copies. It counts the copies by
+// bridge, follower and address, and starts again after the last one.
+func (m *mirrorReconciler) nextAudit() (keys []mirror.Key, total int) {
+	for _, w := range m.wanted {
+		first := total
+		total += len(w.Followers) * len(w.IPs)
+		for ; m.next < total && len(keys) < rowsPerRead; m.next++ {
+			i := m.next - first
+			keys = append(keys, mirror.Key{Port: w.Followers[i/len(w.IPs)], IP: w.IPs[i%len(w.IPs)]})
 		}
 	}
+	if m.next >= total {
+		m.next = 0
+	}
+	return keys, total
 }
 
 func selectBindings(where ...ovsdb.Condition) ovsdb.Operation {
