@@ -4,6 +4,7 @@ package table
 
 import (
 	"fmt"
+	"hash/maphash"
 	"slices"
 
 	"picot.dev/picot/internal/packet"
@@ -68,9 +69,9 @@ func (b *Builder) SetPort(c Port) error {
 	c.IPs = append(c.IPs, c.MAC.LinkLocal())
 	c.Ingress, c.Egress = p.spec.Ingress.withRate(c.Bandwidth.Ingress), p.spec.Egress.withRate(c.Bandwidth.Egress)
 	if c.External {
-		c.Segment, c.IPs, c.Questions = ExternalSegment, nil, p.spec.Questions
+		c.Segment, c.IPs, c.Questions, c.Hairpins = ExternalSegment, nil, p.spec.Questions, p.spec.Hairpins
 		if c.Questions == nil {
-			c.Questions = &Questions{}
+			c.Questions, c.Hairpins = &Questions{}, &Hairpins{seed: maphash.MakeSeed()}
 		}
 	}
 	p.present, p.spec, p.network = true, c, n

@@ -67,9 +67,12 @@ func (q *Questions) Note(ip packet.IP, prober uint64, now int64) {
 func (q *Questions) Asked(ip packet.IP, within time.Duration, now int64) bool {
 	s, stamp := q.slot(ip, now)
 	noted := s.stamp.Load()
-	// The age is negative if the worker that sent the request read the clock later than the caller.
-	age := time.Duration(int32(uint32(stamp)-uint32(noted))) << tickShift
-	return noted>>32 == stamp>>32 && age.Abs() <= within
+	return noted>>32 == stamp>>32 && ageOf(noted, stamp) <= within
+}
+
+// ageOf returns the time between two stamps. Either can be the later one, because each worker reads the clock itself.
+func ageOf(noted, now uint64) time.Duration {
+	return (time.Duration(int32(uint32(now)-uint32(noted))) << tickShift).Abs()
 }
 
 // TakeProber returns the prober that was noted for ip, or 0, and forgets it. Call it only if Asked is true.

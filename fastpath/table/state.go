@@ -43,9 +43,10 @@ type Port struct {
 	// Packet is true if the port uses the driver af_packet.
 	Packet bool
 	// External is true for the external port of a network, which has no MAC and no addresses. The Builder then
-	// sets Questions, and sets Segment to [ExternalSegment].
+	// sets Questions and Hairpins, and sets Segment to [ExternalSegment].
 	External  bool
 	Questions *Questions
+	Hairpins  *Hairpins
 	// Guest holds the settings that the port gets by DHCP and Router Advertisements.
 	Guest model.Guest
 }

@@ -15,7 +15,7 @@ import (
 
 // This file decides the frames that an external port receives from its physical link, the "outside".
 //
-//	external port ─┬─ VLAN tag, or a MAC or address of the inside as source ─ Dropped
+//	external port ─┬─ VLAN tag, or a MAC or address of the inside as source ─ Dropped, but see hairpin.go
 //	               ├─ ARP or ND request for an inside address ─────────────── Answered
 //	               ├─ unicast to an inside MAC or to the gateway ──────────── deliver.go
 //	               ├─ DHCP answer, Router Advertisement ───────────────────── relay.go, if the Network allows it
@@ -63,8 +63,11 @@ func (w *Walk) fromOutside(s *table.Snapshot, p *table.Port, f *Frame, in *ingre
 		if n.MAC48() == mac48(b[6:]) {
 			w.report(s, p, n.MAC48(), l.Source, arpnd.Weak, 0, b, l)
 		} else if belongsInside(s, p, n) {
-			f.Drop(ReasonExternalSource)
-			return
+			if !w.returns(p, b, l) {
+				f.Drop(ReasonExternalSource)
+				return
+			}
+			defer w.noteReply(p, f)
 		}
 	}
 	switch {

@@ -127,7 +127,7 @@ func (w *Walk) checkLeaving(s *table.Snapshot, n *table.NetworkView, to *table.P
 		}
 	}
 	if b[0]&1 == 0 {
-		return ReasonNone
+		return w.noteHairpin(s, to, b)
 	}
 	var l packet.Layout
 	var m arpnd.Message

@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package walk
+
+import (
+	"encoding/binary"
+
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/packet"
+)
+
+// A member can send a packet for another member to a router behind the external port, for example if the two are in
+// different prefixes. The packet then returns from outside with a member's source address, as a forged one does.
+// The router's MAC proves nothing, because any outside host can send from it. So the holder notes the flows that
+// leave for a member, and accepts an inside source address only in these flows.
+
+// noteHairpin notes the unicast frame b, which leaves through the external port "to", if its IP destination is
+// inside. It returns a drop reason if the isolation rules would not let the sender reach that member directly.
+func (w *Walk) noteHairpin(s *table.Snapshot, to *table.Port, b []byte) DropReason {
+	var ip packet.IP
+	switch h, etherType := b[packet.EthernetLen:], binary.BigEndian.Uint16(b[12:]); {
+	case etherType == packet.EtherTypeIPv4 && len(h) >= packet.IPv4MinLen:
+		ip = packet.IPv4(h).Destination()
+	case etherType == packet.EtherTypeIPv6 && len(h) >= packet.IPv6Len:
+		ip = packet.IPv6(h).Destination()
+	default:
+		return ReasonNone
+	}
+	n, known := s.Neighbor(to.Net, ip)
+	if !known {
+		return ReasonNone
+	}
+	switch member := s.FDB(to.Net, n.MAC48()); {
+	case !isInside(member):
+	case member.Kind() != table.KindGateway && !w.ingress.network.Allows(w.ingress.segment, member.Segment()):
+		return ReasonSegment
+	default:
+		w.noteFlow(to, b)
+	}
+	return ReasonNone
+}
+
+// noteReply notes the ICMP error or echo reply into which the walk has rewritten a returned packet, if it has. The
+// router sends that back in, too.
+func (w *Walk) noteReply(p *table.Port, f *Frame) {
+	if f.Next == Back {
+		w.noteFlow(p, f.Bytes())
+	}
+}
+
+func (w *Walk) noteFlow(p *table.Port, b []byte) {
+	var l packet.Layout
+	if w.tracing || !packet.Parse(b, &l) || l.L3Len == 0 {
+		return
+	}
+	flow := flowOf(b, &l)
+	p.Hairpins.Note(flow, w.Now)
+	flow.Ports = 0 // the packet may return in fragments
+	p.Hairpins.Note(flow, w.Now)
+}
+
+// returns reports whether the IP packet b, which the external port p has received, is in a flow that has just left
+// there. A router holds a packet for as long as it waits for an ARP or ND answer.
+func (w *Walk) returns(p *table.Port, b []byte, l *packet.Layout) bool {
+	return l.L3Len != 0 && b[0]&1 == 0 && p.Hairpins.Left(flowOf(b, l), answerWindow, w.Now)
+}
+
+// flowOf returns the flow of an IP packet. Its field Ports is 0 only for a fragment other than the first, which no
+// host accepts without the first.
+func flowOf(b []byte, l *packet.Layout) table.Flow {
+	flow := table.Flow{From: l.Source, To: packet.Destination(b, l)}
+	if l.Fragment && !l.FirstFragment {
+		return flow
+	}
+	flow.Ports = 1<<40 | uint64(l.Proto)<<32
+	if l.L4 == 0 || l.L4+4 > l.End() {
+		return flow
+	}
+	switch l.Proto {
+	case packet.ProtoTCP, packet.ProtoUDP, packet.ProtoSCTP, packet.ProtoUDPLite:
+		flow.Ports |= uint64(binary.BigEndian.Uint32(b[l.L4:]))
+	case packet.ProtoICMP, packet.ProtoICMPv6:
+		flow.Ports |= uint64(binary.BigEndian.Uint16(b[l.L4:])) // type and code
+	}
+	return flow
+}

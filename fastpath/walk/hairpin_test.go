@@ -1,0 +1,116 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package walk_test
+
+import (
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/gopacket/gopacket"
+	"github.com/gopacket/gopacket/layers"
+
+	"picot.dev/picot/fastpath/walk"
+	. "picot.dev/picot/fastpath/walk/walktest"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+)
+
+// In these tests host X is the router.
+
+func TestOnlyAFlowThatHasLeftReturnsWithAMembersAddress(t *testing.T) {
+	inBothFamilies(t, func(t *testing.T, f outsideFamily) {
+		for name, c := range map[string]struct {
+			sender, to packet.MAC
+			from, dst  netip.Addr
+			want       string
+		}{
+			"to another node":     {MACA, MACD, f.a, f.d, "node"},
+			"from another node":   {MACD, MACA, f.d, f.a, "a"},
+			"through the gateway": {MACD, GatewayMAC, f.d, f.a, "a"},
+		} {
+			t.Run(name, func(t *testing.T) {
+				x := newWire(t)
+				out, back := datagram(t, macX, c.sender, c.from, c.dst), datagram(t, c.to, macX, c.from, c.dst)
+				x.expect(x.fromOutside(back), "external_inside_source")
+				if c.sender == MACA {
+					x.expect(x.fromPort(out), "eth1")
+				} else {
+					x.expect(x.fromUplink(Outer(t, out, nil, uint32(Red), 7)), "eth1")
+				}
+				x.expect(x.fromOutside(back), c.want)
+				if seen := x.w.Observations.Take(); len(seen) > 0 {
+					t.Errorf("learning was told %+v", seen)
+				}
+
+				var l packet.Layout
+				packet.Parse(back, &l)
+				otherPort := slices.Clone(back)
+				otherPort[l.L4+3]++
+				x.expect(x.fromOutside(otherPort), "external_inside_source")
+				x.expect(x.fromOutside(datagram(t, c.sender, macX, c.dst, c.from)), "external_inside_source")
+				x.expect(x.fromOutside(withMACs(back, packet.Broadcast, macX)), "external_inside_source")
+				x.w.Now += int64(4 * time.Second)
+				x.expect(x.fromOutside(back), "external_inside_source")
+			})
+		}
+	})
+}
+
+func TestAFlowToAnOutsideHostLetsNoPacketIn(t *testing.T) {
+	inBothFamilies(t, func(t *testing.T, f outsideFamily) {
+		x := newWire(t)
+		for _, to := range []netip.Addr{f.x, f.far} {
+			x.expect(x.fromPort(datagram(t, macX, MACA, f.a, to)), "eth1")
+			x.expect(x.fromOutside(datagram(t, MACD, macX, f.a, to)), "external_inside_source")
+		}
+	})
+}
+
+func TestFragmentsReturnOnlyBetweenTheSameMembers(t *testing.T) {
+	x := newWire(t)
+	fragment := func(to netip.Addr) []byte {
+		ip := IP4(IPA, to, layers.IPProtocolUDP)
+		ip.FragOffset = 100
+		return Serialize(t, Ether(MACD, macX, layers.EthernetTypeIPv4), ip, gopacket.Payload(make([]byte, 64)))
+	}
+	x.fromPort(datagram(t, macX, MACA, IPA, IPD))
+	x.expect(x.fromOutside(fragment(IPD)), "node")
+	x.expect(x.fromOutside(fragment(IPB)), "external_inside_source")
+}
+
+func TestAnErrorAboutAReturnedPacketReturnsToo(t *testing.T) {
+	x := newWire(t)
+	long := Serialize(t, Ether(macX, MACD, layers.EthernetTypeIPv4), IP4(IPD, IPA, layers.IPProtocolUDP), gopacket.Payload(make([]byte, 64)))
+	x.expect(x.fromUplink(Outer(t, long, nil, uint32(Red), 7)), "eth1")
+	back := withMACs(long, GatewayMAC, macX)
+	ip := packet.IPv4(back[packet.EthernetLen:])
+	ip.SetTTL(1)
+	ip.SetChecksum(0)
+	ip.SetChecksum(ip.ComputeChecksum())
+	expired := x.fromOutside(back)
+	x.expect(expired, walk.ReasonGatewayTTL.String()+", ICMP")
+	x.expect(x.fromOutside(withMACs(expired.Bytes(), MACD, macX)), "node")
+}
+
+func TestARouterOutsideDoesNotLeadAroundTheIsolationRules(t *testing.T) {
+	inBothFamilies(t, func(t *testing.T, f outsideFamily) {
+		x := newWire(t)
+		const other, outside = 77, 9
+		a := uint32(x.Snapshot().Ports[x.PortA.Index()].Segment)
+		x.changeRed(func(n *model.Network) {
+			n.Isolation = model.Isolation{DefaultDeny: true, Rules: []model.IsolationRule{
+				{From: []uint32{a, other}, To: []uint32{outside}}, {From: []uint32{outside, a}, To: []uint32{a, other}},
+			}}
+		})
+		// The rules judge the real sender, whatever source address it uses.
+		for _, from := range []netip.Addr{f.d, f.far} {
+			x.expect(x.fromUplink(Outer(t, datagram(t, macX, MACD, from, f.a), nil, uint32(Red), other)), "segment_denied")
+		}
+		x.expect(x.fromOutside(datagram(t, MACA, macX, f.d, f.a)), "external_inside_source")
+		x.expect(x.fromUplink(Outer(t, datagram(t, macX, MACD, f.d, f.x), nil, uint32(Red), other)), "eth1")
+		x.expect(x.fromUplink(Outer(t, datagram(t, macX, MACD, f.d, f.a), nil, uint32(Red), a)), "eth1")
+		x.expect(x.fromOutside(datagram(t, MACA, macX, f.d, f.a)), "a")
+	})
+}
