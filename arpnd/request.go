@@ -35,9 +35,15 @@ func BuildRequest(dst []byte, n *model.Network, ip packet.IP, to packet.MAC) int
 		}
 		return buildProbe(dst, Prober{MAC: mac, IP: src}, ip, to)
 	}
-	group := packet.IP{Hi: allNodes.Hi, Lo: 0x1ff<<24 | ip.Lo&0xffffff} // RFC 4291 section 2.7.1
+	return buildSolicitation(dst, mac, src, ip, to)
+}
+
+// buildSolicitation writes a Neighbor Solicitation for ip to its solicited-node group. The frame goes to the MAC
+// "to", or to the group's if that is zero.
+func buildSolicitation(dst []byte, mac packet.MAC, src, ip packet.IP, to packet.MAC) int {
+	group := GroupOf(ip).IP()
 	if to.IsZero() {
-		to = packet.MACFromUint64(0x3333<<32 | group.Lo&0xffffffff) // RFC 2464 section 7
+		to = groupMAC(group)
 	}
 	putEther(dst, to, mac, packet.EtherTypeIPv6)
 	putND(dst[packet.EthernetLen:], icmpNS, 0, src, group, ip, optSLLAO, mac)
