@@ -12,11 +12,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/agent/linkmon"
+	"picot.dev/picot/xsk"
 	"picot.dev/picot/xsk/xdp"
 )
 
 // This file decides whether a device can be a Network's external port. picot adds a VLAN device to such a
-// device (vlan.go), or else a packet socket and a tc program that both end with the agent. It changes none of the
+// device (vlan.go), or else packet sockets and a tc program that all end with the agent. It changes none of the
 // device's settings, so it has nothing to restore if the agent stops or the node begins to use the device.
 
 var (
@@ -182,4 +183,13 @@ func (Netlink) GuardSpare(ifindex int) (SpareGuard, error) {
 		return nil, err // a nil pointer would become a non-nil SpareGuard
 	}
 	return g, nil
+}
+
+// Listen implements Kernel.
+func (Netlink) Listen(ifindex int) (Listener, error) {
+	l, err := xsk.Listen(ifindex)
+	if err != nil {
+		return nil, err // a nil pointer would become a non-nil Listener
+	}
+	return l, nil
 }

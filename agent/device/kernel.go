@@ -7,6 +7,7 @@ import (
 
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/fastpath/udp"
+	"picot.dev/picot/xsk"
 	"picot.dev/picot/xsk/xdp"
 )
 
@@ -46,6 +47,8 @@ type Kernel interface {
 	NodeUse(ifindex int, own []netip.Addr) (Use, error)
 	// GuardSpare closes an unused device to the node until the result is closed; see [xdp.GuardSpare].
 	GuardSpare(ifindex int) (SpareGuard, error)
+	// Listen opens the sockets for the agent's own frames on the device of an external port; see [xsk.Listen].
+	Listen(ifindex int) (Listener, error)
 	// AddVLAN creates picot's VLAN device on a device, or repairs an existing one, and returns its index. The
 	// new device is up. No frame passes from it to the node's network stack, also after the agent has ended.
 	AddVLAN(parent, vlan int) (ifindex int, changed []string, err error)
@@ -86,6 +89,13 @@ type Device struct {
 // SpareGuard is the tc program on an unused device. [xdp.SpareGuard] implements it.
 type SpareGuard interface {
 	Lost() bool
+	Close() error
+}
+
+// Listener sends and receives the agent's own frames on the link of an external port. [xsk.Listener] implements it.
+type Listener interface {
+	Receive(kind xsk.Heard, b []byte) int
+	Send(frame []byte) error
 	Close() error
 }
 

@@ -22,6 +22,7 @@ type node struct {
 	noAPI    bool
 	island   int // only nodes on the same island reach each other
 	peers    []string
+	nic
 
 	lease         external.Lease // the node's cache of the Lease
 	listed, open  bool
@@ -39,6 +40,7 @@ type cluster struct {
 	lease   external.Lease
 	writes  int // the number of attempted writes of the Lease
 	version int
+	lan
 	// mostActive is the largest number of nodes that had the port open at the same time.
 	mostActive int
 }
@@ -88,6 +90,7 @@ func (c *cluster) step() {
 		if !n.noAPI {
 			n.lease, n.listed = watched, true
 		}
+		c.checkLink(n)
 		a := n.election.Step(c.facts(n))
 		if a.Write != nil && !n.noAPI {
 			c.write(n, *a.Write)
@@ -106,6 +109,7 @@ func (c *cluster) step() {
 func (c *cluster) facts(n *node) Facts {
 	f := Facts{
 		Lease: n.lease, Listed: n.listed, Selected: n.selected, Fault: n.fault, Open: n.open, Members: true,
+		Lost: n.check.Lost(), Better: n.check.Better(),
 		Peers: n.peers, Alive: func(string) bool { return true }, Answers: map[string]Answer{},
 	}
 	for _, name := range n.asked {

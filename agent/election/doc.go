@@ -15,6 +15,7 @@
 //     free Lease.
 //   - If the holder stops answering, a candidate marks the Lease as challenged. It takes the Lease unless the
 //     holder removes the mark within two seconds. So a broken path between two nodes moves nothing.
+//   - If the outside hosts answer a candidate but not the holder, that candidate takes the Lease; see [Check].
 //   - A node is cut off if no third node answers it either. A candidate that is cut off does not challenge, and
 //     a holder that is cut off does not remove the mark.
 //

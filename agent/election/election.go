@@ -33,8 +33,10 @@ const (
 	doubtFor = 2 * second
 	// aloneFor is how long a candidate that is cut off leaves a free Lease to the other candidates.
 	aloneFor = 5 * second
-	// maxDelay is the largest value of Election.delay.
+	// maxDelay is the largest value of Election.spread.
 	maxDelay = 3
+	// lostDelay is how much longer a candidate waits if the outside does not answer it.
+	lostDelay = 2 * second
 )
 
 // witnesses is the number of other nodes that a node asks when it is the holder, or has no working holder.
@@ -55,6 +57,8 @@ type Facts struct {
 	Fault    string // why the device is unusable on this node; empty if it is usable
 	Open     bool   // true while this node has the port open
 	Members  bool   // true if the network has endpoints on this node
+	// Lost and Better are the results of the node's [Check].
+	Lost, Better bool
 	// Peers are the names of all other nodes, sorted. Alive reports whether a peer renews its node's Lease.
 	Peers []string
 	Alive func(node string) bool
@@ -75,9 +79,9 @@ type Actions struct {
 // Election is one node's view of one external port.
 type Election struct {
 	self string
-	// delay is the number of rounds that this node waits longer than the fastest candidate. It keeps the
-	// candidates from writing all at once, and spreads the ports of several networks over the nodes.
-	delay int
+	// delay is the number of rounds that this node waits longer than the fastest candidate. Its constant part, spread,
+	// keeps the candidates from writing all at once, and spreads the ports of several networks over the nodes.
+	delay, spread int
 
 	holder model.Holder
 	last   string // the latest node that was the holder, also while the Lease is free
@@ -94,6 +98,7 @@ type Election struct {
 	usable     int // this node is selected, and its device is usable
 	faulty     int // the device is unusable
 	challenged int // the Lease is challenged
+	better     int // the outside answers this node, but not the holder
 
 	doubtUntil int    // the round before which a restarted holder keeps the port closed
 	retryAt    int    // the round before which this node does not challenge
@@ -106,7 +111,7 @@ type Election struct {
 func New(network, self string, saved model.Holder) *Election {
 	hash := int(crc32.ChecksumIEEE([]byte(network+"/"+self)) >> 8)
 	return &Election{
-		self: self, delay: hash % (maxDelay + 1), cursor: hash, holder: saved, last: saved.Node, former: map[string]bool{},
+		self: self, spread: hash % (maxDelay + 1), cursor: hash, holder: saved, last: saved.Node, former: map[string]bool{},
 		unanswered: cutOffAfter, doubtUntil: doubtFor,
 	}
 }
@@ -183,7 +188,7 @@ func (e *Election) follow(h model.Holder) {
 	}
 	delete(e.former, h.Node)
 	e.holder, e.last = h, cmp.Or(h.Node, e.last)
-	e.unchanged, e.silent, e.challenged, e.retryAt = 0, 0, 0, 0
+	e.unchanged, e.silent, e.challenged, e.better, e.retryAt = 0, 0, 0, 0, 0
 }
 
 // count updates the counters of rounds.
@@ -198,6 +203,10 @@ func (e *Election) count(f *Facts) {
 	countWhile(&e.usable, f.Selected && f.Fault == "")
 	countWhile(&e.faulty, f.Fault != "")
 	countWhile(&e.challenged, f.Lease.Challenged)
+	countWhile(&e.better, f.Better)
+	if e.delay = e.spread; f.Lost {
+		e.delay += lostDelay
+	}
 	works := e.holder.Node == e.self || f.Answers[e.holder.Node].Active
 	if e.silent >= silentAfter && f.Lease.Version != e.version && !f.Lease.Challenged {
 		e.retryAt = e.round + retryAfter // only a running holder writes the Lease without changing the term
@@ -236,8 +245,13 @@ func (e *Election) keep(f *Facts) *external.Lease {
 		return &external.Lease{Holder: model.Holder{Term: e.holder.Term + 1}, Reason: e.reason(f)}
 	case e.round < e.doubtUntil:
 		return nil
-	case f.Lease.Holder != e.holder, f.Lease.Challenged && !e.holderCutOff(f):
-		return &external.Lease{Holder: e.holder}
+	}
+	want := &external.Lease{Holder: e.holder}
+	if f.Lost {
+		want.Reason = Reason(e.self, "no host on the link answers")
+	}
+	if f.Lease.Holder != e.holder || f.Lease.Challenged && !e.holderCutOff(f) || !f.Lease.Challenged && f.Lease.Reason != want.Reason {
+		return want
 	}
 	return nil
 }
@@ -254,13 +268,15 @@ func (e *Election) compete(f *Facts) *external.Lease {
 		if e.unchanged > e.delay && (!e.candidateCutOff(f) || e.unchanged > aloneFor) {
 			return take
 		}
+	case e.better > betterFor+e.delay:
+		return take // the holder itself says that it gets no answers, so there is no need for a challenge
 	case e.silent < silentAfter+e.delay:
 		return nil
 	case f.Lease.Holder != e.holder, e.challenged > defendFor+e.delay:
 		// A holder with access to the API server would have restored the Lease, or removed the challenge.
 		return take
 	case !f.Lease.Challenged && e.round >= e.retryAt+e.delay:
-		return &external.Lease{Holder: e.holder, Challenged: true}
+		return &external.Lease{Holder: e.holder, Challenged: true, Reason: f.Lease.Reason}
 	}
 	return nil
 }
@@ -278,7 +294,7 @@ func (e *Election) explain(f *Facts) *external.Lease {
 	return &external.Lease{Holder: e.holder, Reason: reason}
 }
 
-// Reason returns the text with which a node explains in a free Lease why it does not hold the port.
+// Reason returns the text with which a node explains in the Lease why it passes no traffic.
 func Reason(node, fault string) string { return "node " + node + ": " + fault }
 
 func (e *Election) reason(f *Facts) string {

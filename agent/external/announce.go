@@ -31,6 +31,11 @@ type announcement struct {
 	due     time.Time
 }
 
+// announce starts to tell the switch about the inside MACs and groups.
+func (x *port) announce() {
+	x.announcement, x.groups.passes = announcement{times: announceTimes}, announceTimes
+}
+
 // Announce sends the announcements that are due. Call it after the workers have the tables with the open ports.
 func (m *Manager) Announce(now time.Time) (r manager.Result) {
 	for _, x := range m.all {

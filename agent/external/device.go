@@ -22,6 +22,7 @@ func (m *Manager) checkDevice(now time.Time, x *port) {
 	if !x.selected {
 		x.fault, x.checkAt = nil, time.Time{}
 		m.unguard(x)
+		m.stopListening(x)
 		return
 	}
 	if now.Before(x.checkAt) {
@@ -72,25 +73,30 @@ func (m *Manager) maintainDevice(x *port) error {
 	} else {
 		m.unguard(x)
 	}
-	if x.device == "" || x.stale || err != nil {
-		return err
+	if err == nil && x.spec.VLAN != 0 {
+		ifindex, err = m.maintainVLAN(x, ifindex)
+		m.vlansClean = m.vlansClean && err == nil
 	}
-	if x.spec.VLAN != 0 {
-		ifindex, err = m.repairVLAN(x, ifindex)
+	if err == nil {
+		err = m.listen(x, ifindex)
+	} else if !routes.IsTransient(err) {
+		m.stopListening(x)
 	}
-	if err == nil && ifindex != m.ports.External(x.device).IfIndex { // the socket's device was deleted, and this is a new one
+	if err == nil && x.device != "" && ifindex != m.ports.External(x.device).IfIndex { // the socket's device was deleted, and this is a new one
 		x.stale, m.dirty = true, true
 	}
 	return err
 }
 
-// repairVLAN restores picot's VLAN device of an open port, and returns its index.
-func (m *Manager) repairVLAN(x *port, parent int) (int, error) {
+// maintainVLAN creates or restores picot's VLAN device, and returns its index.
+func (m *Manager) maintainVLAN(x *port, parent int) (int, error) {
 	ifindex, changed, err := m.config.Devices.AddVLAN(parent, int(x.spec.VLAN))
-	device.LogRepairs(m.log, x.device, changed)
+	if x.listener.socket != nil {
+		device.LogRepairs(m.log, m.deviceName(x), changed)
+	}
 	if err == nil && x.touched {
 		changed, err = m.config.Devices.Reclaim(ifindex, device.Own{})
-		device.LogRepairs(m.log, x.device, changed)
+		device.LogRepairs(m.log, m.deviceName(x), changed)
 		x.touched = err != nil
 	}
 	return ifindex, err
@@ -99,7 +105,7 @@ func (m *Manager) repairVLAN(x *port, parent int) (int, error) {
 // onTouched makes the next check of a port's VLAN device include its addresses and its master.
 func (m *Manager) onTouched(ifindex int) {
 	for _, x := range m.all {
-		x.touched = x.touched || ifindex == device.AnyIndex || ifindex == m.ports.External(x.device).IfIndex
+		x.touched = x.touched || ifindex == device.AnyIndex || ifindex == x.listener.ifindex
 	}
 }
 
@@ -147,7 +153,7 @@ func (m *Manager) onLinks(events []linkmon.Event) {
 				x.checkAt = time.Time{}
 			}
 			if (e.Link.Index == own.Index || e.Link.Index == own.Parent) && e.Link.ActiveMember != e.Old.ActiveMember && x.election.Serves() {
-				x.announcement = announcement{times: announceTimes}
+				x.announce()
 			}
 		}
 	}

@@ -34,7 +34,10 @@ func (m *Manager) step(now time.Time, x *port) {
 	// A restarted holder cannot read its labels while the API server is down.
 	x.selected = selected || !known && x.holder.Node == m.config.NodeName
 	m.checkDevice(now, x)
+	m.checkLink(x)
+	check := &x.listener.check
 	f := election.Facts{
+		Lost: check.Lost(), Better: check.Better(),
 		Selected: x.selected, Fault: x.faultText(), Open: x.device != "", Peers: m.otherNodes(), Answers: m.answers(x),
 		Members: m.tables.HasEndpoints(x.network),
 		Alive:   func(node string) bool { return !m.tables.State().Nodes[node].Dead },
@@ -45,9 +48,10 @@ func (m *Manager) step(now time.Time, x *port) {
 		a.Write.Version = f.Lease.Version
 		m.api.Write(x.network, *a.Write)
 	}
-	if a.Announce {
-		x.announcement = announcement{times: announceTimes}
+	if a.Announce || check.Returned() && x.election.Serves() {
+		x.announce()
 	}
+	m.reportGroups(now, x)
 	x.asked, x.wanted = a.Ask, a.Open
 	m.follow(x)
 	m.dirty = m.dirty || x.wanted != (x.device != "")
@@ -99,14 +103,18 @@ func (m *Manager) ask() {
 		}
 		m.peers.Ask(kind, asked)
 	}
+	m.askForReports()
 }
 
-// answers returns the answers of the nodes that replied to one of the last two queries.
+// isCurrent reports whether a node has replied to one of the last two queries.
+func isCurrent(a peers.Answer) bool { return a.Received && a.Missed <= 2 }
+
+// answers returns the answers of the nodes that currently reply.
 func (m *Manager) answers(x *port) map[string]election.Answer {
 	answers := map[string]election.Answer{}
 	for _, node := range x.asked {
 		state, holder := m.peers.Answer(peers.Asked{Node: node, Question: x.question(srv6.AskExternalPort)}), m.peers.Answer(peers.Asked{Node: node, Question: x.question(srv6.AskExternalHolder)})
-		if state.Received && state.Missed <= 2 {
+		if isCurrent(state) {
 			answers[node] = election.Decode(state.Value, holder.Value, []string{x.holder.Node, m.config.NodeName}, m.otherNodes())
 		}
 	}

@@ -3,8 +3,9 @@
 // Package external connects Networks to a link outside the cluster, by one port on one node.
 //
 // For each Network with an external port it runs an election (elect.go), and checks the device on every selected
-// node (device.go). On the node that wins, it opens the port through package ports (port.go) and announces the
-// inside MACs to the switch (announce.go). Only the agent's event loop may call a [Manager].
+// node (device.go), and whether the hosts on the link answer (link.go). On the node that wins, it opens the port
+// through package ports (port.go), and tells the switch the inside MACs (announce.go) and multicast groups
+// (groups.go). Only the agent's event loop may call a [Manager].
 package external
 
 import (
@@ -22,6 +23,7 @@ import (
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
 	leases "picot.dev/picot/k8s/external"
 )
 
@@ -60,7 +62,10 @@ type port struct {
 	touched bool   // true if another program may have changed the device of the socket since its last check
 
 	guard        spareGuard
+	listener     listener
 	announcement announcement
+	groups       groups
+	hosts        map[packet.IP]struct{} // the addresses of the learned outside hosts
 }
 
 // Manager holds the external ports of all networks.
@@ -82,7 +87,7 @@ type Manager struct {
 	// ending holds the ports of removed Networks until they are closed.
 	ending []*port
 	ended  bool // true if an election has ended since the last Apply
-	// vlansClean is true if picot has no VLAN device that no open port uses.
+	// vlansClean is true if picot has no VLAN device that it does not use.
 	vlansClean bool
 
 	listed   bool      // true once all objects have been listed from the API server
@@ -165,7 +170,12 @@ func (m *Manager) onDesired(d model.Delta) {
 		}
 		x := m.all[name]
 		if x == nil {
-			x = &port{network: name, id: table.NetworkID(n.ID)}
+			x = &port{network: name, id: table.NetworkID(n.ID), groups: newGroups(), hosts: map[packet.IP]struct{}{}}
+			for k, b := range m.tables.State().Neighbors {
+				if k.Network == name {
+					x.setNeighbor(k.IP, b)
+				}
+			}
 			x.election = election.New(name, m.config.NodeName, m.savedHolder(x))
 			m.all[name], x.holder = x, x.election.Holder()
 			m.api.Hold(name, x.holder.Node == m.config.NodeName)
@@ -174,6 +184,12 @@ func (m *Manager) onDesired(d model.Delta) {
 		if x.spec != n.External {
 			x.stale = x.stale || x.spec.Link() != n.External.Link()
 			x.spec, x.checkAt, x.retry = n.External, time.Time{}, openFailures{}
+		}
+		x.setGateway(n)
+	}
+	for k, b := range d.Neighbors {
+		if x := m.all[k.Network]; x != nil {
+			x.setNeighbor(k.IP, b)
 		}
 	}
 }
@@ -184,6 +200,7 @@ func (m *Manager) end(x *port) {
 	delete(m.all, x.network)
 	m.api.Hold(x.network, false)
 	m.program(x, table.Holder{}, 0, 0)
+	m.setReport(x, election.Report{})
 	x.wanted, x.holder = false, model.Holder{}
 	m.ending = append(m.ending, x)
 	delete(m.saved, x.network)
@@ -191,7 +208,7 @@ func (m *Manager) end(x *port) {
 	m.ask()
 }
 
-// cleanUp does the I/O for the elections that have ended: it removes their guards and their saved holders.
+// cleanUp does the I/O for the elections that have ended: it removes their guards, their sockets and their saved holders.
 func (m *Manager) cleanUp() {
 	if !m.ended {
 		return
@@ -199,6 +216,7 @@ func (m *Manager) cleanUp() {
 	m.ended = false
 	for _, x := range m.ending {
 		m.unguard(x)
+		m.stopListening(x)
 	}
 	m.writeSaved()
 }

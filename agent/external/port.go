@@ -106,7 +106,7 @@ func (m *Manager) close(now time.Time, x *port) bool {
 	return true
 }
 
-// removeVLANs deletes picot's VLAN devices that no open port uses, including those of an earlier agent. It returns
+// removeVLANs deletes picot's VLAN devices that it does not use, including those of an earlier agent. It returns
 // the time at which to call it again.
 func (m *Manager) removeVLANs(now time.Time) (next time.Time) {
 	if m.vlansClean || m.api == nil {
@@ -117,6 +117,9 @@ func (m *Manager) removeVLANs(now time.Time) (next time.Time) {
 		if p.Endpoint.IsExternal() {
 			keep = append(keep, m.ports.External(p.Device).IfIndex)
 		}
+	}
+	for _, x := range m.all {
+		keep = append(keep, x.listener.ifindex)
 	}
 	if err := m.config.Devices.RemoveVLANsExcept(keep); err != nil {
 		m.log.Error("remove unused VLAN devices failed", "error", err)

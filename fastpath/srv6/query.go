@@ -36,6 +36,11 @@ const (
 	AskExternalHolder QuestionKind = 3
 	// AskTransport asks which transport the node is set to. It names no network.
 	AskTransport QuestionKind = 4
+	// AskExternalReach asks whether the hosts behind the external port answer the node that holds it.
+	AskExternalReach QuestionKind = 5
+	// AskExternalHost asks for 32 bits of the address of the host that the holder asks. The question's IP selects
+	// them, by the numbers 0 to 3.
+	AskExternalHost QuestionKind = 6
 )
 
 // RefusesNative is a flag in the answer to AskTransport. The node does not accept native SRv6 from the asking one.

@@ -26,6 +26,10 @@ const (
 type Questions struct {
 	fullAt atomic.Int64 // the time at which the token bucket of Take will be full again
 	slots  [questionSlots]question
+	// The agent reads the following fields to find out whether the link works.
+	latest  [4]struct{ hi, lo atomic.Uint64 } // a ring of the addresses that were asked last
+	noted   atomic.Uint32                     // the number of addresses that were put into the ring
+	traffic atomic.Bool
 }
 
 // question is the latest request for one address. A request for another address may replace it.
@@ -61,7 +65,33 @@ func (q *Questions) Note(ip packet.IP, prober uint64, now int64) {
 	s, stamp := q.slot(ip, now)
 	s.prober.Store(prober)
 	s.stamp.Store(stamp)
+	if prober == 0 {
+		latest := &q.latest[q.noted.Add(1)%uint32(len(q.latest))]
+		latest.hi.Store(ip.Hi)
+		latest.lo.Store(ip.Lo)
+	}
 }
+
+// TakeLatest returns the last few addresses that were noted without a prober since the previous call. If Note runs
+// at the same time, an address can be a mix of two.
+func (q *Questions) TakeLatest() (list []packet.IP) {
+	for i := range q.latest {
+		if lo := q.latest[i].lo.Swap(0); lo != 0 {
+			list = append(list, packet.IP{Hi: q.latest[i].hi.Load(), Lo: lo})
+		}
+	}
+	return list
+}
+
+// NoteTraffic records that the link has delivered a unicast frame for the inside.
+func (q *Questions) NoteTraffic() {
+	if !q.traffic.Load() {
+		q.traffic.Store(true)
+	}
+}
+
+// TakeTraffic reports whether NoteTraffic was called since the previous call.
+func (q *Questions) TakeTraffic() bool { return q.traffic.Swap(false) }
 
 // Asked reports whether a request for ip was noted within the given time before now.
 func (q *Questions) Asked(ip packet.IP, within time.Duration, now int64) bool {

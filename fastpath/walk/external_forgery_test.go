@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"picot.dev/picot/arpnd"
 	"picot.dev/picot/fastpath/table"
 	. "picot.dev/picot/fastpath/walk/walktest"
 	"picot.dev/picot/internal/model"
@@ -67,5 +68,14 @@ func TestAnOutsideHostCannotAdvertiseAnInsideAddressFromItsOwn(t *testing.T) {
 				t.Errorf("advertisement of %s to %s: got %q, want a drop", target, to, got)
 			}
 		}
+	}
+}
+
+func TestTheHolderDoesNotAnswerTheCheckOfAnotherNode(t *testing.T) {
+	x := newWire(t)
+	n := x.red()
+	for _, c := range []arpnd.Check{{Target: ipOf(IPA)}, {Target: ipOf(IPA), Probe: true}, {Target: ipOf(IP6A)}, {Target: ipOf(ipX)}} {
+		b := make([]byte, arpnd.ProbeLen)
+		x.expect(x.fromOutside(b[:arpnd.BuildCheck(b, &n, macY, c)]), "external_not_for_network")
 	}
 }

@@ -55,6 +55,9 @@ func (w *Walk) fromOutside(s *table.Snapshot, p *table.Port, f *Frame, in *ingre
 		f.Drop(r)
 		return
 	}
+	if b[0]&1 == 0 && isInside(target) && !w.tracing {
+		p.Questions.NoteTraffic()
+	}
 	if !l.Plain && isARPOrND(b, l) {
 		w.resolveOutside(s, p, f, in, target, owner)
 		return
@@ -159,6 +162,10 @@ func (w *Walk) resolveOutside(s *table.Snapshot, p *table.Port, f *Frame, in *in
 	b, l, m := f.Bytes(), &in.layout, &in.message
 	if bad := arpnd.Parse(b, l, m); bad != arpnd.OK {
 		f.Drop(MalformedReason(bad))
+		return
+	}
+	if arpnd.IsCheck(b, l, m) { // another node would take an answer for that of an outside host
+		f.Drop(ReasonExternalForeign)
 		return
 	}
 	if claimsInside(s, p, m) {

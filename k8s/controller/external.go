@@ -88,6 +88,9 @@ func (e *externalPorts) setStatus(name string, x *source.NetworkObject, next *v1
 	case lease.Node != "" && e.isDown(lease.Node):
 		f.Cause, f.Remedy = fmt.Sprintf("node %s held the external port and is down", lease.Node), "start it, or select another node that has the device"
 		c.Reason, c.Message = "HolderDown", f.Text()
+	case lease.Node != "" && lease.Reason != "":
+		next.External.ActiveNode = lease.Node
+		c.Reason, c.Message = "NoHostAnswers", lease.Reason+": check that its switch port carries "+x.External.Link()
 	case lease.Node != "":
 		next.External.ActiveNode = lease.Node
 		c.Status, c.Reason, c.Message = metav1.ConditionTrue, "Active", fmt.Sprintf("node %s holds the port on %s", lease.Node, x.External.Link())

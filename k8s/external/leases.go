@@ -44,7 +44,8 @@ type Lease struct {
 	model.Holder
 	// Challenged is true if a candidate gets no answer from the holder, and is about to take the Lease.
 	Challenged bool
-	// Reason tells why a selected node does not take the free Lease. It can be empty.
+	// Reason tells why a selected node does not take the free Lease, or why the holder passes no traffic. It can be
+	// empty.
 	Reason  string
 	Version string // the resourceVersion; empty if the Lease does not exist
 }

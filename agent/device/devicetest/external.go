@@ -8,6 +8,7 @@ import (
 
 	"picot.dev/picot/agent/device"
 	"picot.dev/picot/fastpath"
+	"picot.dev/picot/xsk"
 )
 
 // NodeUse implements device.Kernel. The node uses a device after [Kernel.Use].
@@ -50,6 +51,22 @@ func (g spareGuard) Close() error {
 	defer g.k.mu.Unlock()
 	return g.k.mutate("unguard "+g.device, func() {})
 }
+
+// Listen implements device.Kernel. The link has no hosts.
+func (k *Kernel) Listen(ifindex int) (device.Listener, error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if _, err := k.find(ifindex); err != nil {
+		return nil, err
+	}
+	return emptyLink{}, nil
+}
+
+type emptyLink struct{}
+
+func (emptyLink) Receive(xsk.Heard, []byte) int { return 0 }
+func (emptyLink) Send([]byte) error             { return nil }
+func (emptyLink) Close() error                  { return nil }
 
 // AddVLAN implements device.Kernel. The operation is named "add-vlan DEV", after the new device. No link event
 // reports that device.

@@ -54,6 +54,6 @@ type ExternalStatus struct {
 	ActiveNode string `json:"activeNode,omitempty"`
 }
 
-// ConditionExternalPort is true while a node holds the Network's external port. A Network
-// without spec.external does not have this condition.
+// ConditionExternalPort is true while a node holds the Network's external port, unless the
+// outside hosts do not answer it. A Network without spec.external does not have this condition.
 const ConditionExternalPort = "ExternalPort"

@@ -1,0 +1,203 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package election
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"picot.dev/picot/internal/packet"
+)
+
+// lan simulates the hosts behind the external port.
+type lan struct {
+	up         []packet.IP // the hosts that answer
+	onlyProbes bool        // true if they ignore requests from a link-local address
+	known      []packet.IP // the hosts that the holder has learned
+	wanted     []packet.IP // the addresses for which members keep asking
+	talking    packet.IP   // the address from which broadcasts keep coming
+
+	requests, broadcasts, probes int
+}
+
+// nic is a node's connection to the LAN.
+type nic struct {
+	check         Check
+	deaf, mute    bool // true if the switch drops the frames to the node, or those from it
+	answered      Host
+	report, ahead Report // what the other nodes read in this round and in the next
+}
+
+func (n *nic) cut() { n.deaf, n.mute = true, true }
+
+var server, router, nobody = packet.IPFrom4(200), packet.IPFrom4(254), packet.IPFrom4(99)
+
+// checkLink runs a round of a node's check.
+func (c *cluster) checkLink(n *node) {
+	f := LinkFacts{
+		Open: n.open, Answered: n.answered, Outside: func(ip packet.IP) bool { return ip != packet.IP{} },
+		Known: func() []packet.IP { return c.known },
+	}
+	if h := c.byName[n.election.Holder().Node]; h != nil && h != n && h.election != nil && h.island == n.island {
+		f.Holder = h.report
+	}
+	if n.open {
+		f.Wanted = c.wanted
+	}
+	if !n.deaf {
+		f.Overheard = c.talking
+	}
+	n.answered = Host{}
+	for _, r := range n.check.Step(f) {
+		if c.requests++; r.To.IsZero() {
+			c.broadcasts++
+		}
+		if r.Probe {
+			c.probes++
+		}
+		if !n.deaf && !n.mute && slices.Contains(c.up, r.Target) && (r.Probe || !c.onlyProbes) {
+			n.answered = Host{r.Target, packet.MAC{2}}
+		}
+	}
+	n.report, n.ahead = n.ahead, n.check.Report()
+}
+
+// meet lets the holder find the server.
+func (c *cluster) meet() {
+	c.up, c.wanted = []packet.IP{server}, []packet.IP{server}
+	c.run(5 * time.Second)
+	c.wanted = nil
+	c.run(10 * time.Second)
+}
+
+// wantLost checks which nodes report that the outside does not answer, and that the Lease says so of the holder.
+func (c *cluster) wantLost(nodes ...*node) {
+	c.t.Helper()
+	for _, n := range c.nodes {
+		if want := slices.Contains(nodes, n); n.check.Lost() != want {
+			c.t.Errorf("%s is lost: %t", n.name, !want)
+		}
+	}
+	if (c.lease.Reason != "") != slices.Contains(nodes, c.holder()) {
+		c.t.Errorf("the Lease is %+v", c.lease)
+	}
+}
+
+func TestACandidateReplacesAHolderWithoutTheVLAN(t *testing.T) {
+	for name, fault := range map[string]func(c *cluster, h *node){
+		"lost":          func(c *cluster, h *node) { c.meet(); h.cut() },
+		"cannot send":   func(c *cluster, h *node) { c.meet(); h.mute = true },
+		"cannot listen": func(c *cluster, h *node) { c.meet(); h.deaf = true },
+		"only probes":   func(c *cluster, h *node) { c.onlyProbes = true; c.meet(); h.cut() },
+		"and the host that it asks": func(c *cluster, h *node) {
+			c.meet()
+			c.up, c.known = []packet.IP{router}, []packet.IP{router}
+			h.cut()
+		},
+		"never had it, a member asks": func(c *cluster, h *node) {
+			c.up, c.wanted = []packet.IP{server}, []packet.IP{nobody, server}
+			h.cut()
+		},
+		"never had it, a host asks": func(c *cluster, h *node) {
+			c.up, c.talking = []packet.IP{server}, server
+			h.cut()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inClusters(t, 2, func(t *testing.T, c *cluster, h *node) {
+				fault(c, h)
+				c.settles(12*time.Second, h)
+				c.stays(c.holder())
+				c.wantLost(h)
+				h.deaf, h.mute = false, false
+				c.quiet(c.holder())
+				c.wantLost()
+			})
+		})
+	}
+}
+
+func TestAHolderWithoutTheVLANSaysSoIfNoCandidateIsBetter(t *testing.T) {
+	inClusters(t, 1, func(t *testing.T, c *cluster, h *node) {
+		c.meet()
+		for _, n := range c.nodes {
+			n.cut()
+		}
+		c.run(16 * time.Second)
+		c.wantLost(h)
+		for range 10 {
+			c.quiet(h)
+		}
+		c.wantLost(h)
+		h.deaf, h.mute = false, false
+		c.run(3 * time.Second)
+		c.wantLost()
+	})
+}
+
+func TestAQuietOrEmptyLinkMovesNothing(t *testing.T) {
+	inClusters(t, 1, func(t *testing.T, c *cluster, h *node) {
+		if c.quiet(h); c.requests > 0 {
+			t.Errorf("%d requests on a link without known hosts", c.requests)
+		}
+		// The holder's own answers make the requests of members look like those of a host.
+		c.wanted, c.talking = []packet.IP{nobody}, nobody
+		c.stays(h)
+		c.wanted, c.talking = nil, packet.IP{}
+		c.run(2 * time.Minute)
+		c.wantLost()
+
+		c.meet()
+		c.requests, c.broadcasts, c.probes = 0, 0, 0
+		if c.quiet(h); c.requests > 10+2*len(c.nodes) || c.broadcasts+c.probes > 0 {
+			t.Errorf("in half a minute: %d requests, %d broadcasts, %d probes", c.requests, c.broadcasts, c.probes)
+		}
+		c.wantLost()
+
+		// The only host goes and returns in silence, at every phase of the nodes' requests.
+		term := c.lease.Term
+		for away := Round; away < 30*time.Second; away += Round {
+			c.up = nil
+			c.run(away)
+			c.up = []packet.IP{server}
+			c.run(10 * time.Second)
+		}
+		if c.wantLost(); c.lease.Term != term {
+			t.Errorf("the port has moved: %+v", c.lease)
+		}
+	})
+}
+
+func TestACandidateWithoutTheVLANIsReportedAndChosenLast(t *testing.T) {
+	for i := range 2 {
+		inClusters(t, 3, func(t *testing.T, c *cluster, h *node) {
+			c.meet()
+			others := slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return n == h })
+			good := others[i]
+			others = slices.Delete(others, i, i+1)
+			for _, n := range others {
+				n.cut()
+			}
+			c.run(15 * time.Second)
+			c.quiet(h)
+			c.wantLost(others...)
+			c.kill(h)
+			if c.settles(takeoverWithin, h); c.holder() != good {
+				t.Errorf("%s has taken the port", c.lease.Node)
+			}
+		})
+	}
+}
+
+func TestNoProbeIsSentWhileAHostChecksItsAddress(t *testing.T) {
+	var c Check
+	for range 5 * second {
+		f := LinkFacts{Open: true, Probing: true, Wanted: []packet.IP{server}, Outside: func(ip packet.IP) bool { return ip == server }, Known: func() []packet.IP { return nil }}
+		for _, r := range c.Step(f) {
+			if r.Probe {
+				t.Fatalf("round %d: %+v", c.round, r)
+			}
+		}
+	}
+}
