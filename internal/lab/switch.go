@@ -16,7 +16,8 @@ const ExternalDevice = "ext0"
 // port of the bridge has the name of the node or host that it leads to.
 type Switch struct{ *Host }
 
-// AddSwitch creates a switch that sends no frames of its own, and connects all nodes that the lab has so far.
+// AddSwitch creates a switch with MLD snooping but without a querier, like any new Linux bridge, and
+// connects all nodes that the lab has so far.
 func (l *Lab) AddSwitch() (*Switch, error) {
 	h, err := l.addHost("switch")
 	if err != nil {
@@ -24,7 +25,7 @@ func (l *Lab) AddSwitch() (*Switch, error) {
 	}
 	s := &Switch{h}
 	err = errors.Join(h.Sysctl("net.ipv6.conf.default.disable_ipv6=1"),
-		h.ip("link add "+bridge+" type bridge mcast_snooping 0", "link set "+bridge+" up"))
+		h.ip("link add "+bridge+" type bridge", "link set "+bridge+" up"))
 	for _, n := range l.nodes {
 		err = errors.Join(err, s.Connect(n))
 	}

@@ -139,7 +139,7 @@ func TestExternalPortOnAVLANOfABond(t *testing.T) {
 		}
 	}
 	c.wantVLANClosed(outside, active)
-	c.waitOutput(standby.Host, "ip link", false, "@bond0")
+	c.wantVLANClosed(outside, standby)
 
 	// The switch must learn the new place of a pod that sends nothing, although the old link stays up. The bond
 	// changes its member three times, because the announcements of the newly opened port can explain two moves.

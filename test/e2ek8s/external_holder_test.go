@@ -30,6 +30,14 @@ type holderLab struct {
 
 func newHolderLab(t *testing.T) *holderLab {
 	t.Helper()
+	l := newSilentHolderLab(t)
+	l.reaches(l.pod, l.server)
+	return l
+}
+
+// newSilentHolderLab returns a lab with a holder, in which the server has not sent a frame yet.
+func newSilentHolderLab(t *testing.T) *holderLab {
+	t.Helper()
 	l := &holderLab{cluster: newCluster(t)}
 	n3 := l.addNode(lab.NodeOptions{})
 	var err error
@@ -47,7 +55,6 @@ func newHolderLab(t *testing.T) *holderLab {
 		testnet.Must(t, n.Start(testnet.Within(t, time.Minute)))
 	}
 	l.holder(l.Nodes()...)
-	l.reaches(l.pod, l.server)
 	return l
 }
 

@@ -81,10 +81,10 @@ func (l *outsideLab) host(n int) *lab.Pod {
 }
 
 // succeeds repeats a shell command until it succeeds.
-func (l *outsideLab) succeeds(p *lab.Pod, script string) {
-	l.t.Helper()
-	l.eventually(time.Minute, p.Name+": "+script, func() error {
-		_, err := p.Run(testnet.Within(l.t, time.Minute), "sh", "-ec", script)
+func (c *cluster) succeeds(p *lab.Pod, script string) {
+	c.t.Helper()
+	c.eventually(time.Minute, p.Name+": "+script, func() error {
+		_, err := p.Run(testnet.Within(c.t, time.Minute), "sh", "-ec", script)
 		return err
 	})
 }

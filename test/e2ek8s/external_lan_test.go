@@ -1,0 +1,169 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"bytes"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+)
+
+// Each pod routes everything to the physical router, which sends the packets for one pod to picot's gateway.
+func TestMembersReachEachOtherThroughARouterOutside(t *testing.T) {
+	t.Parallel()
+	l := newOutsideLab(newCluster(t), `gateway: {addresses: [10.0.0.1, "fd00:10::1"]}`)
+	router, forger, third := l.host(254), l.host(202), l.addPod(l.n2, "c")
+	l.sh(router.Host, "sysctl -w net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1",
+		fmt.Sprintf("ip route add %s via 10.0.0.1; ip route add %s via fd00:10::1", third.IP4(), third.IP6()))
+	l.begin()
+	pods := []*lab.Pod{l.near, l.far, third}
+	for _, p := range pods {
+		l.reaches(p, router)
+		l.sh(p.Host, "sysctl -w net.ipv4.conf.all.accept_redirects=0 net.ipv4.conf.eth0.accept_redirects=0 net.ipv6.conf.eth0.accept_redirects=0",
+			"ip route add 10.0.0.0/26 via 10.0.0.254; ip route add fd00:10::/122 via fd00:10::254")
+	}
+	l.succeeds(router, fmt.Sprintf("ping -c1 -W1 %s; ping -c1 -W1 %s", third.IP4(), third.IP6()))
+	for i, from := range pods {
+		to := pods[(i+1)%len(pods)]
+		for _, a := range to.Addresses {
+			l.succeeds(from, "ping -c1 -W1 -s3000 "+a.String()+" | grep 'ttl=6[23]'")
+			testnet.Must(t, lab.Upload(from, to, a, 1<<20))
+		}
+	}
+	l.succeeds(l.far, "ping -c1 -W1 10.0.0.1; ping -c1 -W1 fd00:10::1")
+	if n := l.dropped(l.n1, "external_inside_source"); n > 0 {
+		t.Errorf("%d returning packets were dropped", n)
+	}
+
+	// A host poses as one pod, from the router's MAC, while that pod's pings pass the router.
+	var forged atomic.Int64
+	mac, err := net.ParseMAC(router.MAC)
+	testnet.Must(t, err)
+	l.newWire(l.near).onFrame(func(frame []byte) {
+		if bytes.HasSuffix(frame, []byte("forged")) {
+			forged.Add(1)
+		}
+	})
+	to, err := net.ParseMAC(l.near.MAC)
+	testnet.Must(t, err)
+	l.succeeds(l.far, "ping -c1 -W1 "+l.near.IP6().String())
+	l.newWire(forger).send(slices.Concat(to, mac, []byte{0x86, 0xdd}, udpPacket(l.far.IP6(), l.near.IP6(), []byte("forged"))))
+	testnet.Until(t, "the holder decides the forged packet", func() bool { return l.dropped(l.n1, "external_inside_source") > 0 || forged.Load() > 0 })
+	if forged.Load() > 0 {
+		t.Error("the forged packet has arrived")
+	}
+}
+
+// setVLAN makes the switch drop or pass all frames of a node's port, which keeps its carrier.
+func (l *holderLab) setVLAN(n *lab.Node, present bool) {
+	l.t.Helper()
+	state := "0" // BR_STATE_DISABLED
+	if present {
+		state = "3"
+	}
+	l.sh(l.sw.Host, "bridge link set dev "+n.Name+" state "+state)
+}
+
+func (l *holderLab) wantSilentLink(n *lab.Node, want bool) {
+	l.t.Helper()
+	l.eventually(2*time.Minute, fmt.Sprintf("%s reports a silent link: %t", n.Name, want), func() error {
+		s, err := n.Status(testnet.Within(l.t, 10*time.Second))
+		if err == nil && slices.ContainsFunc(s.Findings, func(f finding.Finding) bool { return f.Code == finding.ExternalLinkSilent }) != want {
+			err = fmt.Errorf("the findings are %v", s.Findings)
+		}
+		return err
+	})
+}
+
+func TestExternalPortLeavesASwitchPortWithoutTheVLAN(t *testing.T) {
+	t.Parallel()
+	l := newHolderLab(t)
+	first, second := l.holder(l.Nodes()...)
+	l.outage("lost VLAN", func() { l.setVLAN(first, false) }, func() { l.holder(second, l.pod.Node) })
+	l.wantSilentLink(first, true)
+	l.wantCondition("Active", second.Name)
+
+	l.setVLAN(second, false)
+	l.wantSilentLink(second, true)
+	l.wantCondition("NoHostAnswers", second.Name)
+	l.setVLAN(second, true)
+	l.wantCondition("Active", second.Name)
+	l.reaches(l.server, l.pod)
+}
+
+// The first holder never had the VLAN, so no outside host is known.
+func TestExternalPortFindsTheNodeWithTheVLAN(t *testing.T) {
+	t.Parallel()
+	for name, first := range map[string]func(l *holderLab){
+		"a member asks": func(l *holderLab) { l.succeeds(l.pod, "ping -c1 -W1 "+l.server.IP6().String()) },
+		"a host asks":   func(l *holderLab) { l.succeeds(l.server, "ping -c1 -W1 "+l.pod.IP4().String()) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			l := newSilentHolderLab(t)
+			active, _ := l.holder(l.Nodes()...)
+			l.setVLAN(active, false)
+			began := time.Now()
+			first(l)
+			t.Logf("the first ping took %v", time.Since(began).Round(100*time.Millisecond))
+		})
+	}
+}
+
+func TestMembersAreReachableThroughASnoopingSwitch(t *testing.T) {
+	t.Parallel()
+	for _, version := range []string{"1", "2"} {
+		t.Run("MLDv"+version, func(t *testing.T) {
+			t.Parallel()
+			l := newSilentHolderLab(t)
+			l.cluster.server.Patch(t, redPath, `{"spec": {"allocation": {"ranges": ["10.0.0.0/26", "fd00:10::/122"]}, "gateway": {"addresses": ["fd00:10::1"]}}}`)
+			// The switch asks every second, and forgets a group after four.
+			l.sh(l.sw.Host, "sysctl -w net.ipv6.conf.br0.accept_dad=0 net.ipv6.conf.br0.disable_ipv6=0",
+				"ip link set br0 type bridge mcast_mld_version "+version+" mcast_query_interval 100 mcast_startup_query_interval 100"+
+					" mcast_query_response_interval 50 mcast_membership_interval 400",
+				"ip link set br0 type bridge mcast_querier 1")
+			var queries atomic.Int64
+			l.newWire(l.server).onFrame(func(b []byte) {
+				if len(b) > 62 && b[12] == 0x86 && b[20] == 0 && b[62] == 130 {
+					queries.Add(1)
+				}
+			})
+			resolves := func(addresses ...netip.Addr) {
+				t.Helper()
+				for _, a := range addresses {
+					l.succeeds(l.server, "ip neigh flush dev eth0; ping -c1 -W1 -I eth0 "+a.String())
+				}
+			}
+			// Only answers to queries keep the groups for this long.
+			testnet.Until(t, "the switch has asked eight times", func() bool { return queries.Load() >= 8 })
+			mac, err := net.ParseMAC(l.pod.MAC)
+			testnet.Must(t, err)
+			linkLocal := netip.MustParseAddr(fmt.Sprintf("fe80::%02x%02x:%02xff:fe%02x:%02x%02x", mac[0]^2, mac[1], mac[2], mac[3], mac[4], mac[5]))
+			resolves(l.pod.IP6(), linkLocal, netip.MustParseAddr("fd00:10::1"))
+
+			// From now on the switch hardly asks, so the holder must report by itself.
+			l.sh(l.sw.Host, "ip link set br0 type bridge mcast_membership_interval 60000 mcast_query_interval 30000")
+			asked := queries.Load()
+			testnet.Until(t, "the switch has asked for the last time", func() bool { return queries.Load() > asked })
+			late := l.addPod(l.pod.Node, "b")
+			resolves(late.IP6())
+			active, standby := l.holder(l.Nodes()...)
+			l.label(active, "null")
+			l.holder(standby, l.pod.Node)
+			resolves(l.pod.IP6(), late.IP6())
+			if out := l.sh(l.sw.Host, "bridge -d mdb show"); strings.Contains(out, "router ports") {
+				t.Errorf("the switch sends all multicast to a node:\n%s", out)
+			}
+		})
+	}
+}
