@@ -201,3 +201,16 @@ func TestNoProbeIsSentWhileAHostChecksItsAddress(t *testing.T) {
 		}
 	}
 }
+
+// A switch with ARP inspection can drop the checks and still pass the traffic of members.
+func TestAHolderIsNotLostWhileTrafficArrives(t *testing.T) {
+	for _, traffic := range []bool{false, true} {
+		var c Check
+		for range 30 * second {
+			c.Step(LinkFacts{Open: true, Traffic: traffic, Outside: func(ip packet.IP) bool { return ip == server }, Known: func() []packet.IP { return []packet.IP{server} }})
+		}
+		if c.Lost() == traffic {
+			t.Errorf("traffic: %t, lost: %t", traffic, c.Lost())
+		}
+	}
+}

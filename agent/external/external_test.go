@@ -31,12 +31,13 @@ import (
 // stands in for the API server, the workers and the other nodes.
 type edgeNode struct {
 	*Manager
-	kernel *interruptedKernel
-	now    time.Time
-	lease  leases.Lease
-	holds  bool
-	sent   map[packet.MAC]int // the number of announcements of each MAC
-	total  int
+	kernel   *interruptedKernel
+	now      time.Time
+	lease    leases.Lease
+	holds    bool
+	excluded bool               // true if the nodeSelector does not select the node
+	sent     map[packet.MAC]int // the number of announcements of each MAC
+	total    int
 }
 
 // interruptedKernel cannot list a device's addresses while err is set.
@@ -65,7 +66,7 @@ func (n *edgeNode) Get(string) (leases.Lease, bool)                      { retur
 func (n *edgeNode) Write(_ string, l leases.Lease)                       { n.lease = l }
 func (n *edgeNode) WriteNow(context.Context, string, leases.Lease) error { return nil }
 func (n *edgeNode) Err(string) error                                     { return nil }
-func (n *edgeNode) Selects(string) (selected, known bool)                { return true, true }
+func (n *edgeNode) Selects(string) (selected, known bool)                { return !n.excluded, true }
 func (n *edgeNode) Hold(_ string, holds bool)                            { n.holds = holds }
 func (n *edgeNode) Hosted(string) bool                                   { return true }
 func (n *edgeNode) Event(string, string, string)                         {}
@@ -131,6 +132,19 @@ func TestADeletedNetworkLeavesNothingOnItsHolder(t *testing.T) {
 		}
 		if done := n.kernel.Mutations(); !slices.Contains(done, undone) || len(n.kernel.PortSockets(1)) > 0 {
 			t.Errorf("VLAN %d: the kernel saw %v, want a closed socket and %q", vlan, done, undone)
+		}
+	}
+}
+
+// A candidate needs the VLAN device to check the link.
+func TestACandidateHasItsVLANDeviceWhileItIsSelected(t *testing.T) {
+	n := newEdgeNode(t, 7, model.Delta{})
+	n.lease.Holder = model.Holder{Node: "other", Term: n.lease.Term + 1}
+	for _, n.excluded = range []bool{false, true} {
+		n.kernel.Mutations()
+		n.run(checkEvery)
+		if done := n.kernel.Mutations(); n.active() || slices.Contains(done, "remove-vlan picot2.7") != n.excluded {
+			t.Errorf("excluded: %t, active: %t, and the kernel saw %q", n.excluded, n.active(), done)
 		}
 	}
 }

@@ -79,3 +79,18 @@ func TestTheHolderDoesNotAnswerTheCheckOfAnotherNode(t *testing.T) {
 		x.expect(x.fromOutside(b[:arpnd.BuildCheck(b, &n, macY, c)]), "external_not_for_network")
 	}
 }
+
+func TestTheAgentLearnsWhatMembersAskAndWhetherTrafficArrives(t *testing.T) {
+	x := newWire(t)
+	q := x.Snapshot().Ports[x.port.Index()].Questions
+	x.fromPort(request(t, MACA, IPA, ipY))
+	x.fromPort(request(t, MACA, netip.Addr{}, ip6Y)) // duplicate address detection expects no answer
+	x.fromOutside(request(t, macX, ipX, IPA))
+	x.fromOutside(datagram(t, macY, macX, ipX, ipY))
+	if got := q.TakeLatest(); len(got) != 1 || got[0] != ipOf(ipY) || len(q.TakeLatest()) > 0 || q.TakeTraffic() {
+		t.Errorf("members have asked for %v, or broadcasts and foreign frames count as traffic", got)
+	}
+	if x.fromOutside(datagram(t, MACA, macX, ipX, IPA)); !q.TakeTraffic() {
+		t.Error("a packet for a member does not count as traffic")
+	}
+}
