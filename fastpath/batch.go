@@ -34,15 +34,20 @@ func (w *worker) poll(k *sock) int {
 	if k.xs == nil {
 		return w.pollPackets(k)
 	}
-	total := 0
+	total, left := 0, k.turn()-k.debt
+	if left <= 0 {
+		k.debt = -left
+		return 1
+	}
 	k.signals = k.delay.Signals(k.xs.Received(), threadTime)
-	for limit := k.turn(); total < limit; {
-		n := w.pollBatch(k, min(batch, limit-total))
-		total += n
+	for left > 0 {
+		n := w.pollBatch(k, min(batch, left))
+		total, left = total+n, left-n-w.takeAddedFrames()
 		if n < batch {
 			break
 		}
 	}
+	k.debt = max(0, -left)
 	k.delay.Read(total)
 	w.noteReceived(total)
 	return total

@@ -62,6 +62,7 @@ func (w *worker) sendCopies() (n int) {
 			copy(f.Bytes(), frame)
 			w.process(k, w.collect(k, w.frames[:0], f, src))
 			w.noteReceived(1)
+			n += w.takeAddedFrames()
 		}
 	}
 	return n

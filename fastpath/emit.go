@@ -31,6 +31,10 @@ func (w *worker) emit(k *sock, f *walk.Frame, src xsk.Desc) {
 		w.dropUnsent(f, src, walk.ReasonNoFreeFrame)
 		return
 	}
+	if f.MTU != 0 {
+		w.emitFragments(k, f, src)
+		return
+	}
 	var t *sock
 	switch f.Next {
 	case walk.Port:

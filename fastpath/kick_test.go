@@ -94,7 +94,7 @@ func TestAnswersLeaveByAQueueThatSends(t *testing.T) {
 	r.Publish(r.Snapshot())
 	r.Must(r.Quiesce(t.Context(), r.Published().Version))
 	for _, u := range r.uplinks {
-		r.deliver(u, Outer(t, UDPFrame(MACA, MACD, false, 5, 1300), nil, uint32(Red), 7))
+		r.deliver(u, Outer(t, DontFragment(UDPFrame(MACA, MACD, false, 5, 1300)), nil, uint32(Red), 7))
 	}
 	sent := 0
 	testnet.Until(t, "an ICMP error for each on the first queue", func() bool {

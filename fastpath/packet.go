@@ -40,8 +40,6 @@ type sockPackets struct {
 	// tiny is true once the port has sent a packet with more segments than a burst. From then on the worker reads
 	// only longRead packets at once, so that one read cannot keep it from the other ports for long.
 	tiny bool
-	// debt is the number of frames by which the socket has exceeded its share of the worker's earlier rounds.
-	debt int
 }
 
 // AddPacketPort passes the socket of an af_packet port to the workers. The Engine then owns the socket. It
@@ -98,6 +96,7 @@ func (w *worker) pollPackets(k *sock) (total int) {
 		k.readable, k.long = n == limit || lost, false
 		w.setIngress(k.port)
 		total += w.processPackets(k, n)
+		total += w.takeAddedFrames()
 		k.shard.filled(k, 0) // take the chunks that now wait out of the port's own share
 		k.received += uint64(n)
 		if lost {

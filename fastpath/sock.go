@@ -41,6 +41,7 @@ type sock struct {
 	watchedFrames  int    // the number of frames that the socket received or sent since it was added to epoll
 	active         bool   // true while the worker polls the socket in every iteration of its loop
 	last           int64  // the monotonic time of the socket's last frame
+	debt           int    // the number of frames by which the socket has exceeded its share of the worker's earlier rounds
 
 	delay   codel.Controller // bounds the time that frames wait in the rx ring
 	signals int              // the number of frames that the current poll must still mark or drop to signal congestion

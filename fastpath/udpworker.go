@@ -67,10 +67,11 @@ func (w *worker) pollUDP() (total int) {
 	u.readable = false
 	w.setIngress(u.port)
 	for _, s := range u.open {
-		n, more := 0, true
-		for more && n < burst {
+		n, added, more := 0, 0, true
+		for more && n+added < burst {
 			more = u.receiver.Read(s.Receive[w.id])
 			n += w.processDatagrams()
+			added += w.takeAddedFrames()
 		}
 		total, u.readable = total+n, u.readable || more
 	}

@@ -45,7 +45,7 @@ func (w *worker) processWhole(k *sock, p *offload.Packet) {
 		return
 	}
 	p.Follow(w.linear[headroom:])
-	if f.Verdict == walk.Remote || !w.emitWhole(w.byPort[f.Port], p) {
+	if f.Verdict == walk.Remote || f.MTU != 0 || !w.emitWhole(w.byPort[f.Port], p) {
 		w.emitSegments(k, p, f)
 	}
 }

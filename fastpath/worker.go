@@ -72,6 +72,9 @@ type worker struct {
 	tally     tally
 	unflushed int // the number of descriptors received since the worker last sent all queued frames
 
+	fragmenter  walk.Fragmenter
+	addedFrames int // the number of frames that fragmenting has added, and that are not yet charged to a socket
+
 	in, out             []*spsc.Ring[handoffDesc] // the rings that carry frames from and to each other worker
 	returnIn, returnOut []*spsc.Ring[xsk.Addr]    // the rings through which workers return used frame buffers to their owners
 	mustWake            []bool

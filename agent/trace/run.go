@@ -246,6 +246,9 @@ func (x *run) conclude() {
 			x.caveat("not checked: free space in the uplink's rings, and the underlay")
 		}
 	}
+	if t.Fragments > 1 {
+		r.Meaning += fmt.Sprintf(" in %d IPv4 fragments, of which the first is shown", t.Fragments)
+	}
 	x.step("verdict", "%s", strings.TrimSpace(r.Verdict+" "+r.Reason))
 }
 

@@ -45,7 +45,7 @@ func PacketTooBig(chunk []byte, n int, l *packet.Layout, src Source, mtu int) in
 }
 
 // FragNeeded writes an ICMPv4 Fragmentation Needed that reports mtu as the maximum length of the inner
-// packet. picot never fragments, so the error is also written for packets without the DF flag. It returns 0
+// packet. It also does so for a packet without the DF flag, which picot could not fragment. It returns 0
 // if mtu is below MinMTU4 or above 65535.
 func FragNeeded(chunk []byte, n int, l *packet.Layout, src Source, mtu int) int {
 	if !l.IsIPv4() || mtu < MinMTU4 || mtu > 0xffff {

@@ -33,6 +33,7 @@ func (w *Walk) admit(s *table.Snapshot, from *table.Port, f *Frame, b []byte, ta
 			f.Drop(r)
 			return
 		}
+		clampMSS(b, in.network.MTU)
 	}
 	// Most frames clearly fit the port and have no outer ECN field, so this test saves them a call.
 	if (len(b)-packet.EthernetLen > portMTU(to, b) || in.outerTOS&3 != 0) && !w.checkLengthAndECN(s, from, to, f) {
@@ -55,14 +56,14 @@ func (w *Walk) admit(s *table.Snapshot, from *table.Port, f *Frame, b []byte, ta
 	f.Verdict, f.Next, f.Port = Local, Port, uint16(target.Index())
 }
 
-// checkLengthAndECN drops the frame f and returns false if it is too long for the port "to", or cannot carry the
-// congestion mark of its outer header. A local sender gets an ICMP error about the length.
+// checkLengthAndECN drops the frame f and returns false if it is too long for the port "to" and cannot be
+// fragmented, or cannot carry the congestion mark of its outer header. A local sender gets an ICMP error about the length.
 func (w *Walk) checkLengthAndECN(s *table.Snapshot, from, to *table.Port, f *Frame) bool {
 	b, l, tos := f.Bytes(), &w.ingress.layout, w.ingress.outerTOS
 	switch {
 	case from == nil && !packet.Parse(b, l): // a frame from an uplink has not been parsed yet
 		f.Drop(ReasonInner)
-	case tooLong(f, l, portMTU(to, b)):
+	case tooLong(f, l, portMTU(to, b)) && !f.fragmentTo(l, portLimit(to, f, l)):
 		f.Drop(ReasonTooBig)
 		if from != nil {
 			w.tooBig(s, from, f, l, portLimit(to, f, l))
@@ -75,7 +76,7 @@ func (w *Walk) checkLengthAndECN(s *table.Snapshot, from, to *table.Port, f *Fra
 	return false
 }
 
-// portLimit returns the MTU for the ICMP error about a frame that admit has refused as too big for the port "to".
+// portLimit returns the MTU for the fragments of, or the ICMP error about, a frame that is too big for the port "to".
 func portLimit(to *table.Port, f *Frame, l *packet.Layout) int {
 	return deviceLimit(l, portMTU(to, f.Bytes()))
 }

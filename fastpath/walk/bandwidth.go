@@ -21,6 +21,12 @@ func (w *Walk) exceeds(limit *table.Policer, f *Frame) bool {
 		return false
 	}
 	n := max(f.WireLen(), f.Segments()*minWireLen) + f.Segments()*wireOverhead
+	if f.MTU != 0 { // each further fragment repeats the headers
+		l3 := w.ingress.layout.L3
+		ip := packet.IPv4(f.Bytes()[l3:])
+		count, _ := fragmentsOf(ip, int(f.MTU))
+		n += f.Segments() * (count - 1) * (l3 + ip.HeaderLen() + wireOverhead)
+	}
 	if limit.Take(w.Now, n, false) {
 		return false
 	}

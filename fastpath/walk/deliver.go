@@ -3,6 +3,7 @@
 package walk
 
 import (
+	"cmp"
 	"encoding/binary"
 
 	"picot.dev/picot/fastpath/icmperr"
@@ -47,8 +48,7 @@ func (w *Walk) deliver(s *table.Snapshot, p *table.Port, f *Frame, b []byte, in 
 	}
 	e := hop.Encap
 	before := e.Overhead()
-	if limit := pathLimit(node, hop, l); f.Len-l.L3 > limit {
-		w.tooBig(s, p, f, l, limit)
+	if f.Len-l.L3 > pathLimit(node, hop, l) && !w.fitRemote(s, p, f, node) {
 		return
 	}
 	if before > f.Off {
@@ -115,6 +115,25 @@ func pathLimit(node *table.NodeView, hop *table.NextHop, l *packet.Layout) int {
 		mtu = min(mtu, node.PathMTU)
 	}
 	return mtu - hop.Encap.Overhead() - (l.L3 - packet.EthernetLen)
+}
+
+// fitRemote handles a frame that is too long for a host on the given node. It marks the frame to be fragmented, or
+// drops it and returns false. The host's own MTU is known only on its node, but is usually the Network's. Allowing for
+// that saves the sender a second ICMP error, and the other node a second cut.
+func (w *Walk) fitRemote(s *table.Snapshot, p *table.Port, f *Frame, node *table.NodeView) bool {
+	l := &w.ingress.layout
+	mtu := deviceLimit(l, cmp.Or(w.ingress.network.MTU, MaxLen))
+	if l.IsIPv6() {
+		mtu = max(mtu, icmperr.MinMTU6)
+	}
+	for i := range node.NextHops {
+		mtu = min(mtu, pathLimit(node, &node.NextHops[i], l))
+	}
+	if f.fragmentTo(l, mtu) {
+		return true
+	}
+	w.tooBig(s, p, f, l, mtu)
+	return false
 }
 
 // tooBig drops a frame that is too long for its target, and replies with an ICMP error that contains mtu.

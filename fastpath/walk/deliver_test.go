@@ -151,7 +151,7 @@ func TestTagsAtTheMTUOfTheUnderlay(t *testing.T) {
 					header = 48
 				}
 				for over := range 2 {
-					frame := Tagged(UDPFrame(MACD, MACA, v6, 1, room+over-header), []uint16{5, 6}[:tags]...)
+					frame := Tagged(DontFragment(UDPFrame(MACD, MACA, v6, 1, room+over-header)), []uint16{5, 6}[:tags]...)
 					f := Run(t, s, s.Ports[n.PortA.Index()], walk.New(16, walk.DefaultLimits()), Case{Frame: frame})
 					name := fmt.Sprintf("path %d, %d tags, v6=%t, %d over", path, tags, v6, over)
 					if over == 0 {

@@ -20,8 +20,8 @@
 // loops.go stops forwarding loops, echo.go reads ICMPv6 messages and probes, icmp.go and
 // errorback.go send ICMP errors, and observe.go reports source addresses to learning. bandwidth.go applies
 // the ports' rate limits to frames that have passed all other checks. outbound.go decides which frames leave
-// through an external port, mss.go lowers the TCP segment size where long packets would be lost, and congestion.go
-// marks or drops frames that have waited too long.
+// through an external port, mss.go lowers the TCP segment size where long packets would be lost, fragment.go cuts
+// long IPv4 packets, and congestion.go marks or drops frames that have waited too long.
 //
 // Every frame gets exactly one [Verdict], and every dropped or consumed frame exactly one [DropReason]
 // (reasons.go). In the drawing, Dropped stands for both.

@@ -23,7 +23,8 @@ import (
 // 1,501 bytes; src is the inner source MAC.
 func tooLongFrom(t testing.TB, src packet.MAC, from, to netip.Addr) []byte {
 	if from.Is4() {
-		return Outer(t, Serialize(t, Ether(MACA, src, layers.EthernetTypeIPv4), IP4(from, to, 253), gopacket.Payload(make([]byte, 1481))), nil, uint32(Red), 7)
+		inner := Serialize(t, Ether(MACA, src, layers.EthernetTypeIPv4), IP4(from, to, 253), gopacket.Payload(make([]byte, 1481)))
+		return Outer(t, DontFragment(inner), nil, uint32(Red), 7)
 	}
 	return Outer(t, Serialize(t, Ether(MACA, src, layers.EthernetTypeIPv6), IP6(from, to, 253), gopacket.Payload(make([]byte, 1461))), nil, uint32(Red), 7)
 }
@@ -128,8 +129,8 @@ func TestWhatNoErrorIsSentAbout(t *testing.T) {
 	long := make([]byte, 1600)
 	for name, frame := range map[string]func(dst, src packet.MAC) []byte{
 		"ICMPv4 error": func(dst, src packet.MAC) []byte {
-			return Serialize(t, Ether(dst, src, layers.EthernetTypeIPv4), IP4(IPA, IPD, layers.IPProtocolICMPv4),
-				&layers.ICMPv4{TypeCode: layers.CreateICMPv4TypeCode(3, 1)}, gopacket.Payload(long))
+			return DontFragment(Serialize(t, Ether(dst, src, layers.EthernetTypeIPv4), IP4(IPA, IPD, layers.IPProtocolICMPv4),
+				&layers.ICMPv4{TypeCode: layers.CreateICMPv4TypeCode(3, 1)}, gopacket.Payload(long)))
 		},
 		"ICMPv6 error": func(dst, src packet.MAC) []byte { return ICMP6Frame(t, dst, src, IP6A, IP6D, 1, long) },
 		"no IP": func(dst, src packet.MAC) []byte {

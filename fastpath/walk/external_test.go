@@ -165,8 +165,8 @@ func framesFromOutside(t testing.TB, f outsideFamily) map[string]wireCase {
 		"to an unknown host":   {datagram(t, macY, macX, f.x, f.y), "external_not_for_network"},
 		"routed inwards":       {datagram(t, GatewayMAC, macY, f.y, f.d), "node"},
 		"routed back out":      {datagram(t, GatewayMAC, macY, f.y, f.x), "same_port"},
-		"routed and too long": {Serialize(t, Ether(GatewayMAC, macX, layers.EthernetTypeIPv4), IP4(Addr("192.0.2.1"), IPA, layers.IPProtocolUDP),
-			gopacket.Payload(make([]byte, 1480))), "too_big, ICMP"},
+		"routed and too long": {DontFragment(Serialize(t, Ether(GatewayMAC, macX, layers.EthernetTypeIPv4), IP4(Addr("192.0.2.1"), IPD, layers.IPProtocolUDP),
+			gopacket.Payload(make([]byte, 1480)))), "too_big, ICMP"},
 		"from a static MAC":       {datagram(t, MACA, MACD, f.y, f.a), "external_inside_source"},
 		"from a learned MAC":      {datagram(t, MACA, MACDenied, f.y, f.a), "external_inside_source"},
 		"from the gateway's MAC":  {datagram(t, MACA, GatewayMAC, f.far, f.a), "external_inside_source"},
@@ -256,7 +256,7 @@ func TestANodeAcceptsOutsideFramesFromOneHolderOnly(t *testing.T) {
 		t.Fatalf("a frame from outside has the source segment %d", o.Arg)
 	}
 	from2 := func(dst packet.MAC, size int) walk.Frame {
-		return x.fromUplink(Outer(t, UDPFrame(dst, macY, false, 1, size), nil, uint32(Red), model.ExternalSegment))
+		return x.fromUplink(Outer(t, DontFragment(UDPFrame(dst, macY, false, 1, size)), nil, uint32(Red), model.ExternalSegment))
 	}
 	x.expect(from2(MACA, 9), "external_not_active")
 	x.expect(from2(macX, 9), "external_not_active")

@@ -56,6 +56,12 @@ func (w *Walk) forward(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 	if k := target.Kind(); k != table.KindLocal && k != table.KindRemote {
 		return false
 	}
+	// Another node could not send an ICMP error to an outside host, because a routed frame no longer has its sender's MAC.
+	if p.External && target.Kind() == table.KindRemote && tooLong(f, &in.layout, in.network.MTU) {
+		if node := s.Node(target); node != nil && !w.fitRemote(s, p, f, node) {
+			return true
+		}
+	}
 	// Call Walk.deliver before rewriting the frame's MACs and hop limit, because an ICMP error must quote the
 	// unchanged frame. The later rewrite cannot invalidate that call's work. The target is passed as an
 	// argument, and neither the flow hash nor the transport checksum covers the rewritten fields.

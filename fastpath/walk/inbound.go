@@ -80,10 +80,10 @@ func (w *Walk) fromOutside(s *table.Snapshot, p *table.Port, f *Frame, in *ingre
 		f.Drop(ReasonExternalForeign)
 	case !in.network.DHCP.ServerInNetwork && toDHCPClient(b, l):
 		f.Drop(ReasonRogueDHCP)
-	case target.Kind() == table.KindGateway && in.network.MTU != 0 && l.L3Len > in.network.MTU:
-		// Another node could not send this error, because a routed frame no longer has its sender's MAC.
-		w.tooBig(s, p, f, l, in.network.MTU)
 	default:
+		if isSYN(b, l) {
+			lowerMSS(b, l, in.network.MTU)
+		}
 		w.deliver(s, p, f, b, in, target)
 	}
 }

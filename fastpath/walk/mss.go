@@ -10,54 +10,56 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// KubeVirt connects a guest to its pod's interface by a bridge, which silently drops frames above that interface's
-// MTU (br_dev_queue_push_xmit in net/bridge/br_forward.c). picot never sees them, so a guest that keeps a higher MTU
-// gets no ICMP error. To keep TCP working, the walk lowers the segment size that other hosts offer to such a guest.
+// The walk lowers the maximum segment size (MSS) in a TCP handshake where long segments would be lost, because their
+// sender may get no ICMP error, or ignore it:
 //
-// It does the same for a workload whose MTU exceeds the path to the other host's node, because that workload may
-// ignore ICMP errors.
+//   - from a workload, to the MTU of its port, because a guest may have a higher one
+//   - from and to an external port, to the Network's MTU, which also holds when another node takes the port
+//   - from another node, to the path back to that node, if the receiving port's MTU exceeds it
+//   - to a guest behind a bridge, to the MTU of its port. KubeVirt's bridge silently drops longer frames before picot
+//     sees them (br_dev_queue_push_xmit in net/bridge/br_forward.c).
 
 // These constants describe the TCP header and its options (RFC 9293 sections 3.1 and 3.2).
 const (
 	tcpLen, tcpFlags, tcpSYN        = 20, 13, 0x02
 	optionEnd, optionNop, optionMSS = 0, 1, 2
 	optionMSSLen                    = 4
+	optionAuthentication            = 29 // RFC 5925
 )
 
-// synOf returns the TCP header of a SYN or SYN-ACK, or nil for any other frame. It stores the frame's layout in l.
-func synOf(b []byte, l *packet.Layout) packet.TCP {
-	if !packet.Parse(b, l) || l.Proto != packet.ProtoTCP || l.L4 == 0 {
-		return nil
-	}
-	if t := packet.TCP(b[l.L4:l.End()]); t.Valid() && t[tcpFlags]&tcpSYN != 0 {
-		return t
-	}
-	return nil
+// isSYN reports whether the frame b is a TCP SYN or SYN-ACK.
+func isSYN(b []byte, l *packet.Layout) bool {
+	return l.Proto == packet.ProtoTCP && l.L4 != 0 && l.L4+tcpFlags < len(b) && b[l.L4+tcpFlags]&tcpSYN != 0
 }
 
 // clampToPath is clampMSS for a frame from the node whose locator has the address "source". The limit is the path
 // back to that node.
 func clampToPath(s *table.Snapshot, b []byte, source uint64) {
 	var l packet.Layout
-	if t := synOf(b, &l); t != nil {
+	if packet.Parse(b, &l) && isSYN(b, &l) {
 		i, _ := s.NodeBySource(source)
 		node := &s.Nodes[i]
 		for i := range node.NextHops {
-			lowerMSS(t, &l, pathLimit(node, &node.NextHops[i], &l))
+			lowerMSS(b, &l, pathLimit(node, &node.NextHops[i], &l))
 		}
 	}
 }
 
 // clampMSS lowers the maximum segment size in a TCP SYN or SYN-ACK, so that its receiver sends no IP packet above
-// mtu. It changes no other frame. The frame's checksum must be complete.
+// mtu. It changes no other frame, and none if mtu is 0.
 func clampMSS(b []byte, mtu int) {
 	var l packet.Layout
-	if t := synOf(b, &l); t != nil {
-		lowerMSS(t, &l, mtu)
+	if packet.Parse(b, &l) && isSYN(b, &l) {
+		lowerMSS(b, &l, mtu)
 	}
 }
 
-func lowerMSS(t packet.TCP, l *packet.Layout, mtu int) {
+// lowerMSS is clampMSS for a frame that isSYN has accepted.
+func lowerMSS(b []byte, l *packet.Layout, mtu int) {
+	t := packet.TCP(b[l.L4:l.End()])
+	if !t.Valid() || l.IsIPv6() && packet.IPv6(b[l.L3:]).NextHeader() == packet.ProtoAH {
+		return
+	}
 	limit := mtu - tcpLen - packet.IPv6Len
 	if l.IsIPv4() {
 		limit = mtu - tcpLen - packet.IPv4MinLen
@@ -66,6 +68,7 @@ func lowerMSS(t packet.TCP, l *packet.Layout, mtu int) {
 	if at == 0 || limit <= 0 || int(binary.BigEndian.Uint16(t[at:])) <= limit {
 		return
 	}
+	packet.CompleteChecksum(b, l)
 	before, after := binary.BigEndian.Uint16(t[at:]), uint16(limit)
 	binary.BigEndian.PutUint16(t[at:], after)
 	if at%2 == 1 { // a value at an odd offset enters the checksum with its bytes swapped (RFC 1071 section 2)
@@ -74,19 +77,22 @@ func lowerMSS(t packet.TCP, l *packet.Layout, mtu int) {
 	t.SetChecksum(packet.Update(t.Checksum(), before, after))
 }
 
-// findMSS returns the offset of the maximum segment size in a TCP header, or 0 if the header has none.
-func findMSS(header []byte) int {
+// findMSS returns the offset of the maximum segment size in a TCP header. It returns 0 if the header has none, or
+// if its options are signed, so that the receiver would refuse a change.
+func findMSS(header []byte) (found int) {
 	for at := tcpLen; at+optionMSSLen <= len(header); {
 		switch kind, length := header[at], int(header[at+1]); {
 		case kind == optionNop:
 			at++
 		case kind == optionEnd || length < 2:
+			return found
+		case kind == optionAuthentication:
 			return 0
 		case kind == optionMSS && length == optionMSSLen:
-			return at + 2
+			found, at = at+2, at+length
 		default:
 			at += length
 		}
 	}
-	return 0
+	return found
 }

@@ -10,8 +10,10 @@ import (
 	"github.com/gopacket/gopacket"
 	"github.com/gopacket/gopacket/layers"
 
+	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -37,6 +39,7 @@ func nodeWithBridgedB(t testing.TB, bridged bool) *learner {
 	port := n.Snapshot().Ports[n.PortB.Index()]
 	port.MTU, port.ClampMSS = 1400, bridged
 	n.Must(n.SetPort(port))
+	scene{Node: n}.changePort(n.PortA, func(p *table.Port) { p.MTU = 9000 })
 	return &learner{Node: n, w: walk.New(16, walk.DefaultLimits()), s: n.Snapshot()}
 }
 
@@ -84,6 +87,69 @@ func TestWorkloadIsOfferedAnMSSThatFitsThePath(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// A guest may offer more than its port takes, and leave the checksum to its device.
+func TestWorkloadOffersAnMSSThatFitsItsPort(t *testing.T) {
+	x := newScene(t)
+	x.changePort(x.PortA, func(p *table.Port) { p.MTU = 1300 })
+	s := x.Snapshot()
+	for _, family := range Families {
+		want := tcpToB(t, family.A, family.B, true, 0, map[string]int{"v4": 1260, "v6": 1240}[family.Name])
+		complete := tcpToB(t, family.A, family.B, true, 0, 1460)
+		for _, sent := range [][]byte{complete, unfinished(complete, 16)} {
+			for _, to := range []packet.MAC{MACB, MACD} {
+				f := Run(t, s, s.Ports[x.PortA.Index()], x.w, Case{Frame: withMACs(sent, to, MACA)})
+				if !bytes.HasSuffix(f.Bytes(), want[12:]) {
+					t.Errorf("%s to %v:\n got %x\nwant %x", family.Name, to, f.Bytes(), want)
+				}
+			}
+		}
+	}
+}
+
+func TestTheMSSFitsTheNetworkInBothDirectionsOfAnExternalPort(t *testing.T) {
+	inBothFamilies(t, func(t *testing.T, f outsideFamily) {
+		x := newWire(t)
+		x.changeRed(func(n *model.Network) { n.MTU = 1364 })
+		s, fits := x.Snapshot(), 1364-60
+		if f.a.Is4() {
+			fits = 1364 - 40
+		}
+		for name, c := range map[string]struct {
+			port     table.PortID // 0 for the uplink
+			dst, src packet.MAC
+			from, to netip.Addr
+		}{
+			"to a local member":    {x.port, MACA, macX, f.x, f.a},
+			"to a remote member":   {x.port, MACD, macX, f.x, f.d},
+			"through the gateway":  {x.port, GatewayMAC, macX, f.x, f.d},
+			"from a local member":  {x.PortA, macX, MACA, f.a, f.x},
+			"from a remote member": {0, macX, MACD, f.d, f.x},
+		} {
+			in := Case{Frame: withMACs(tcpToB(t, c.from, c.to, true, 0, 1460), c.dst, c.src), Uplink: c.port == 0}
+			if in.Uplink {
+				in.Frame = Outer(t, in.Frame, nil, uint32(Red), 7)
+			}
+			want := UDPOf(tcpToB(t, c.from, c.to, true, 0, fits))[:24]
+			if got := Run(t, s, s.Ports[c.port.Index()], x.w, in); !got.Verdict.Forwards() || !bytes.Contains(got.Bytes(), want) {
+				t.Errorf("%s: %s: got %x, want the TCP header %x", name, x.where(got), got.Bytes(), want)
+			}
+		}
+	})
+}
+
+// The receiver would refuse a handshake with TCP-AO whose MSS has changed.
+func TestASignedMSSStays(t *testing.T) {
+	l, ip := nodeWithBridgedB(t, true), IP4(IPA, IPB, layers.IPProtocolTCP)
+	tcp := &layers.TCP{SYN: true, Options: []layers.TCPOption{
+		{OptionType: layers.TCPOptionKindMSS, OptionData: []byte{0x23, 0}}, {OptionType: 29, OptionData: make([]byte, 14)},
+	}}
+	_ = tcp.SetNetworkLayerForChecksum(ip)
+	sent := Serialize(t, Ether(MACB, MACA, layers.EthernetTypeIPv4), ip, tcp)
+	if f := Run(t, l.s, l.s.Ports[l.PortA.Index()], l.w, Case{Frame: sent}); f.Verdict != walk.Local || !bytes.Equal(f.Bytes(), sent) {
+		t.Errorf("%v: %x became %x", f.Verdict, sent, f.Bytes())
 	}
 }
 

@@ -125,6 +125,9 @@ func (w *Walk) fromPort(s *table.Snapshot, p *table.Port, f *Frame, in *ingress,
 		w.group(s, p, f, in)
 		return
 	}
+	if isSYN(b, l) {
+		lowerMSS(b, l, p.MTU)
+	}
 	w.deliver(s, p, f, b, in, target)
 }
 

@@ -268,7 +268,7 @@ var reasonTable = [NumReasons]ReasonInfo{
 	ReasonSamePort:       {"same_port", StageLookup, Fault, "the destination is on the port that the frame came from", "why the sender does not deliver it locally"},
 	ReasonPortDown:       {"port_down", StageLookup, Fault, "the target port is down or deleted", checkDown},
 	ReasonNodeUnresolved: {"next_hop_unresolved", StageLookup, Fault, "there is no usable next hop to the target's node", "picot show nodes: DETAILS names the missing route or neighbour"},
-	ReasonTooBig:         {"too_big", StageLookup, Fault, "the packet exceeds the MTU of the path to its target", checkMTU},
+	ReasonTooBig:         {"too_big", StageLookup, Fault, "the packet exceeds the MTU of the path to its target, and cannot be fragmented", checkMTU},
 	ReasonEgressLimit:    {"egress_rate_limit", StageLookup, Notable, "the sender exceeds its endpoint's egress rate limit", checkLimit},
 	ReasonIngressLimit:   {"ingress_rate_limit", StageLookup, Notable, "the traffic to the target exceeds its endpoint's ingress rate limit; the drop is counted on the port or uplink that the frame came from", checkLimit},
 

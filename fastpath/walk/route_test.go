@@ -116,7 +116,7 @@ func TestGatewayReportsWhatItCannotRoute(t *testing.T) {
 		Route("10.2.0.0/16", IPA, IPB), Route("::/1", IP6D), Route("fd00::/12", IP6D), Route("fd00:1::/32", Addr("fd00:10::99")), Route("fd00:2::/32", IP6A, IP6B))
 	udp := func(from netip.Addr, to string) []byte { return routedUDP(t, MACA, from, Addr(to), 1) }
 	long := func(from netip.Addr, to string) []byte {
-		return gatewayFrame(t, MACA, from, Addr(to), 253, make([]byte, 1440))
+		return DontFragment(gatewayFrame(t, MACA, from, Addr(to), 253, make([]byte, 1440)))
 	}
 	for _, c := range []struct {
 		name   string

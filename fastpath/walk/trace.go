@@ -22,6 +22,8 @@ type Trace struct {
 	Out    []byte
 	Port   int // the egress port's index in Snapshot.Ports, set if the verdict is Local
 	Uplink int // the number of the egress uplink, set if the verdict is Remote or an ICMP error leaves by another uplink
+	// Fragments is the number of IPv4 fragments into which the frame is cut, or 0. Out is the first of them.
+	Fragments int
 	// ToAgent is true if the verdict is Answered and the agent writes the answer. Out is nil then.
 	ToAgent bool
 	// Outside is true if the frame, or the request that replaces it, goes to the external port without an FDB entry.
@@ -109,6 +111,11 @@ func (w *Walk) trace(f *Frame) Trace {
 		t.Port = int(f.Port)
 	case Uplink:
 		t.Uplink = int(f.Uplink)
+	}
+	if f.MTU != 0 {
+		var x Fragmenter
+		t.Fragments = x.Begin(f)
+		*f = x.Next()
 	}
 	if f.Next != Free {
 		t.Out = f.Bytes()

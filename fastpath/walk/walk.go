@@ -40,6 +40,7 @@ type Frame struct {
 	Next    Next
 	Uplink  uint8  // the number of the egress uplink, set if Next is Uplink
 	Port    uint16 // the egress port's index in Snapshot.Ports, set if Next is Port
+	MTU     uint16 // if it is not 0, the caller must cut the forwarded frame to this IP length with a Fragmenter
 	Hash    uint64 // the hash of the inner flow, set if Next is Uplink
 
 	// If the frame is the first segment of a long TCP or UDP packet, its verdict also holds for More further
@@ -58,7 +59,7 @@ func (f *Frame) WireLen() int { return f.Len + int(f.MoreBytes) }
 func (f *Frame) Bytes() []byte { return f.Buf[f.Off : f.Off+f.Len] }
 
 // Drop ends the frame for reason r, which determines whether it counts as Dropped or Consumed.
-func (f *Frame) Drop(r DropReason) { f.Verdict, f.Reason, f.Next = r.Verdict(), r, Free }
+func (f *Frame) Drop(r DropReason) { f.Verdict, f.Reason, f.Next, f.MTU = r.Verdict(), r, Free, 0 }
 
 // reply records that the frame was rewritten into an answer of n bytes.
 func (f *Frame) reply(n int) { f.Len, f.Verdict, f.Reason, f.Next = n, Answered, ReasonNone, Back }

@@ -175,7 +175,7 @@ func TestGatewayErrorsGoToTheSender(t *testing.T) {
 	s := n.Snapshot()
 	w := walk.New(16, walk.DefaultLimits())
 	long := Serialize(t, Ether(GatewayMAC, MACA, layers.EthernetTypeIPv4), IP4(IPA, IPD, layers.IPProtocolUDP), gopacket.Payload(make([]byte, 1460)))
-	f := Run(t, s, s.Ports[n.PortA.Index()], w, Case{Frame: long})
+	f := Run(t, s, s.Ports[n.PortA.Index()], w, Case{Frame: DontFragment(long)})
 	if f.Reason != walk.ReasonTooBig || !f.SendsError() {
 		t.Fatalf("%v %v reply=%t", f.Verdict, f.Reason, f.SendsError())
 	}
@@ -244,7 +244,7 @@ func TestTagsAtTheMTUOfAPort(t *testing.T) {
 				if over != 0 {
 					want, reason = walk.Dropped, walk.ReasonTooBig
 				}
-				f := Run(t, s, s.Ports[n.PortA.Index()], walk.New(16, walk.DefaultLimits()), Case{Frame: Tagged(UDPFrame(MACB, MACA, v6, 1, payload), c.tags...)})
+				f := Run(t, s, s.Ports[n.PortA.Index()], walk.New(16, walk.DefaultLimits()), Case{Frame: Tagged(DontFragment(UDPFrame(MACB, MACA, v6, 1, payload)), c.tags...)})
 				if f.Verdict != want || f.Reason != reason || f.SendsError() != (over != 0) {
 					t.Errorf("%s, from a port: %v %v reply=%t", name, f.Verdict, f.Reason, f.SendsError())
 				}
@@ -254,7 +254,7 @@ func TestTagsAtTheMTUOfAPort(t *testing.T) {
 						t.Errorf("%s: the sender learns %d, want %d", name, mtu, c.room)
 					}
 				}
-				inner := Tagged(UDPFrame(MACA, MACD, v6, 1, payload), c.tags...)
+				inner := Tagged(DontFragment(UDPFrame(MACA, MACD, v6, 1, payload)), c.tags...)
 				f = Run(t, s, table.Port{}, walk.New(16, walk.DefaultLimits()), Case{Uplink: true, Frame: Outer(t, inner, nil, uint32(Red), 7)})
 				if f.Verdict != want || f.Reason != reason {
 					t.Errorf("%s, from an uplink: %v %v", name, f.Verdict, f.Reason)

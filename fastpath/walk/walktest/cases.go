@@ -114,7 +114,7 @@ func PortCases(t testing.TB) []Case {
 		{Name: "port down, v6", Frame: unicast6(MACDown), Reason: walk.ReasonPortDown},
 		{Name: "node unresolved", Frame: unicast(MACUnresolved), Reason: walk.ReasonNodeUnresolved},
 		{Name: "node unresolved, v6", Frame: unicast6(MACUnresolved), Reason: walk.ReasonNodeUnresolved},
-		{Name: "too big", Frame: long, Reason: walk.ReasonTooBig, Reply: true},
+		{Name: "too big", Frame: DontFragment(long), Reason: walk.ReasonTooBig, Reply: true},
 		{Name: "local", Frame: unicast(MACB), Verdict: walk.Local},
 		{Name: "local, tagged", Frame: Tagged(unicast(MACB), 5), Verdict: walk.Local},
 		{Name: "remote", Frame: unicast(MACD), Verdict: walk.Remote},
@@ -246,7 +246,7 @@ func UplinkCases(t testing.TB) []Case {
 		{Name: "segment closed", Frame: Outer(t, inner(MACA), nil, uint32(Red), 0), Reason: walk.ReasonSegment},
 		{Name: "decapsulated, v6", Frame: Outer(t, inner6(MACA), nil, uint32(Red), 7), Verdict: walk.Local},
 		{Name: "segment closed, v6", Frame: Outer(t, inner6(MACA), nil, uint32(Red), 0), Reason: walk.ReasonSegment},
-		{Name: "too big for the port", Frame: Outer(t, UDPFrame(MACA, MACD, false, 1, 1490), nil, uint32(Red), 7), Reason: walk.ReasonTooBig, Reply: true},
+		{Name: "too big for the port", Frame: Outer(t, DontFragment(UDPFrame(MACA, MACD, false, 1, 1490)), nil, uint32(Red), 7), Reason: walk.ReasonTooBig, Reply: true},
 	}
 }
 

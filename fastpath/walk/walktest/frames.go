@@ -169,6 +169,15 @@ func UDPFrame(dst, src packet.MAC, v6 bool, sport uint16, payload int) []byte {
 	return append(append(b, h...), udp...)
 }
 
+// DontFragment sets the DF flag in an untagged IPv4 frame, and returns the frame. It changes no other frame.
+func DontFragment(frame []byte) []byte {
+	if ip := packet.IPv4(frame[packet.EthernetLen:]); binary.BigEndian.Uint16(frame[12:]) == packet.EtherTypeIPv4 {
+		ip.SetFlags(0x4000)
+		ip.SetChecksum(ip.ComputeChecksum())
+	}
+	return frame
+}
+
 // RouterFrames returns the messages that only a router may send, from host A to the given destination.
 func RouterFrames(t testing.TB, dst packet.MAC, to4, to6 netip.Addr) map[string][]byte {
 	own := Addr("fe80::ff:fe00:a")

@@ -1,0 +1,143 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package fastpath
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/fastpath/offload"
+	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/fastpath/walk"
+	. "picot.dev/picot/fastpath/walk/walktest"
+	"picot.dev/picot/internal/packet"
+)
+
+func (r *rig) setMTU(id table.PortID, mtu int) {
+	p := r.Snapshot().Ports[id.Index()]
+	p.MTU = mtu
+	r.Must(r.SetPort(p))
+	r.publish()
+}
+
+// joined returns the data of IPv4 packets whose frames begin after "outer" bytes.
+func joined(frames [][]byte, outer int) (data []byte) {
+	for _, b := range frames {
+		data = append(data, b[outer+packet.EthernetLen+packet.IPv4MinLen:]...)
+	}
+	return data
+}
+
+// The packets fill one chunk or several, and so do their fragments. A capture shows each packet once.
+func TestEachFragmentIsSentAndCounted(t *testing.T) {
+	for workers := 1; workers <= 2; workers++ {
+		for _, c := range []struct {
+			to              packet.MAC
+			mtu, size, want int
+		}{{MACB, 1300, 1472, 2}, {MACB, 1300, 8000, 7}, {MACB, 4000, 8000, 3}, {MACD, 1446, 1472, 2}, {MACD, 1446, 8000, 6}} {
+			t.Run(fmt.Sprint(workers, c), func(t *testing.T) {
+				r := newRig(t, Config{Workers: workers, UplinkQueues: []int{1}})
+				r.setMTU(r.PortB, c.mtu)
+				out, outer, verdict := r.kernels[r.PortB], 0, walk.Local
+				if c.to == MACD {
+					out, outer, verdict = r.uplinks[0], srv6.BaseOverhead, walk.Remote
+				}
+				frame := UDPFrame(c.to, MACA, false, 1, c.size)
+				copy(frame[42:], bytes.Repeat([]byte("0123456789a"), c.size))
+				send := func(total int) {
+					r.deliver(r.kernels[r.PortA], frame)
+					got, sent := r.accounted(r.PortA, uint64(total)), out.Sent()
+					if len(sent) != c.want || got.Verdicts[verdict] != uint64(total) || !bytes.Equal(joined(sent, outer), UDPOf(frame)) {
+						t.Errorf("%d frames with the verdicts %v do not make up the packet", len(sent), got.Verdicts)
+					}
+				}
+				send(c.want)
+				capture, err := r.StartCapture(CaptureOptions{})
+				r.Must(err)
+				defer r.EndCapture(capture)
+				send(2 * c.want)
+				if all := drained(t, capture, 1); len(all) != 1 || all[0].Verdict != verdict || all[0].Len != len(frame) {
+					t.Errorf("captured %d frames, the first with %d bytes and the verdict %v", len(all), all[0].Len, all[0].Verdict)
+				}
+			})
+		}
+	}
+}
+
+func TestEachUnsentFragmentIsADrop(t *testing.T) {
+	r := newRig(t, Config{Workers: 1})
+	r.Must(r.RemovePort(r.PortB.Index()))
+	r.deliver(r.kernels[r.PortA], UDPFrame(MACB, MACA, false, 1, 8000))
+	if c := r.accounted(r.PortA, 6); c.Drops[walk.ReasonNoSocket] != 6 {
+		t.Errorf("drops %v", c.Drops)
+	}
+}
+
+// Each datagram of a whole packet is fragmented by itself, even for a port that takes whole packets.
+func TestSegmentsAreFragmentedWithoutAllocating(t *testing.T) {
+	const size = 1400
+	r := newRig(t, Config{Workers: 1})
+	r.setMTU(r.PortB, 1364)
+	a, b, w := r.plugTap(r.PortA, 0), r.plugTap(r.PortB, tapTSO), r.workers[0]
+	h, frame := partial(34, 6), UDPFrame(MACB, MACA, false, 1, 2*size+100)
+	h[1] = unix.VIRTIO_NET_HDR_GSO_UDP_L4
+	binary.NativeEndian.PutUint16(h[4:], size)
+	a.write(h, frame)
+	for i, want := range []struct{ id, field, len uint16 }{{0, 0x2000, 1364}, {0, 168, 84}, {1, 0x2000, 1364}, {1, 168, 84}, {2, 0, 128}} {
+		header, got := b.read()
+		if ip := packet.IPv4(got[packet.EthernetLen:]); header != (offload.Header{}) || ip.ID() != want.id ||
+			binary.BigEndian.Uint16(ip[6:]) != want.field || len(ip) != int(want.len) {
+			t.Errorf("frame %d: %d bytes with the header %x", i, len(ip), ip[:20])
+		}
+	}
+	r.accounted(r.PortA, 5)
+	written := append(h[:], frame...)
+	w.do(func() {
+		k := w.byPort[r.PortA.Index()]
+		allocs := testing.AllocsPerRun(20, func() {
+			_, _ = a.tap.Write(written)
+			w.activate(k)
+			w.poll(k)
+			w.flushAll()
+		})
+		if frames := k.row[cellRX].Load(); allocs != 0 || frames != 22*5 {
+			t.Errorf("%v allocations in each round, %d frames", allocs, frames)
+		}
+	})
+}
+
+// Each of these packets becomes three frames, but its port gets no more frames in each round than any other.
+func TestFragmentsCountTowardsAPortsShareOfTheWorker(t *testing.T) {
+	const packets, rounds = 220, 2
+	for _, driver := range []string{"af_xdp", "af_packet"} {
+		t.Run(driver, func(t *testing.T) {
+			r := newRig(t, Config{Workers: 1, ChunksPerShard: 2432})
+			r.setMTU(r.PortB, 576)
+			frame, w := UDPFrame(MACB, MACA, false, 1, 1472), r.workers[0]
+			send := func() { r.deliver(r.kernels[r.PortA], frame) }
+			if driver == "af_packet" {
+				a := r.plugTap(r.PortA, 0)
+				send = func() { a.write(offload.Header{}, frame) }
+			}
+			defer r.pause()()
+			for range packets {
+				send()
+			}
+			k := w.byPort[r.PortA.Index()]
+			k.readable = true
+			for range rounds {
+				w.poll(k)
+			}
+			w.flushAll()
+			// A worker can exceed the share by one read, which it takes from the next round.
+			if n := k.row[cellRX].Load(); n < burst || n > rounds*burst+2*batch {
+				t.Errorf("%d frames in %d rounds", n, rounds)
+			}
+		})
+	}
+}
