@@ -13,11 +13,11 @@ import (
 // The walk lowers the maximum segment size (MSS) in a TCP handshake where long segments would be lost, because their
 // sender may get no ICMP error, or ignore it:
 //
-//   - from a workload, to the MTU of its port, because a guest may have a higher one
 //   - from and to an external port, to the Network's MTU, which also holds when another node takes the port
+//   - from a workload of such a Network, to the MTU of its port, because a guest may have a higher one
 //   - from another node, to the path back to that node, if the receiving port's MTU exceeds it
-//   - to a guest behind a bridge, to the MTU of its port. KubeVirt's bridge silently drops longer frames before picot
-//     sees them (br_dev_queue_push_xmit in net/bridge/br_forward.c).
+//   - from and to a guest behind a bridge, to the MTU of its port. KubeVirt's bridge silently drops longer frames
+//     before picot sees them (br_dev_queue_push_xmit in net/bridge/br_forward.c).
 
 // These constants describe the TCP header and its options (RFC 9293 sections 3.1 and 3.2).
 const (

@@ -39,7 +39,6 @@ func nodeWithBridgedB(t testing.TB, bridged bool) *learner {
 	port := n.Snapshot().Ports[n.PortB.Index()]
 	port.MTU, port.ClampMSS = 1400, bridged
 	n.Must(n.SetPort(port))
-	scene{Node: n}.changePort(n.PortA, func(p *table.Port) { p.MTU = 9000 })
 	return &learner{Node: n, w: walk.New(16, walk.DefaultLimits()), s: n.Snapshot()}
 }
 
@@ -92,8 +91,15 @@ func TestWorkloadIsOfferedAnMSSThatFitsThePath(t *testing.T) {
 
 // A guest may offer more than its port takes, and leave the checksum to its device.
 func TestWorkloadOffersAnMSSThatFitsItsPort(t *testing.T) {
-	x := newScene(t)
-	x.changePort(x.PortA, func(p *table.Port) { p.MTU = 1300 })
+	bridged, withOutside := newScene(t), newWire(t).scene
+	bridged.changePort(bridged.PortA, func(p *table.Port) { p.MTU, p.ClampMSS = 1300, true })
+	withOutside.changePort(withOutside.PortA, func(p *table.Port) { p.MTU = 1300 })
+	for _, x := range []scene{bridged, withOutside} {
+		wantMSSOfPortA(t, x)
+	}
+}
+
+func wantMSSOfPortA(t *testing.T, x scene) {
 	s := x.Snapshot()
 	for _, family := range Families {
 		want := tcpToB(t, family.A, family.B, true, 0, map[string]int{"v4": 1260, "v6": 1240}[family.Name])

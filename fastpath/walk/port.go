@@ -125,7 +125,7 @@ func (w *Walk) fromPort(s *table.Snapshot, p *table.Port, f *Frame, in *ingress,
 		w.group(s, p, f, in)
 		return
 	}
-	if isSYN(b, l) {
+	if isSYN(b, l) && (p.ClampMSS || in.network.Outside != 0) {
 		lowerMSS(b, l, p.MTU)
 	}
 	w.deliver(s, p, f, b, in, target)
