@@ -245,12 +245,12 @@ func (c *cluster) checkTagsAtFullMTU(from, to *lab.Pod) {
 			room -= 4 // a packet socket has no extra room for this kind of tag
 		}
 		for _, v6 := range []bool{false, true} {
-			header, kind := 20, byte(3)
+			header, kind, flags := 20, byte(3), uint16(0x4000) // DF
 			if v6 {
-				header, kind = 40, 2
+				header, kind, flags = 40, 2, 0
 			}
 			packetOf := func(size int) []byte {
-				return ipFrame(t, from, to, v6, 253, 0, append([]byte("vlan probe"), make([]byte, size-header-10)...))
+				return ipFrame(t, from, to, v6, 253, flags, append([]byte("vlan probe"), make([]byte, size-header-10)...))
 			}
 			seen, told := startCapture(t, to.Netns(), lab.PodDevice), startCapture(t, from.Netns(), lab.PodDevice)
 			remove := pushTags(t, from, tags)

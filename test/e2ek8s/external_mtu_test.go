@@ -1,0 +1,168 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/apitest"
+)
+
+// The LAN has the MTU 1500 and the Network 1364. The servers ignore ICMP errors, and one of them sends through the
+// gateway. The members are on the holder's node and on another, and one has a still smaller MTU.
+func TestALANWithALargerMTU(t *testing.T) {
+	t.Parallel()
+	testnet.RequireRoot(t)
+	testnet.RequireTool(t, "dnsmasq", "busybox", "nft")
+	for _, underlay := range []lab.Options{{Transport: model.Native}, {Transport: model.UDP, ExtraMTU: lab.RoomForUDP}} {
+		t.Run(string(underlay.Transport), func(t *testing.T) {
+			t.Parallel()
+			l := newOutsideLab(newClusterOn(t, underlay, apitest.Options{}), "mtu: 1364\ngateway: {addresses: [10.0.0.1, 'fd00:10::1']}")
+			guests := []*lab.Pod{l.bridgedGuest(l.n1, "c", 1364), l.bridgedGuest(l.n2, "d", 1364), l.bridgedGuest(l.n2, "e", 1300)}
+			direct, routed := l.host(201), l.host(202)
+			for _, h := range []*lab.Pod{direct, routed} {
+				l.sh(h.Host, `nft 'add table inet t; add chain inet t c { type filter hook input priority 0; }
+					add rule inet t c icmp type destination-unreachable drop; add rule inet t c icmpv6 type packet-too-big drop'`)
+			}
+			const viaGateway = "ip route add 10.0.0.8/29 via 10.0.0.1; ip route add fd00:10::8/125 via fd00:10::1"
+			l.sh(routed.Host, viaGateway)
+			l.begin()
+			for _, server := range []*lab.Pod{direct, routed} {
+				image := l.serveImage(server)
+				for _, guest := range guests {
+					l.reaches(guest, server)
+					t.Run(server.Name+" and "+guest.Name, func(t *testing.T) {
+						t.Run("TFTP", func(t *testing.T) { wantImage(t, server, guest, image) })
+						t.Run("UDP", func(t *testing.T) { wantDatagrams(t, server, guest) })
+						t.Run("TCP", func(t *testing.T) { wantStreams(t, server, guest) })
+					})
+				}
+			}
+
+			for i, route := range []string{"true", viaGateway} {
+				asker := l.host(203 + i)
+				l.sh(asker.Host, route)
+				for _, guest := range guests[:2] {
+					l.reaches(asker, guest)
+					for _, ip := range guest.Addresses {
+						out, _ := asker.Run(testnet.Within(t, time.Minute), "ping", "-c1", "-W30", "-Mdo", "-s1452", ip.String())
+						if !strings.Contains(strings.ReplaceAll(out, " ", ""), "mtu=1364") {
+							t.Errorf("the first error does not have the final MTU:\n%s", out)
+						}
+					}
+				}
+			}
+		})
+	}
+}
+
+// bridgedGuest adds a pod with the given MTU. Its addresses are on a device with the MTU 1500 behind a bridge, like
+// those of a KubeVirt guest that ignores the MTU from DHCP.
+func (l *outsideLab) bridgedGuest(n *lab.Node, name string, mtu int) *lab.Pod {
+	l.t.Helper()
+	p := l.addPod(n, name, func(o *lab.PodOptions) { o.MTU, o.Spec = mtu, fmt.Sprint("mtu: ", mtu) })
+	l.sh(p.Host, fmt.Sprintf(`ip addr flush dev eth0; ip link set eth0 address 02:00:00:00:08:0%s
+		ip link add br0 arp off type bridge; ip link add tap0 type veth peer name guest address %s
+		for d in br0 eth0 tap0; do sysctl -w net.ipv6.conf.$d.disable_ipv6=1; done
+		ip link set eth0 master br0; ip link set tap0 master br0; ethtool -K guest tso off gso off
+		for d in br0 tap0 guest; do ip link set $d up; done
+		ip addr add %s/24 dev guest; ip addr add %s/64 dev guest nodad`, name, p.MAC, p.IP4(), p.IP6()))
+	return p
+}
+
+func randomBytes(n int) []byte {
+	b := make([]byte, n)
+	_, _ = rand.Read(b) // it cannot fail
+	return b
+}
+
+// serveImage starts a TFTP server, and returns the contents of its file "image".
+func (l *outsideLab) serveImage(server *lab.Pod) []byte {
+	l.t.Helper()
+	dir, image := l.t.TempDir(), randomBytes(100_000)
+	testnet.Must(l.t, os.WriteFile(filepath.Join(dir, "image"), image, 0o644)) // dnsmasq serves only files that all may read
+	l.serve(server, "dnsmasq", "--no-daemon", "--conf-file=/dev/null", "--port=0", "--enable-tftp", "--tftp-root="+dir)
+	l.succeeds(server, "ss -Hlun sport 69 | grep .")
+	return image
+}
+
+// wantImage fetches the image with the block size of PXE firmware, which fills packets of 1500 bytes.
+func wantImage(t *testing.T, server, guest *lab.Pod, image []byte) {
+	file := filepath.Join(t.TempDir(), "image")
+	_, err := guest.Run(testnet.Within(t, patienceForMTU), "busybox", "tftp", "-g", "-b", "1468", "-r", "image", "-l", file, server.IP4().String())
+	testnet.Must(t, err)
+	if got, err := os.ReadFile(file); err != nil || !bytes.Equal(got, image) {
+		t.Errorf("got %d of %d bytes: %v", len(got), len(image), err)
+	}
+}
+
+const patienceForMTU = 30 * time.Second
+
+// wantDatagrams sends UDP without DF, which the guest's kernel must reassemble. The server leaves its checksums and
+// its segmentation to the device.
+func wantDatagrams(t *testing.T, server, guest *lab.Pod) {
+	const recordRouteAndStreamID = "\x07\x07\x04\x00\x00\x00\x00" + "\x88\x04\x00\x01" + "\x00"
+	for _, c := range []struct {
+		size, segments int
+		options        string
+	}{{1400, 1, ""}, {3000, 1, ""}, {20000, 1, ""}, {1400, 1, recordRouteAndStreamID}, {3000, 1, recordRouteAndStreamID}, {1400, 10, ""}} {
+		var from, to *net.UDPConn
+		testnet.Must(t, server.Do(func() (err error) { from, err = net.ListenUDP("udp4", nil); return err }),
+			guest.Do(func() (err error) {
+				to, err = net.ListenUDP("udp4", net.UDPAddrFromAddrPort(netip.AddrPortFrom(guest.IP4(), 0)))
+				return err
+			}))
+		t.Cleanup(func() { from.Close(); to.Close() })
+		raw, err := from.SyscallConn()
+		testnet.Must(t, err)
+		testnet.Must(t, raw.Control(func(fd uintptr) {
+			err = errors.Join(unix.SetsockoptInt(int(fd), unix.SOL_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_DONT),
+				unix.SetsockoptString(int(fd), unix.SOL_IP, unix.IP_OPTIONS, c.options))
+			if c.segments > 1 {
+				err = errors.Join(err, unix.SetsockoptInt(int(fd), unix.SOL_UDP, unix.UDP_SEGMENT, c.size))
+			}
+		}))
+		testnet.Must(t, err, to.SetReadDeadline(time.Now().Add(patienceForMTU)))
+		sent, got := randomBytes(c.size*c.segments), make([]byte, 1<<16)
+		_, err = from.WriteTo(sent, to.LocalAddr())
+		testnet.Must(t, err)
+		for want := range slices.Chunk(sent, c.size) {
+			if n, err := to.Read(got); err != nil || !bytes.Equal(got[:n], want) {
+				t.Fatalf("%d datagrams of %d bytes with the options %q: got %d bytes: %v", c.segments, c.size, c.options, n, err)
+			}
+		}
+	}
+}
+
+// wantStreams lets each side open a TCP connection in each family, and sends in each direction.
+func wantStreams(t *testing.T, server, guest *lab.Pod) {
+	for _, ends := range [][2]*lab.Pod{{guest, server}, {server, guest}} {
+		for _, ip := range ends[1].Addresses {
+			ctx, cancel := context.WithTimeout(t.Context(), patienceForMTU)
+			t.Cleanup(cancel)
+			a, b, err := lab.Connect(ctx, ends[0], ends[1], ip)
+			testnet.Must(t, err)
+			testnet.Must(t, lab.Transfer(ctx, a, b, 200_000))
+			a, b, err = lab.Connect(ctx, ends[0], ends[1], ip)
+			testnet.Must(t, err)
+			testnet.Must(t, lab.Transfer(ctx, b, a, 200_000))
+		}
+	}
+}
