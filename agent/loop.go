@@ -70,7 +70,7 @@ func (a *Agent) loop(ctx context.Context) error {
 			a.log.Warn("the data path is slower than configured", "error", err)
 			continue
 		case <-a.learner.Requests():
-			a.learner.RunRequests(a.engine)
+			a.learner.RunRequests(a.engine, a.node.Snapshot())
 			continue
 		case r := <-a.requests:
 			r.do()

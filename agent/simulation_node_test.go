@@ -21,6 +21,7 @@ import (
 	"picot.dev/picot/arpnd"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/fastpath/observe"
+	"picot.dev/picot/fastpath/outbox"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
@@ -138,7 +139,7 @@ func (n *simNode) start() {
 				return
 			case <-k.learner.Requests():
 				n.mu.Lock()
-				k.learner.RunRequests(n)
+				k.learner.RunRequests(n, &table.Snapshot{})
 				n.mu.Unlock()
 			}
 		}
@@ -189,6 +190,9 @@ func (n *simNode) Wait() <-chan struct{}                               { return 
 func (*simNode) Counts() (reported, full uint64)                       { return 0, 0 }
 func (*simNode) Limited() map[table.PortID]uint64                      { return nil }
 func (*simNode) Observe(table.PortID, observe.SuppressorOptions) error { return nil }
+
+func (*simNode) Signals() *outbox.Reader[observe.Signal]               { return outbox.NewReader[observe.Signal]() }
+func (*simNode) SendUplink(int, uint64, []byte) (*atomic.Int64, error) { return nil, nil }
 
 func (n *simNode) Drain(most int, f func(observe.Observation)) int {
 	n.mu.Lock()

@@ -89,10 +89,29 @@ func BuildProbe(dst []byte, p Prober, ip packet.IP, mac packet.MAC) int {
 	if len(dst) < ProbeLen+tags {
 		return 0
 	}
-	n := buildProbe(dst[tags:], p, ip, mac)
-	copy(dst, dst[tags:tags+packet.EthernetLen-2])
-	p.Tags.Put(dst[packet.EthernetLen-2:][:tags])
-	return tags + n
+	return insertTags(dst, p.Tags, buildProbe(dst[tags:], p, ip, mac))
+}
+
+// BuildDefence writes the answer to an ARP probe or to duplicate address detection, by which the host at "to" has
+// checked ip (rules A4 and N7). It returns the frame's length, or 0 if dst is shorter than NALen plus the tags.
+func BuildDefence(dst []byte, ip packet.IP, owner, to packet.MAC, router bool, tags packet.Tags) int {
+	if len(dst) < NALen+tags.Len() {
+		return 0
+	}
+	b := dst[tags.Len():]
+	if !ip.Is4() {
+		return insertTags(dst, tags, BuildUnsolicitedNA(b, ip, owner, router))
+	}
+	putEther(b, to, owner, packet.EtherTypeARP)
+	putARP(b[packet.EthernetLen:], 2, owner, ip.V4(), to, 0)
+	return insertTags(dst, tags, GARPLen)
+}
+
+// insertTags adds VLAN tags to the frame of n bytes that begins at dst[tags.Len()], and returns the new length.
+func insertTags(dst []byte, tags packet.Tags, n int) int {
+	copy(dst, dst[tags.Len():][:packet.EthernetLen-2])
+	tags.Put(dst[packet.EthernetLen-2:][:tags.Len()])
+	return tags.Len() + n
 }
 
 func buildProbe(dst []byte, p Prober, ip packet.IP, mac packet.MAC) int {

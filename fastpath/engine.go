@@ -84,6 +84,7 @@ type Engine struct {
 	refusals     *outbox.Reader[walk.Refusal]
 	echoes       *outbox.Reader[walk.EchoAnswer]
 	observations *outbox.Reader[observe.Observation]
+	signals      *outbox.Reader[observe.Signal]
 	punts        [walk.NumPunts]*outbox.Reader[walk.Punted]
 
 	observed map[table.PortID]observe.SuppressorOptions // the options that Observe last set for each port
@@ -191,7 +192,8 @@ func build(c Config, mem *xsk.Memory) (*Engine, error) {
 		events:   outbox.NewReader[SocketEvent](),
 		refusals: outbox.NewReader[walk.Refusal](),
 		echoes:   outbox.NewReader[walk.EchoAnswer](), observations: outbox.NewReader[observe.Observation](),
-		punts: newPuntReaders(), handshakes: outbox.NewReader[esp.Message](),
+		signals: outbox.NewReader[observe.Signal](),
+		punts:   newPuntReaders(), handshakes: outbox.NewReader[esp.Message](),
 		fallbacks: make(chan error, 4), observed: map[table.PortID]observe.SuppressorOptions{},
 	}
 	for i := range workload {
@@ -250,6 +252,7 @@ func (e *Engine) newWorker(id int) (*worker, error) {
 	e.echoes.Add(w.walk.Echoes)
 	e.refusals.Add(w.walk.Refusals)
 	e.observations.Add(w.walk.Observations)
+	e.signals.Add(w.walk.Signals)
 	if c.CPUs != nil {
 		w.cpu = c.CPUs[id]
 	}

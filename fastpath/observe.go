@@ -117,6 +117,9 @@ type Observations struct {
 // Observations returns the source addresses that the workers saw on observed ports.
 func (e *Engine) Observations() Observations { return Observations{e.observations, e} }
 
+// Signals returns the reader for the signals about the owners of learned and virtual addresses.
+func (o Observations) Signals() *outbox.Reader[observe.Signal] { return o.engine.signals }
+
 // Now returns the time of the engine's monotonic clock, in nanoseconds.
 func (o Observations) Now() int64 { return o.engine.clock() }
 

@@ -55,7 +55,7 @@ func (s *sim) claim(k model.Key, first int) bool {
 			}
 			b := model.Binding{Static: true, Node: n.name, Endpoint: ep.EndpointRef}
 			if k.IsNeighbor() {
-				b.MAC = ep.MAC
+				b.MAC, b.Virtual = ep.MAC, ep.IsVirtual(k)
 			} else {
 				b.Segment = ep.Segment
 			}

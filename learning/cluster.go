@@ -126,8 +126,8 @@ func (c *Core) setBinding(e *entry, b *model.Binding) {
 	ours := b.Node == c.node && !b.Static
 	wasOurs := had && old.Node == c.node && !old.Static
 	moved := old.Node != b.Node && !b.Endpoint.IsExternal() || old.Endpoint.EndpointKey != b.Endpoint.EndpointKey
-	if had && (moved || old.MAC != b.MAC) && e.dispute != (dispute{}) {
-		e.dispute = dispute{}
+	if had && (moved || old.MAC != b.MAC) {
+		c.changeOwner(e, &old)
 	}
 	if had && !b.Static && moved {
 		c.history.add(Move{Wall: c.now.Wall, Key: e.key, From: old, To: *b})
@@ -185,7 +185,7 @@ func (c *Core) onLost(e *entry, old model.Binding) {
 		p.seen, p.tags = 0, 0
 	}
 	p.written, p.writtenSeen, p.router, p.probed, p.asked, p.answered, p.release = 0, 0, 0, 0, 0, 0, false
-	p.dispute, p.macChanged = dispute{}, 0
+	p.macChanged = 0
 	if !e.have || e.b.Static || e.b.Node == c.node || old.Endpoint.IsExternal() {
 		return
 	}
@@ -203,6 +203,7 @@ func (c *Core) clearBinding(e *entry) {
 	old := *e.b
 	c.unindex(e)
 	e.have, e.b, e.frozenUntil = false, c.unbound, 0
+	c.loseOwner(e)
 	if old.Node == c.node && !old.Static {
 		c.onLost(e, old)
 	}
@@ -248,6 +249,7 @@ func (c *Core) freezeEnd(until int64) int64 {
 }
 
 func (c *Core) index(e *entry) {
+	c.countMember(e, 1)
 	if e.b.Node == c.node {
 		addToSet(c.held, e.b.Endpoint.EndpointKey, e)
 	}
@@ -260,6 +262,7 @@ func (c *Core) unindex(e *entry) {
 	if !e.have {
 		return
 	}
+	c.countMember(e, -1)
 	if e.b.Node == c.node {
 		removeFromSet(c.held, e.b.Endpoint.EndpointKey, e)
 	}

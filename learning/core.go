@@ -54,10 +54,13 @@ type Core struct {
 	held         map[model.EndpointKey]map[*entry]bool // the bindings that this node manages, grouped by local endpoint
 	bound        map[model.Key]map[packet.IP]bool      // for each MAC, the IP addresses of the learned Neighbors that point to it
 	wanted       map[table.PortID]map[*entry]bool      // for each port, the MACs and IP addresses seen on it whose bindings are not stored yet
+	members      map[string]map[string]int             // for each network, the number of FDB entries of each node
 	frozenKeys   map[model.Key]bool                    // includes all frozen bindings; Findings removes the others
 	timers       timers
 	refresh      []*entry // queue of the bindings whose lastObserved time is due to be written to the API server
 	budget       budget
+	// deadSearches limits the searches for the hosts of dead nodes, and learnedProbes the probes of probeLearnedHosts.
+	deadSearches, learnedProbes pace
 	// noState is an empty localState that must never be modified. To save memory, it is shared by all entries
 	// that hold nothing but a copy of another node's binding.
 	noState *localState
@@ -86,10 +89,11 @@ type port struct {
 	rateReported int64
 	// rateExceeded is the monotonic time at which the port last exceeded that limit.
 	rateExceeded int64
-	// changesPaid is a monotonic time that implements the port's rate limit for changes of bindings. Each
-	// change advances it by changeEvery. Further changes are refused while it is too far ahead of the current
-	// time.
-	changesPaid int64
+	// These limit the port's changes of bindings, the claims and probes of its inquiries, and the searches for its
+	// silent hosts.
+	changes, probes, searches pace
+	// lastHost is the latest MAC on the port that has had or claimed a learned address, or zero.
+	lastHost packet.MAC
 	// tentatives counts the IP addresses for which a host on this port has run duplicate address detection.
 	// An address counts until picot has probed whether the host really uses it.
 	tentatives int
@@ -145,7 +149,7 @@ type localState struct {
 	asked, answered      int64
 	probed               int64
 	release              bool
-	dispute              dispute
+	inquiry              *inquiry // nil unless the owner is in doubt
 	tentative            tentative
 
 	charged    table.PortID
@@ -178,7 +182,7 @@ type Stats struct {
 	Static         uint64 // counts observations of a MAC or IP address that another endpoint owns statically
 	Frozen         uint64 // counts observations that were ignored because the binding has moved too often and is frozen
 	Weak           uint64 // counts observations whose kind of frame is too weak as evidence to create or move a binding
-	Contested      uint64 // counts data packets whose source IP address belongs to another host
+	Contested      uint64 // counts observations of an address that moves only if its owner is silent
 	Isolated       uint64 // counts observations that could not move a binding, because of the isolation rules or an external port
 	ChangeLimit    uint64 // counts observations that were ignored because their port changed bindings too often
 	MACLimit       uint64
@@ -206,6 +210,7 @@ func NewCore(node string, o Options) (*Core, error) {
 		entries: map[model.Key]*entry{}, staticClaims: map[model.Key][]model.EndpointKey{},
 		unbound: &model.Binding{}, noState: &localState{}, deadNodes: map[string]bool{}, held: map[model.EndpointKey]map[*entry]bool{}, bound: map[model.Key]map[packet.IP]bool{},
 		wanted: map[table.PortID]map[*entry]bool{}, outside: map[string]*port{}, frozenKeys: map[model.Key]bool{},
+		members: map[string]map[string]int{},
 	}
 	c.SetNodes(1)
 	return c, nil
@@ -307,18 +312,19 @@ func (c *Core) Release(k model.Key, now Now) (holder string, ok bool) {
 func (c *Core) LastSeen(k model.Key, at int64, ok bool, now Now) {
 	c.now = now
 	e := c.entries[k]
-	if e == nil || e.asked == 0 && e.dispute.asked == 0 {
+	if e == nil || e.asked == 0 && (e.inquiry == nil || !e.inquiry.asking) {
 		return
 	}
 	if e.asked != 0 {
 		e.asked, e.answered = 0, now.Mono
 	}
-	if e.dispute.asked != 0 {
-		e.dispute.asked, e.dispute.answered = 0, true
+	if at = min(at, now.Mono); !ok {
+		at = 0
 	}
-	if ok && min(at, now.Mono) > e.seen {
-		e.seen = min(at, now.Mono)
+	if e.inquiry != nil && e.inquiry.asking {
+		c.onAsked(e, at)
 	}
+	e.seen = max(e.seen, at)
 	c.reconcile(e)
 	c.sendRefreshes()
 }

@@ -51,12 +51,12 @@ func (c *Core) wakeAt(at int64) {
 // It returns the operation and the binding to write, or operation 0 if no write is needed.
 func (c *Core) decide(e *entry) (model.Op, model.Binding) {
 	c.probeTentative(e)
+	c.inquire(e)
 	if e.have && e.b.Static || len(c.staticClaims[e.key]) > 0 {
 		c.dropWant(e)
 		return 0, model.Binding{} // learning never writes a static binding; package k8s/bindings does that
 	}
 	c.followOrphan(e)
-	c.checkDispute(e)
 	c.checkWant(e)
 	if e.have && e.b.Node == c.node {
 		return c.decideOurs(e)
@@ -97,11 +97,11 @@ func (c *Core) checkWant(e *entry) {
 		c.local(e).router = w.router
 	case e.have && w.class == arpnd.Weak:
 		c.stats.Weak++
-	case c.isolated(e, n, ep, w.mac):
+	case c.isolated(e, n, ep, w.mac), changesSides(e, n, ep, w.mac) && !c.silent(e):
 		c.stats.Isolated++
 	case e.have && c.now.Mono < c.frozen(e):
 		c.stats.Frozen++
-	case e.have && w.class == arpnd.Packet && e.b.MAC != w.mac && !c.deadNodes[e.b.Node]:
+	case e.have && w.class == arpnd.Packet && e.b.MAC != w.mac && !c.ownerDown(e):
 		c.stats.Contested++
 	case c.now.Mono-w.at > c.opt.ReReport.Nanoseconds():
 		// The frame that showed this address is too old to create a binding. If the host were still sending,
@@ -151,8 +151,11 @@ func (c *Core) wantedBinding(e *entry) model.Binding {
 // move for a while.
 //
 // An address that follows the static MAC of a migrating VM is not counted, because that move proves no
-// conflict between hosts.
+// conflict between hosts. Neither is a move across the external port, which needs a silent owner.
 func (c *Core) countMove(e *entry, b model.Binding) model.Binding {
+	if e.b.Endpoint.IsExternal() != b.Endpoint.IsExternal() {
+		return b
+	}
 	if e.key.IsNeighbor() && e.b.MAC == b.MAC {
 		if f := c.entries[model.MACKey(e.key.Network, b.MAC)]; f != nil && f.b.InstanceID != "" {
 			return b
@@ -281,12 +284,8 @@ func (c *Core) probe(e *entry, p *port, n *model.Network) {
 		return
 	}
 	at := max(e.seen+c.opt.Probe.Nanoseconds(), p.earliestProbe(n, e.key.IP, e.b.MAC))
-	to := e.b.MAC
 	if e.probed > e.seen {
 		at = max(at, e.probed+c.opt.ProbeEvery.Nanoseconds())
-		if p.Endpoint.IsExternal() {
-			to = packet.MAC{} // ask all outside hosts, because another one may have taken the address silently
-		}
 	}
 	if c.now.Mono < at {
 		c.wakeAt(at)
@@ -294,17 +293,21 @@ func (c *Core) probe(e *entry, p *port, n *model.Network) {
 	}
 	c.local(e).probed = c.now.Mono
 	c.wakeAt(e.probed + c.opt.ProbeEvery.Nanoseconds())
-	c.sendProbe(p, e.key.IP, to, e.tags)
+	c.sendProbe(p, e.key.IP, e.b.MAC, e.tags)
 }
 
 // earliestProbe returns the earliest time at which picot may probe a host. In a network without an IPv4
 // gateway, picot's ARP probes come from 0.0.0.0. They must wait while the host sends ARP probes of its own,
 // because it would mistake them for an address conflict (RFC 5227 section 2.1.1).
 func (p *port) earliestProbe(n *model.Network, ip packet.IP, mac packet.MAC) int64 {
-	if !ip.Is4() || slices.ContainsFunc(n.Gateway.Addresses, netip.Addr.Is4) {
+	if !probesFromZero(n, ip) {
 		return 0
 	}
 	return max(p.allQuiet, p.probing[mac])
+}
+
+func probesFromZero(n *model.Network, ip packet.IP) bool {
+	return ip.Is4() && !slices.ContainsFunc(n.Gateway.Addresses, netip.Addr.Is4)
 }
 
 func (c *Core) sendProbe(p *port, ip packet.IP, mac packet.MAC, tags packet.Tags) {

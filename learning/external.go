@@ -52,7 +52,7 @@ func (c *Core) outsideIsFull(p *port, n *model.Network) bool {
 }
 
 // changesSides reports whether a host with the given MAC behind the endpoint ep would move the binding of e from
-// the outside to the inside, or back. Neither side may take the other's hosts. Only an address follows its MAC.
+// the outside to the inside, or back. That needs a silent owner (inquiry.go), unless an address follows its MAC.
 func changesSides(e *entry, n *model.Network, ep *model.Endpoint, mac packet.MAC) bool {
 	return n.External.Enabled() && e != nil && e.have && e.b.Endpoint.IsExternal() != ep.IsExternal() &&
 		!(e.key.IsNeighbor() && e.b.MAC == mac)

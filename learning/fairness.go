@@ -14,11 +14,8 @@ import (
 //
 // A takeover diverts the current owner's traffic. The rules must therefore allow traffic in both directions
 // between the segments of the old and the new owner. A host may always move within its segment and namespace,
-// as a migrating VM does. The hosts behind an external port are always isolated from the workloads in this sense.
+// as a migrating VM does.
 func (c *Core) isolated(e *entry, n *model.Network, ep *model.Endpoint, mac packet.MAC) bool {
-	if changesSides(e, n, ep, mac) {
-		return true
-	}
 	if !n.Isolation.Restricts() || e == nil || !e.have || e.b.Endpoint == ep.EndpointRef {
 		return false
 	}
@@ -26,15 +23,28 @@ func (c *Core) isolated(e *entry, n *model.Network, ep *model.Endpoint, mac pack
 	// A Neighbor has no segment of its own, so use the segment from the FDB entry of its MAC. If the
 	// Neighbor's MAC stays the same, allow the move: the IP address merely moves along with that MAC.
 	if e.key.IsNeighbor() {
-		if holder = c.entries[model.MACKey(n.Name, e.b.MAC)]; e.b.MAC == mac || holder == nil || !holder.have {
+		if e.b.MAC == mac {
 			return false
 		}
+		if !e.b.Endpoint.IsExternal() {
+			if holder = c.entries[model.MACKey(n.Name, e.b.MAC)]; holder == nil || !holder.have {
+				return false
+			}
+		}
 	}
-	segment := holder.b.Segment
-	if segment == ep.Segment && holder.b.Endpoint.Namespace == ep.Namespace {
+	from, to := segmentOf(n, holder.b.Endpoint, holder.b.Segment), segmentOf(n, ep.EndpointRef, ep.Segment)
+	if from == to && holder.b.Endpoint.Namespace == ep.Namespace {
 		return false
 	}
-	return !n.Isolation.Allowed(ep.Segment, segment) || !n.Isolation.Allowed(segment, ep.Segment)
+	return !n.Isolation.Allowed(to, from) || !n.Isolation.Allowed(from, to)
+}
+
+// segmentOf returns the segment of the outside hosts if ref is the external port, and otherwise own.
+func segmentOf(n *model.Network, ref model.EndpointRef, own uint32) uint32 {
+	if ref.IsExternal() {
+		return n.External.Segment
+	}
+	return own
 }
 
 // learnable reports whether an address may have a Neighbor that was learned from the endpoint ep.
@@ -88,12 +98,48 @@ const (
 // every node of the network.
 func (c *Core) mayChange(p *port, n *model.Network) bool {
 	burst := changesPerMAC * max(c.macLimit(p, n), c.opt.MaxMACs, defaultMaxMACs)
-	if p.changesPaid-c.now.Mono >= int64(burst)*changeEvery {
+	if !p.changes.take(c.now.Mono, changeEvery, int64(burst)*changeEvery) {
 		c.stats.ChangeLimit++
 		return false
 	}
-	p.changesPaid = max(p.changesPaid, c.now.Mono) + changeEvery
 	return true
+}
+
+// pace is a rate limit. Each action costs some time, and pace is the time until which the actions so far have paid.
+type pace int64
+
+// take reports whether an action is allowed, which it is unless earlier ones have used up burst.
+func (p *pace) take(now, cost, burst int64) bool {
+	if int64(*p)-now >= burst {
+		return false
+	}
+	*p = pace(max(int64(*p), now) + cost)
+	return true
+}
+
+// These constants limit the inquiries (inquiry.go).
+const (
+	// A workload port has 100 claims and probes per second, and an external port 500. A node sends 200 probes per
+	// second to hosts that have not claimed the address.
+	probeCost, outsideProbeCost, learnedProbeCost, probeBurst = second / 100, second / 500, second / 200, 2 * second
+	// The silent hosts of one port cause 5 searches per second on all nodes, and at most 100 notices.
+	searchCost, noticeCost, searchBurst = second / 5, second / 100, 12 * second
+)
+
+func (p *port) takeProbe(now int64) bool {
+	if p.Endpoint.IsExternal() {
+		return p.probes.take(now, outsideProbeCost, probeBurst)
+	}
+	return p.probes.take(now, probeCost, probeBurst)
+}
+
+// tryProbe sends a probe of an inquiry and returns true, unless the port has reached its limit.
+func (c *Core) tryProbe(p *port, ip packet.IP, mac packet.MAC, tags packet.Tags) bool {
+	ok := p.takeProbe(c.now.Mono)
+	if ok {
+		c.sendProbe(p, ip, mac, tags)
+	}
+	return ok
 }
 
 // nextMACChange returns the earliest time at which the IP address of e may move to another MAC on the same

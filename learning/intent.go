@@ -3,6 +3,7 @@
 package learning
 
 import (
+	"picot.dev/picot/fastpath/observe"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
@@ -24,6 +25,31 @@ type Ask struct {
 	Port table.PortID
 	IP   packet.IP
 	MAC  packet.MAC
+}
+
+// Notice is a message for the Core of another node, which gets it as a signal. MAC is the owner's.
+type Notice struct {
+	Kind    observe.SignalKind
+	Node    string // empty for the holder of the network's external port
+	Network string
+	IP      packet.IP
+	MAC     packet.MAC
+}
+
+// Defence requests the answer (arpnd.BuildDefence) that tells the host at To that MAC has the address IP.
+type Defence struct {
+	Port    table.PortID
+	To, MAC packet.MAC
+	Tags    packet.Tags
+	IP      packet.IP
+	Router  bool
+}
+
+// Take requests that a local endpoint take over a virtual address, as if it had announced it.
+type Take struct {
+	Endpoint model.EndpointRef
+	Key      model.Key
+	Router   bool
 }
 
 // EventKind is the type of an [Event].
@@ -64,4 +90,8 @@ type Intents struct {
 	Probes []Probe
 	Asks   []Ask
 	Events []Event
+
+	Notices  []Notice
+	Defences []Defence
+	Takes    []Take
 }

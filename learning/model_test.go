@@ -33,15 +33,6 @@ type truth struct {
 	movesSince  int64
 	frozenUntil int64
 	since       int64 // when the node and MAC came to be these
-
-	doubt   *modelDoubt // a packet's claim, until the holder has been silent for a second
-	doubted int64       // when the holder was last asked for one
-}
-
-type modelDoubt struct {
-	at  int64
-	ep  *modelEndpoint
-	mac packet.MAC
 }
 
 type modelEndpoint struct {
@@ -139,7 +130,7 @@ func (m *slowModel) observe(node, name string, mac packet.MAC, ip packet.IP, cla
 	case n != nil && n.static, m.derived(ip):
 		return
 	case n != nil && at(n) && n.mac == mac:
-		n.seen, n.doubt = m.now, nil
+		n.seen = m.now
 		if router != model.RouterUnknown {
 			n.router = router
 		}
@@ -147,13 +138,7 @@ func (m *slowModel) observe(node, name string, mac packet.MAC, ip packet.IP, cla
 	case !strong, n != nil && m.frozen(n, node):
 		return
 	case class == arpnd.Packet && n != nil && n.mac != mac && (n.node == node || !m.dead[n.node]):
-		if n.node == node && n.doubt == nil && (n.doubted == 0 || m.now >= n.doubted+30) {
-			n.doubted = m.now
-			if n.seen < m.now {
-				n.doubt = &modelDoubt{m.now, ep, mac}
-			}
-		}
-		return
+		return // only an answer could take the address, and the model's hosts answer no probe
 	}
 	if m.full(ep, mac) {
 		return
@@ -192,25 +177,6 @@ func (m *slowModel) full(ep *modelEndpoint, mac packet.MAC) bool {
 		}
 	}
 	return learned >= m.maxIPs
-}
-
-// silent gives addresses to the hosts whose packets claimed them, where the
-// holder has been asked and was not heard for a second.
-func (m *slowModel) silent() {
-	for k, t := range m.truth {
-		d := t.doubt
-		if d == nil || m.now < d.at+1 {
-			continue
-		}
-		t.doubt = nil
-		f := m.truth[model.MACKey(modelNet, d.mac)]
-		if !slices.Contains(m.endpoints, d.ep) || !d.ep.up || f == nil || f.node != d.ep.node || f.ep != d.ep.name ||
-			m.frozen(t, d.ep.node) || m.full(d.ep, d.mac) {
-			continue
-		}
-		m.give(k, d.ep.node, d.ep.name, d.mac, model.RouterUnknown)
-		m.truth[k].seen = d.at
-	}
 }
 
 // give creates or moves a learned binding. Another MAC at the same endpoint is no
@@ -255,7 +221,6 @@ func slowEUI64(mac packet.MAC) netip.Addr {
 // second lets one pass.
 func (m *slowModel) second() {
 	m.now++
-	m.silent()
 	for k, t := range m.truth {
 		if t.static {
 			continue
@@ -439,7 +404,7 @@ func (w *walk) step() {
 		w.m.restarted[node.name] = w.m.now
 		for _, t := range w.m.truth {
 			if t.node == node.name {
-				t.seen, t.doubt, t.doubted = w.m.now, nil, 0
+				t.seen = w.m.now
 			}
 		}
 		w.sim.start(node)
@@ -579,7 +544,6 @@ func (w *walk) compare() bool {
 		got := truth{
 			static: b.Static, node: b.Node, ep: b.Endpoint.Name, mac: b.MAC, segment: b.Segment, router: b.Router,
 			moves: b.Moves, movesSince: sinceStart(b.MovesSince), frozenUntil: sinceStart(b.FrozenUntil), seen: t.seen, since: t.since,
-			doubt: t.doubt, doubted: t.doubted,
 		}
 		if got != *t {
 			bad("%v:\n got %+v\nwant %+v", k, got, *t)
@@ -606,7 +570,7 @@ func (w *walk) compare() bool {
 func checkCounts(bad func(string, ...any), c *Core) {
 	macs, addresses := map[*port]int{}, map[*port]int{}
 	for k, e := range c.entries {
-		if !e.have && len(c.staticClaims[k]) == 0 {
+		if !e.have && len(c.staticClaims[k]) == 0 && e.tentative.port == 0 {
 			bad("%s remembers %v for nothing", c.node, k)
 		}
 		if e.have && !e.b.Static && e.b.Node == c.node {

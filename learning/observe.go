@@ -83,7 +83,7 @@ func (c *Core) observeMAC(p *port, ep *model.Endpoint, n *model.Network, o *obse
 		c.stats.Weak++
 		return false
 	}
-	if c.isolated(e, n, ep, o.MAC) {
+	if c.isolated(e, n, ep, o.MAC) || changesSides(e, n, ep, o.MAC) && !c.silent(e) {
 		c.stats.Isolated++
 		return false
 	}
@@ -197,7 +197,6 @@ func (c *Core) observeIP(p *port, ep *model.Endpoint, n *model.Network, o *obser
 		}
 	}
 	if e != nil && e.ours(c.node, ep) && e.b.MAC == o.MAC && e.wantedBy(p, o.MAC) {
-		c.rejectDispute(e)
 		if router != model.RouterUnknown && (router == e.b.Router || router == e.router || c.mayChange(p, n)) {
 			c.local(e).router = router
 		}
@@ -218,8 +217,10 @@ func (c *Core) observeIP(p *port, ep *model.Endpoint, n *model.Network, o *obser
 	case e != nil && e.have && c.now.Mono < c.frozen(e):
 		c.stats.Frozen++
 		return
-	case class == arpnd.Packet && e != nil && (!e.wantedBy(p, o.MAC) || e.have && e.b.MAC != o.MAC && !c.deadNodes[e.b.Node]):
-		c.contest(e, p, n, o)
+	case class == arpnd.Packet && e != nil && (!e.wantedBy(p, o.MAC) || e.have && e.b.MAC != o.MAC && !c.ownerDown(e)),
+		changesSides(e, n, ep, o.MAC) && !c.silent(e):
+		c.stats.Contested++
+		c.contest(e, n, p, o, 0)
 		return
 	case c.atAddressLimit(p, n, e, o.MAC):
 		c.stats.AddressLimit++
@@ -367,6 +368,9 @@ func (c *Core) charge(e *entry, n int) {
 	}
 	p.addresses[e.chargedMAC] += n
 	p.allAddresses += n
+	if n > 0 && !e.key.IP.IsLinkLocal6() {
+		p.lastHost = e.chargedMAC
+	}
 	p.rearmEvent(EventAddressLimit, p.addresses[e.chargedMAC])
 	if p.addresses[e.chargedMAC] == 0 {
 		delete(p.addresses, e.chargedMAC)

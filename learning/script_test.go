@@ -94,6 +94,8 @@ func (r *script) fatalf(format string, args ...any) {
 //	event KIND N                       so many so far
 //	writes OP N                        so many since the last such line of that OP
 //	probes N                           sent so far, by all nodes
+//
+// [script.inquiry] has further commands.
 func (r *script) run(w []string) {
 	r.t.Helper()
 	s := r.sim
@@ -204,7 +206,9 @@ func (r *script) run(w []string) {
 	case "no-static":
 		s.remove(model.MACKey(r.net, mustMAC(r.t, w[1])))
 	default:
-		r.check(w)
+		if !r.inquiry(w) {
+			r.check(w)
+		}
 	}
 }
 

@@ -41,6 +41,8 @@ type sim struct {
 	skewed  bool // the clocks differ, frozenUntil means little
 	// unclaimed: an endpoint, a static binding or a node's link to the API changed.
 	unclaimed bool
+
+	notices, defences int
 }
 
 // host answers probes at a port.
@@ -58,6 +60,7 @@ type simNode struct {
 	queue   []simEvent
 	delay   int64
 	cut     bool
+	apart   bool // the node gets and sends no notices
 	ports   map[string]table.PortID
 	supp    map[table.PortID]*observe.Suppressor
 	version uint64
@@ -340,11 +343,14 @@ func (s *sim) carryOut(n *simNode) bool {
 				if p.IP.Is4() {
 					class = arpnd.Strong
 				}
-				s.frame(n, h.ep, h.mac, h.ip, class, observe.Announce)
+				if s.signalAnswer(n, h) {
+					s.frame(n, h.ep, h.mac, h.ip, class, observe.Announce)
+				}
 			}
 		}
 	}
-	return len(out.Writes)+len(out.Asks)+len(out.Probes) > 0
+	s.carryOutInquiries(n, &out)
+	return len(out.Writes)+len(out.Asks)+len(out.Probes)+len(out.Notices)+len(out.Takes) > 0
 }
 
 // answer lets the API server work off what n sent.

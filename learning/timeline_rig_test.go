@@ -88,7 +88,7 @@ func (l *timeline) end() {
 	for _, k := range slices.Collect(maps.Keys(l.stored)) {
 		l.remove(k)
 	}
-	left := []int{len(l.entries), len(l.ports), len(l.portOf), len(l.endpoints), len(l.staticClaims), len(l.held), len(l.bound), len(l.wanted), len(l.timers), cap(l.refresh)}
+	left := []int{len(l.entries), len(l.ports), len(l.portOf), len(l.endpoints), len(l.staticClaims), len(l.held), len(l.bound), len(l.members), len(l.wanted), len(l.timers), cap(l.refresh)}
 	if slices.Max(left) > 0 || *l.noState != (localState{}) {
 		l.t.Errorf("left in the core: %v, %+v", left, *l.noState)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"picot.dev/picot/arpnd"
 	"picot.dev/picot/fastpath/observe"
+	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/model"
 )
 
@@ -296,24 +297,32 @@ func TestTimelineOfQuestions(t *testing.T) {
 		l.frame(data, 8, 2, 1)
 		l.want("1s Contested 1, 1s probe ip1 mac1 7, 1s Contested 2")
 	}
+	answer := func(l *timeline, port table.PortID, mac int) {
+		l.Signal(observe.Signal{Kind: observe.Answer, Network: modelNet, Port: port, MAC: macN(mac), IP: ipN(1)}, l.time())
+	}
 	runTimelines(t, Options{}, map[string]func(*timeline){
-		"a packet takes the address of a silent host": func(l *timeline) {
+		"a claimant that answers gets the address of a silent host": func(l *timeline) {
+			contested(l)
+			l.until(2200 * time.Millisecond)
+			l.want("1.4s ask ip1, 1.4s probe ip1 mac1 7, 1.8s ask ip1, 1.8s probe ip1 mac1 7, 2.2s ask ip1, 2.2s probe ip1 mac2 8")
+			answer(l, 8, 2)
+			l.want("2.2s Observations 5, 2.2s takeover ip1 8, 2.2s moved ip1 8")
+		},
+		"a host is not silent while the workers send no probe": func(l *timeline) {
 			contested(l)
 			l.mute = true
-			l.until(3500 * time.Millisecond)
-			l.setUp(7, true)
-			l.LastSeen(ipKey(1), 0, false, l.time())
-			l.until(110 * sec)
-			l.want("2s ask ip1, 3s ask ip1, 3.5s takeover ip1 8, 3.5s moved ip1 8, 1m0s refresh mac2 8, 1m41s probe ip1 mac2 8")
+			l.until(3 * sec)
+			answer(l, 8, 2)
+			l.want("1.4s ask ip1, 2.4s ask ip1")
 		},
-		"a host that answers is left alone for 30 s": func(l *timeline) {
+		"a host that answers is asked once per second": func(l *timeline) {
 			contested(l)
-			l.frame(strong, 7, 1, 1)
-			for _, at := range []time.Duration{30 * sec, 31 * sec} {
-				l.until(at)
-				l.frame(data, 8, 2, 1)
-			}
-			l.want("30s Contested 3, 31s Contested 4, 31s probe ip1 mac1 7")
+			answer(l, 7, 1)
+			l.frame(data, 8, 2, 1)
+			l.until(2 * sec)
+			answer(l, 7, 1)
+			l.until(20 * sec)
+			l.want("1s Contested 3, 2s probe ip1 mac1 7, 4s probe ip1 mac2 8")
 		},
 		"the data path saw the host": func(l *timeline) {
 			contested(l)
@@ -321,38 +330,13 @@ func TestTimelineOfQuestions(t *testing.T) {
 			l.until(2 * sec)
 			l.LastSeen(ipKey(1), l.time().Mono-second, true, l.time())
 			l.until(20 * sec)
-			l.want("2s ask ip1")
-		},
-		"a host without a port, or one that probes, is not asked": func(l *timeline) {
-			l.SetEndpoint(model.Endpoint{EndpointRef: refOf(6), Network: modelNet}, l.time())
-			l.put(ipKey(6), model.Binding{Node: "A", Endpoint: refOf(6), MAC: macN(6)})
-			l.learn(1)
-			l.frame(weak, 7, 1, 0, observe.ARPProbe)
-			l.frame(data, 8, 2, 6)
-			l.frame(data, 8, 2, 1)
-			l.until(10 * sec)
-			l.frame(data, 8, 2, 1)
-			l.EndpointGone(refOf(6).EndpointKey, l.time())
-			l.want("0s create mac2 8, 0s Contested 1, 0s Contested 2, 10s Contested 3, 10s probe ip1 mac1 7, 10s delete ip6")
+			l.want("1.4s ask ip1, 4s probe ip1 mac2 8")
 		},
 		"the address moves meanwhile": func(l *timeline) {
 			contested(l)
 			l.put(ipKey(1), model.Binding{Node: "A", Endpoint: refOf(7), MAC: macN(3)})
 			l.until(20 * sec)
-		},
-		"a packet's claim that is refused is not made again": func(l *timeline) {
-			contested(l)
-			l.put(macKey(2), atB(0))
-			l.until(5 * sec)
-			l.frame(strong, 8, 2, 0)
-			l.setUp(7, true)
-			l.want("1s lost mac2 8, 2s ask ip1, 5s takeover mac2 8, 5s moved mac2 8")
-		},
-		"the packet's port goes": func(l *timeline) {
-			contested(l)
-			l.PortGone(8, l.time())
-			l.until(20 * sec)
-			l.want("1s delete mac2")
+			l.want("4s probe ip1 mac2 8")
 		},
 		"a host of another node is not asked, a dead one loses": func(l *timeline) {
 			l.learn(0)

@@ -3,13 +3,15 @@
 // Package announce updates the neighbour caches of local workloads when an address gets a new MAC. It sends a
 // gratuitous ARP or an unsolicited NA to every local port of the network except the owner's port. No
 // announcement leaves the node, because every node announces to its own ports. The holder of an external port also
-// announces each new or changed inside address there, because the outside may know it with an earlier MAC.
+// announces each new or changed inside address there, because the outside may know it with an earlier MAC. So it
+// does for an address that has moved to the outside, for which it may just have answered with the old MAC.
 //
 // Only the agent's event loop may call a [Manager].
 package announce
 
 import (
 	"log/slog"
+	"slices"
 	"time"
 
 	"picot.dev/picot/agent/manager"
@@ -94,7 +96,7 @@ func (m *Manager) onDesired(now time.Time, d model.Delta, replaced tables.Replac
 			m.gone[k] = old
 		case v != nil:
 			if known && old.mac != v.MAC {
-				m.pending[k] = nil
+				m.pending[k] = m.recipientsAfterLeaving(k.Network, replaced.Neighbors[k], v)
 			} else if port, ok := m.externalPort(k.Network, v); ok && m.isNewInside(k, replaced.Neighbors[k]) {
 				m.pending[k] = map[int]bool{port: true}
 			}
@@ -132,7 +134,7 @@ func (m *Manager) sync(now time.Time) (next time.Time) {
 			if !m.bucket.Take(int64(now.Sub(m.start))) {
 				return now.Add(10 * time.Millisecond)
 			}
-			if err := m.engine.Send(port, frame[:n]); err == nil || !m.ports.IsOpen(port) {
+			if err := m.send(port, k.Network, nb, frame[:n]); err == nil || !m.ports.IsOpen(port) {
 				delete(todo, port)
 			}
 		}
@@ -144,6 +146,32 @@ func (m *Manager) sync(now time.Time) (next time.Time) {
 		delete(m.pending, k)
 	}
 	return next
+}
+
+// send sends the announcement of nb on one port. On the external port, that of an outside host comes from picot's MAC,
+// because the switch would otherwise look for the host on this node.
+func (m *Manager) send(port int, network string, nb *model.Binding, frame []byte) error {
+	if outside, _ := m.externalPort(network, nb); nb.Endpoint.IsExternal() && port == outside {
+		n := m.tables.State().Networks[network]
+		source := n.ServerMAC()
+		frame = slices.Concat(frame[:6], source[:], frame[12:])
+	}
+	return m.engine.Send(port, frame)
+}
+
+// recipientsAfterLeaving returns the recipients and the external port if an address has moved from the workload old
+// to the outside host nb, and this node holds that port. Otherwise it returns nil.
+func (m *Manager) recipientsAfterLeaving(network string, old, nb *model.Binding) map[int]bool {
+	if old == nil || !nb.Endpoint.IsExternal() {
+		return nil
+	}
+	port, ok := m.externalPort(network, old)
+	if !ok {
+		return nil
+	}
+	indexes := m.recipients(network, nb)
+	indexes[port] = true
+	return indexes
 }
 
 // recipients returns the indexes of all local ports in a network, except the port that owns the address.

@@ -170,7 +170,7 @@ func (t *Tables) dropFDB(k model.Key, e *model.Binding) {
 func (t *Tables) setNeighbor(k model.Key, n *model.Binding) {
 	if id, ok := t.ids[k.Network]; ok {
 		t.setFailure(neighborRef(k), t.builder.SetNeighbor(id, table.NeighborEntry{
-			IP: k.IP.Addr(), MAC: n.MAC, Static: n.Static,
+			IP: k.IP.Addr(), MAC: n.MAC, Static: n.Static, Virtual: n.Virtual,
 			Router: n.Router == model.RouterYes, RouterKnown: n.Router != model.RouterUnknown,
 		}))
 	}

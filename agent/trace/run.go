@@ -223,7 +223,7 @@ func (x *run) conclude() {
 		}
 	case walk.Answered:
 		r.Meaning = "picot answers on the port that the frame came from"
-		if t.ToAgent && !answersCheck(t) {
+		if t.ToAgent && !answersCheck(t) && !t.Message.Probe {
 			x.caveat("not checked: the contents of the request; the agent ignores one that is invalid or names another server")
 		}
 	case walk.Local:

@@ -86,6 +86,7 @@ func FuzzQuery(f *testing.F) {
 	questions, known := someQuestions(MaxQuestions)
 	good := encap(f, asker, asked).Query(5, 7, questions)
 	f.Add(good)
+	f.Add(encap(f, asker, asked).Notice(5, Notice{Kind: 1, Network: 2}))
 	f.Add(encap(f, asker, asked).Query(5, 7, questions[:1]))
 	f.Add(withSRH(good, 0, 1, []SID{NewSID(self, DefaultFunction, 0, 0), {1}}, nil))
 	f.Fuzz(func(t *testing.T, frame []byte) {
@@ -95,6 +96,9 @@ func FuzzQuery(f *testing.F) {
 		}
 		if _, ok := ParseProbe(frame, &o); !ok {
 			return
+		}
+		if _, ok := ParseNotice(frame, &o); ok && IsQuery(frame, &o) {
+			t.Fatal("a notice is also a query")
 		}
 		if ParseAnswers(frame, &o); !IsQuery(frame, &o) {
 			return

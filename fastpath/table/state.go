@@ -98,4 +98,5 @@ type NeighborEntry struct {
 	Router      bool // the Router flag for Neighbor Advertisements; valid if RouterKnown is true
 	RouterKnown bool
 	Static      bool
+	Virtual     bool // true if several endpoints may list the static address
 }

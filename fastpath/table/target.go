@@ -107,6 +107,7 @@ const (
 	neighborRouterKnown
 	neighborStatic
 	neighborGateway
+	neighborVirtual
 )
 
 func newNeighbor(e NeighborEntry) Neighbor {
@@ -116,7 +117,7 @@ func newNeighbor(e NeighborEntry) Neighbor {
 		bit Neighbor
 	}{
 		{e.Router, neighborRouter}, {e.RouterKnown, neighborRouterKnown},
-		{e.Static, neighborStatic},
+		{e.Static, neighborStatic}, {e.Virtual, neighborVirtual},
 	} {
 		if f.on {
 			n |= f.bit
@@ -137,3 +138,8 @@ func (n Neighbor) Static() bool      { return n&neighborStatic != 0 }
 
 // Gateway reports whether the address belongs to the network's gateway.
 func (n Neighbor) Gateway() bool { return n&neighborGateway != 0 }
+
+// Movable reports whether n, which may be 0, is a learned or virtual address, whose owner may leave without a word.
+func (n Neighbor) Movable() bool {
+	return n != 0 && n&(neighborStatic|neighborVirtual) != neighborStatic
+}

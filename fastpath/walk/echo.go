@@ -37,14 +37,17 @@ const echoErrorRate, echoErrorBurst = 100, 100
 
 // answerProbe handles a reachability probe from a known node, or the reply to a probe from this node. It
 // answers a probe. It reports probes and replies to the agent, because both prove that packets from the other
-// node arrive. It answers a query from the snapshot, and does not report it.
+// node arrive. It answers a query from the snapshot, and does not report it. A notice goes to learning.
 func (w *Walk) answerProbe(s *table.Snapshot, f *Frame, o *srv6.Outer) {
 	b := f.Bytes()
 	a, _ := srv6.ParseProbe(b, o)
+	notice, isNotice := srv6.ParseNotice(b, o)
 	n, ok := 0, false
 	switch {
 	case a.Type != packet.ICMPv6Echo:
 		w.Echoes.Put(EchoAnswer{a, w.Now, srv6.ParseAnswers(b, o)})
+	case isNotice:
+		w.signalNotice(s, f, o, notice)
 	case srv6.IsQuery(b, o):
 		if !w.queries.Take(w.Now) {
 			f.Drop(ReasonOuterRate)

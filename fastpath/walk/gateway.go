@@ -31,6 +31,9 @@ func (w *Walk) route(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) {
 		gatewayEcho(f, l)
 		return
 	}
+	if n.Movable() {
+		w.signalRouted(s, p, b, ip, n)
+	}
 	switch {
 	case !hasHops(b, l):
 		w.reject(s, p, f, l, ReasonGatewayTTL, icmperr.TimeExceeded)

@@ -52,6 +52,9 @@ func (x *inboundLimits) begin(l Limits, now int64) {
 func (w *Walk) fromOutside(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, target table.Target, owner table.Neighbor) {
 	b, l := f.Bytes(), &in.layout
 	if r := checkOutside(s, p, b, in); r != ReasonNone {
+		if r == ReasonExternalSource {
+			w.signalSender(s, p, b)
+		}
 		f.Drop(r)
 		return
 	}
@@ -67,6 +70,7 @@ func (w *Walk) fromOutside(s *table.Snapshot, p *table.Port, f *Frame, in *ingre
 			w.report(s, p, n.MAC48(), l.Source, arpnd.Weak, 0, b, l)
 		} else if belongsInside(s, p, n) {
 			if !w.returns(p, b, l) {
+				w.signalSender(s, p, b)
 				f.Drop(ReasonExternalSource)
 				return
 			}
@@ -169,7 +173,12 @@ func (w *Walk) resolveOutside(s *table.Snapshot, p *table.Port, f *Frame, in *in
 		return
 	}
 	if claimsInside(s, p, m) {
+		w.signalSender(s, p, b)
 		f.Drop(ReasonExternalSource)
+		return
+	}
+	if w.signalOutside(s, p, b) {
+		f.Verdict, f.Next = Answered, Free
 		return
 	}
 	toWorkload := isInside(target) && target.Kind() != table.KindGateway && m.Unicast

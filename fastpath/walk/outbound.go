@@ -48,7 +48,7 @@ func mayAskOutside(p *table.Port, n *table.NetworkView) bool {
 }
 
 // claimsOutside reports whether a workload's ARP or ND message claims the address of a learned outside host. The
-// physical hosts would believe it, so no mode of port security allows that.
+// physical hosts would believe it, so no mode of port security allows that before the binding has moved.
 func claimsOutside(s *table.Snapshot, p *table.Port, m *arpnd.Message) bool {
 	n, known := s.Neighbor(p.Net, claimed(m))
 	return known && s.FDB(p.Net, n.MAC48()).External()

@@ -304,7 +304,7 @@ var reasonTable = [NumReasons]ReasonInfo{
 	ReasonOuterOption:       {"outer_unknown_option", StageUplink, Fault, "an unknown IPv6 option that must not be skipped (RFC 8200 section 4.2)", checkNode},
 	ReasonOuterUpper:        {"outer_not_ethernet", StageUplink, Fault, "the payload sent to a SID is not Ethernet", checkNode},
 	ReasonOuterICMP:         {"outer_icmp", StageUplink, Expected, "an ICMPv6 message to a SID that needs no answer", "nothing: echo replies and ICMPv6 errors of the underlay are counted here"},
-	ReasonOuterProbe:        {"outer_probe", StageUplink, Expected, "another node's answer to a probe, which ends at the agent", "nothing: this is expected"},
+	ReasonOuterProbe:        {"outer_probe", StageUplink, Expected, "another node's answer to a probe, or its notice about a silent host, which ends at the agent", "nothing: this is expected"},
 	ReasonOuterRate:         {"outer_rate_limit", StageUplink, Notable, "a probe, a handshake or an ICMPv6 message to a SID exceeds the rate at which picot answers", "picot pcap for the host or node that sends so many"},
 	ReasonOuterECN:          {"ecn_congestion", StageUplink, Fault, "the underlay marked congestion and the inner packet does not support ECN, so it must be dropped (RFC 6040)", "the load of the underlay"},
 	ReasonInner:             {"inner_malformed", StageUplink, Fault, "the inner frame is malformed", checkNode},

@@ -54,10 +54,15 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 		}
 	}
 	if in.network.Outside != 0 && claimsOutside(s, p, m) {
+		w.signalSender(s, p, b)
 		f.Drop(ReasonSpoofedIP)
 		return
 	}
-	if in.network.Learning.Enabled && p.Security != model.SecurityMACIP || p.Standby || w.claimsLinkLocal(s, p, m) || announcesVirtual(p, m) {
+	// An answer to picot takes no address from another host by itself. Neither does a message from a virtual address,
+	// unless it is an announcement.
+	conflicts := (answersPicot(in.network, m) || usesVirtual(p, m)) && w.signalSender(s, p, b)
+	learns := in.network.Learning.Enabled && p.Security != model.SecurityMACIP
+	if !conflicts && (learns || p.Standby || w.claimsLinkLocal(s, p, m) || announcesVirtual(p, m)) {
 		w.observeMessage(s, p, b, l, m)
 	}
 	if m.Op == arpnd.RARP {
@@ -69,6 +74,7 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 		return
 	}
 	*v = arpnd.View{GatewayMAC: in.network.ServerMAC()}
+	agentAnswers := false
 	if arpnd.NeedsView(m) {
 		switch {
 		case in.network.IsServerIP(m.Target):
@@ -77,7 +83,8 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 			// Each next hop has the address, so its duplicate address detection must get no answer.
 			v.Known, v.Gateway = !m.Probe, !m.Probe
 		default:
-			lookUp(s, p, l, m, target, owner, v)
+			n := lookUp(s, p, l, m, target, owner, v)
+			agentAnswers = n.Movable() && w.signalRequest(s, p, b, n)
 		}
 	}
 	if m.Probe && isVirtual(p, m.Target) {
@@ -86,6 +93,10 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 	}
 	switch o := arpnd.Decide(m, v); o {
 	case arpnd.Answer:
+		if agentAnswers {
+			f.Verdict, f.Next = Answered, Free
+			return
+		}
 		if ownerMustAnswer(s, p, m, v) {
 			w.askOwner(s, p, f, in, v.MAC)
 			return
@@ -145,8 +156,9 @@ func (w *Walk) answer(limit *arpnd.Bucket, f *Frame, l *packet.Layout, m *arpnd.
 }
 
 // lookUp fills v with the neighbour and FDB entries for the address that m asks for. For a broadcast or
-// multicast request, FromPort has already looked them up and passes them as n and target.
-func lookUp(s *table.Snapshot, p *table.Port, l *packet.Layout, m *arpnd.Message, target table.Target, n table.Neighbor, v *arpnd.View) {
+// multicast request, FromPort has already looked them up and passes them as n and target. lookUp returns the
+// neighbour.
+func lookUp(s *table.Snapshot, p *table.Port, l *packet.Layout, m *arpnd.Message, target table.Target, n table.Neighbor, v *arpnd.View) table.Neighbor {
 	// For a broadcast or multicast request, FromPort has already looked up the requested address. It read
 	// that address at a fixed offset, which is right only without VLAN tags and extension headers. Use its
 	// result in that case, and look up the address here in all other cases.
@@ -155,13 +167,13 @@ func lookUp(s *table.Snapshot, p *table.Port, l *packet.Layout, m *arpnd.Message
 		n, _ = s.Neighbor(p.Net, m.Target)
 	}
 	if n == 0 {
-		return
+		return 0
 	}
 	v.Known, v.MAC = true, n.MAC()
 	v.Gateway = n.Gateway()
 	v.Router = n.RouterKnown() && n.Router()
 	if v.Gateway {
-		return
+		return n
 	}
 	if !ahead {
 		target = s.FDB(p.Net, n.MAC48())
@@ -178,6 +190,7 @@ func lookUp(s *table.Snapshot, p *table.Port, l *packet.Layout, m *arpnd.Message
 		// If the requested IP address belongs to a MAC that has no FDB entry, treat the address as unknown.
 		v.Known = false
 	}
+	return n
 }
 
 // groupKind chooses the drop reason for a broadcast or multicast frame according to the frame's protocol.

@@ -11,8 +11,8 @@ import (
 )
 
 // Several endpoints may list one virtual address, and port security lets each of them send from it. Only an
-// announcement moves the address. Other frames do not, because the servers behind a load balancer with direct
-// server return all send from it.
+// announcement moves the address at once. Other frames do not, because the servers behind a load balancer with direct
+// server return all send from it. The address also moves when its holder falls silent (signal.go).
 
 // isVirtual reports whether ip is a virtual address of port p.
 func isVirtual(p *table.Port, ip packet.IP) bool {
@@ -23,4 +23,9 @@ func isVirtual(p *table.Port, ip packet.IP) bool {
 // flag, by which the endpoint of port p takes over one of its virtual addresses.
 func announcesVirtual(p *table.Port, m *arpnd.Message) bool {
 	return m.Announcement && (m.Op != arpnd.NA || m.Override) && !p.Standby && m.EtherSrc == p.MAC && isVirtual(p, m.Target)
+}
+
+// usesVirtual reports whether m is any other message from a virtual address of port p.
+func usesVirtual(p *table.Port, m *arpnd.Message) bool {
+	return len(p.Virtual) > 0 && isVirtual(p, claimed(m)) && !announcesVirtual(p, m)
 }

@@ -24,6 +24,7 @@ const (
 // These constants are the capacities of the queues through which a Walk reports events to the agent.
 const (
 	maxObservations = 4096 // enough for the source addresses that are reported to learning in several seconds
+	maxSignals      = 2048 // enough for the bursts of several ports
 	maxEchoes       = 2048 // the queue of probe answers is large, because the agent may read it only once per second
 )
 
@@ -95,9 +96,10 @@ type Walk struct {
 	// batch.
 	Now int64
 
-	// These queues carry events from the Walk to the agent: source addresses for learning,
+	// These queues carry events from the Walk to the agent: source addresses and signals for learning,
 	// answers to probes, refused sources, and the frames of each kind that the agent handles.
 	Observations *outbox.Box[observe.Observation]
+	Signals      *outbox.Box[observe.Signal]
 	Echoes       *outbox.Box[EchoAnswer]
 	Refusals     *outbox.Box[Refusal]
 	Punts        [NumPunts]*outbox.Box[Punted]
@@ -121,6 +123,9 @@ type Walk struct {
 	ingress ingress
 
 	learn *learningState
+
+	notices          arpnd.Bucket   // limits the rate of signals from other nodes
+	repeated, routed *recentSignals // the signals about ARP and ND messages, and about routed packets
 
 	copies []copied // the relayed frames that have further recipients
 
@@ -164,12 +169,14 @@ type portLimits struct {
 	fragments fragments
 	inbound   inboundLimits // used only by an external port
 	outbound  outboundLimits
+	signals   signalLimits
 }
 
 // New returns a Walk. The argument "ports" is the maximum number of ports, and must be at least 1.
 func New(ports int, l Limits) *Walk {
 	w := &Walk{
 		Observations: outbox.New[observe.Observation](maxObservations),
+		Signals:      outbox.New[observe.Signal](maxSignals),
 		Echoes:       outbox.New[EchoAnswer](maxEchoes),
 		Refusals:     outbox.New[Refusal](min(refusalsPerPort*ports, maxRefusals)),
 		ports:        make([]portLimits, ports), learn: &learningState{ports: make([]observer, ports)},
@@ -179,6 +186,7 @@ func New(ports int, l Limits) *Walk {
 		w.Punts[kind] = outbox.New[Punted](min(puntBacklog+ports, maxPunted))
 	}
 	w.seed = maphash.MakeSeed()
+	w.notices, w.repeated, w.routed = arpnd.NewBucket(noticeRate, noticeBurst, 0), &recentSignals{}, &recentSignals{}
 	w.SetLimits(l)
 	w.peers = arpnd.NewBucket(peerRate, peerBurst, 0)
 	w.queries = arpnd.NewBucket(queryRate, queryBurst, 0)
@@ -221,6 +229,7 @@ func (l *portLimits) begin(id table.PortID, w *Walk) {
 	l.refusals = arpnd.NewBucket(refusalRate, refusalBurst, w.Now)
 	l.repeats, l.linkLocals, l.fragments = repeats{}, newLinkLocals{}, fragments{}
 	l.inbound.begin(w.limits, w.Now)
+	l.signals.begin(w.Now)
 	l.outbound = outboundLimits{asks: arpnd.NewBucket(askRate, askBurst, w.Now)}
 	l.requests, l.lastPunt = arpnd.NewBucket(requestRate, requestBurst, w.Now), [NumPunts]uint64{}
 }

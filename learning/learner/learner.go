@@ -17,7 +17,7 @@
 // write once. The forwarding tables of all nodes, including this one, are built from the watch alone.
 //
 // The agent's loop passes the node's networks, endpoints and ports to the Learner, and sends the
-// core's probes and last-seen queries to the workers (workers.go).
+// core's probes, notices and last-seen queries to the workers (workers.go).
 //
 // A Learner has its own goroutine, so that a port which floods it with new hosts does not delay the
 // agent's loop, and a slow loop does not delay the move of a host. Any goroutine may call its methods,
@@ -32,6 +32,7 @@ import (
 
 	"picot.dev/picot/arpnd"
 	"picot.dev/picot/fastpath/observe"
+	"picot.dev/picot/fastpath/outbox"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
@@ -51,8 +52,8 @@ type Options struct {
 	// Migrated is called when an endpoint that waits for a live migration sends a frame from its own MAC. The
 	// argument "announced" is true for a RARP, a gratuitous ARP or a Neighbor Advertisement.
 	Migrated func(e model.EndpointRef, announced bool)
-	// Announced is called when the workload of an endpoint announces one of its virtual addresses. The argument
-	// router is the Router flag of a Neighbor Advertisement.
+	// Announced is called when the workload of an endpoint announces one of its virtual addresses, or answers
+	// for one whose holder is silent. The argument router is the Router flag of a Neighbor Advertisement.
 	Announced func(e model.EndpointRef, address model.Key, router bool)
 	// Wall returns the wall clock time for the timestamps in bindings.
 	Wall func() time.Time
@@ -65,6 +66,7 @@ type Observations interface {
 	Wait() <-chan struct{}
 	Now() int64
 	Counts() (reported, full uint64)
+	Signals() *outbox.Reader[observe.Signal]
 }
 
 // Learner runs the learning core in its own goroutine. Create one with [New].
@@ -84,6 +86,8 @@ type Learner struct {
 	// agent's main loop may call the workers, so the requests wait until that loop calls RunRequests.
 	asks     []learning.Ask
 	probes   []learning.Probe
+	notices  []learning.Notice
+	defences []learning.Defence
 	counts   bool // true if RunRequests should read how many frames exceeded each port's observation limit
 	requests chan struct{}
 
@@ -205,6 +209,7 @@ func (l *Learner) run(ctx context.Context) {
 		case <-l.wake:
 		case <-l.opts.Feed.ready:
 		case <-token:
+		case <-l.source.Signals().Wait():
 		case <-timer.C:
 		}
 	}
@@ -235,6 +240,7 @@ func (l *Learner) step() (more bool) {
 	if n > 0 {
 		l.requestCounts()
 	}
+	l.source.Signals().Drain(drainBatch, func(s observe.Signal) { l.core.Signal(s, l.now) })
 	l.core.Tick(l.now)
 	l.dispatch(l.core.Take())
 	return n == drainBatch || len(feedback) > 0 || len(in.calls) > 0 || in.desired != nil || in.ports != nil
@@ -320,12 +326,17 @@ func (l *Learner) dispatch(in learning.Intents) {
 		l.events[e.Kind]++
 		l.opts.Event(e)
 	}
-	if len(in.Asks)+len(in.Probes) == 0 {
+	for _, t := range in.Takes {
+		l.opts.Announced(t.Endpoint, t.Key, t.Router)
+	}
+	if len(in.Asks)+len(in.Probes)+len(in.Notices)+len(in.Defences) == 0 {
 		return
 	}
 	l.mu.Lock()
 	l.asks = append(l.asks, in.Asks...)
 	l.probes = append(l.probes, in.Probes...)
+	l.notices = append(l.notices, in.Notices...)
+	l.defences = append(l.defences, in.Defences...)
 	l.mu.Unlock()
 	poke(l.requests)
 }

@@ -5,6 +5,7 @@ package learner
 import (
 	"cmp"
 	"maps"
+	"sync/atomic"
 
 	"picot.dev/picot/arpnd"
 	"picot.dev/picot/fastpath"
@@ -24,6 +25,7 @@ type Workers interface {
 	LastSeen([]fastpath.Sighting)
 	Limited() map[table.PortID]uint64
 	Send(port int, frame []byte) error
+	SendUplink(uplink int, hash uint64, frame []byte) (at *atomic.Int64, err error)
 }
 
 // Requests returns a channel that receives a value when the caller should call RunRequests. For a nil Learner
@@ -35,12 +37,20 @@ func (l *Learner) Requests() <-chan struct{} {
 	return l.requests
 }
 
-// RunRequests sends the learner's pending probes and queries to the workers.
-func (l *Learner) RunRequests(e Workers) {
+// RunRequests sends the learner's pending probes, notices and queries to the workers, whose tables are s.
+func (l *Learner) RunRequests(e Workers, s *table.Snapshot) {
 	l.mu.Lock()
-	asks, probes, counts := l.asks, l.probes, l.counts
-	l.asks, l.probes, l.counts = nil, nil, false
+	asks, probes, notices, defences, counts := l.asks, l.probes, l.notices, l.defences, l.counts
+	l.asks, l.probes, l.notices, l.defences, l.counts = nil, nil, nil, nil, false
 	l.mu.Unlock()
+	sendNotices(e, s, notices)
+	for _, d := range defences {
+		var frame [arpnd.NALen + 2*packet.VLANLen]byte
+		if l.portNetworks[d.Port] != nil {
+			// A defence that cannot be sent is lost, as on a link.
+			_ = e.Send(d.Port.Index(), frame[:arpnd.BuildDefence(frame[:], d.IP, d.MAC, d.To, d.Router, d.Tags)])
+		}
+	}
 	l.lastSeen(e, asks)
 	for _, p := range probes {
 		l.probe(e, p)

@@ -10,86 +10,6 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// This file handles two cases in which learning probes a host before it binds an IP address.
-//
-// The first case is a dispute: a data packet comes from an address that belongs to another host on this node.
-// Learning probes that host to see whether it still has the address.
-//
-// The second case is a tentative address: a host has run duplicate address detection for it, and may then use
-// it without an announcement. Learning probes the host to see whether it uses the address.
-
-// dispute records a conflict between two hosts on this node: one has sent a data packet with the other's IP
-// address as its source. The Core then probes the address's owner. If the owner is not seen within
-// Options.AskTimeout, the sender gets the address.
-type dispute struct {
-	// The field port identifies the port of the sender that wants to take the IP address over. It is 0 if
-	// there is no such sender.
-	port table.PortID
-	mac  packet.MAC
-	tags packet.Tags
-	// The field "since" is the monotonic time at which picot probed the current owner of the IP address. The
-	// next probe waits until Options.ReReport has passed.
-	since    int64
-	asked    int64 // monotonic time of the query to the workers for the owner's latest traffic
-	answered bool  // true once the workers have reported when they last saw the address's owner
-}
-
-// contest handles a data packet whose source IP address is bound to another MAC. If the address's owner is on
-// this node, contest probes it to find out whether it is still there. The packet alone does not move the
-// address, because such packets are normal for routers, and for servers behind a load balancer with direct
-// server return.
-func (c *Core) contest(e *entry, p *port, n *model.Network, o *observe.Observation) {
-	c.stats.Contested++
-	holder := c.portOf[e.b.Endpoint.EndpointKey]
-	d := e.dispute
-	switch {
-	case e.b.Node != c.node || holder == nil || !holder.Up || e.want.class != arpnd.None,
-		d.port != 0, d.since != 0 && c.now.Mono-d.since < c.opt.ReReport.Nanoseconds(),
-		c.now.Mono < holder.earliestProbe(n, e.key.IP, e.b.MAC):
-		return
-	}
-	c.local(e).dispute = dispute{port: p.ID, mac: o.MAC, tags: o.Tags, since: c.now.Mono}
-	c.sendProbe(holder, e.key.IP, e.b.MAC, e.tags)
-	c.reconcile(e)
-}
-
-// rejectDispute settles a conflict over e's IP address in favour of the current owner. It remembers when the
-// owner was probed, so that the owner is not probed again too soon.
-func (c *Core) rejectDispute(e *entry) {
-	if e.dispute.port != 0 {
-		e.dispute = dispute{since: e.dispute.since}
-	}
-}
-
-// checkDispute decides whether a host that sent packets from another local host's IP address may take that
-// address over. It may once the owner has failed to answer a probe, and the workers confirm that the owner
-// has been silent.
-func (c *Core) checkDispute(e *entry) {
-	d, timeout := e.dispute, c.opt.AskTimeout.Nanoseconds()
-	holder, p := c.portOf[e.b.Endpoint.EndpointKey], c.ports[d.port]
-	switch {
-	case d.port == 0:
-	case holder == nil || p == nil || e.seen >= d.since || e.want.class != arpnd.None:
-		c.rejectDispute(e)
-	case c.now.Mono < d.since+timeout:
-		c.wakeAt(d.since + timeout)
-	case d.answered:
-		c.rejectDispute(e)
-		if n := c.networks[e.key.Network]; n != nil && !c.atAddressLimit(p, n, e, d.mac) {
-			c.setWant(e, pendingClaim{class: arpnd.Strong, port: d.port, at: c.now.Mono, mac: d.mac, tags: d.tags})
-			if c.checkWant(e); e.want.class != arpnd.None {
-				e.seen, e.tags = max(e.seen, d.since), d.tags
-			}
-		}
-	default:
-		if d.asked == 0 || c.now.Mono >= d.asked+timeout {
-			e.dispute.asked = c.now.Mono
-			c.out.Asks = append(c.out.Asks, Ask{Key: e.key, Port: holder.ID, IP: e.key.IP, MAC: e.b.MAC})
-		}
-		c.wakeAt(e.dispute.asked + timeout)
-	}
-}
-
 // The type tentative describes an address that a local host is about to use. The host has checked that no other
 // host has the address, by duplicate address detection (RFC 4862 section 5.4) or an ARP probe (RFC 5227
 // section 2.1). It may then use the address without announcing it.
@@ -121,6 +41,9 @@ const (
 func (c *Core) noteTentative(p *port, n *model.Network, o *observe.Observation) {
 	k := model.IPKey(n.Name, o.IP)
 	e := c.entries[k]
+	if o.Flags&observe.ARPProbe != 0 {
+		c.contest(e, n, p, o, leaseQuiet) // the workers report a DHCP request as an ARP probe
+	}
 	if _, static := c.staticHolder(k, e); static || e != nil && (e.have || e.want.class != arpnd.None) ||
 		c.staticLinkLocal(n, o.IP) || c.atAddressLimit(p, n, e, o.MAC) {
 		return

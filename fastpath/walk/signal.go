@@ -1,0 +1,159 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package walk
+
+import (
+	"picot.dev/picot/arpnd"
+	"picot.dev/picot/fastpath/observe"
+	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/packet"
+)
+
+// The walk answers and routes from its tables, so it would not notice that the owner of a learned or virtual address
+// has left. It therefore signals to learning each frame that relies on such an address or contradicts its binding.
+// Learning then asks the owner (learning/inquiry.go), and the answers are signals too.
+
+const (
+	// Each port may cause signalRate signals per second of each kind. Answers have a higher limit, which is above the
+	// rate at which learning sends probes.
+	signalRate, signalBurst = 100, 256
+	answerRate, answerBurst = 1000, 1000
+	// noticeRate and noticeBurst limit the signals from all other nodes together.
+	noticeRate, noticeBurst = 5000, 1000
+
+	// A worker signals a port's requests or claims for one address once in 2^repeatShift ns, which is 0.13 s. For
+	// the routed packets of all ports it is 2^routedShift ns, or 2.1 s.
+	repeatShift, routedShift = 27, 31
+)
+
+// signalLimits holds a port's token bucket for each kind of signal.
+type signalLimits [observe.Answer + 1]arpnd.Bucket
+
+func (x *signalLimits) begin(now int64) {
+	for kind := range x {
+		x[kind] = arpnd.NewBucket(signalRate, signalBurst, now)
+	}
+	x[observe.Answer] = arpnd.NewBucket(answerRate, answerBurst, now)
+}
+
+// recentSignals remembers which addresses were signalled in the current period. Two addresses may share a slot, and
+// then the second waits for the next period, in which they have different slots.
+type recentSignals [4096]uint32
+
+// slot returns the slot of an address within a scope. It holds the returned stamp if the address was signalled.
+func (r *recentSignals) slot(s *table.Snapshot, scope uint64, ip packet.IP, period int64) (slot *uint32, stamp uint32) {
+	stamp = uint32(period) | 1<<31
+	h := packet.Mix(packet.Mix(ip.Lo^s.HashKey[0], ip.Hi^s.HashKey[1])^scope<<32^uint64(stamp), s.HashKey[1])
+	return &r[h%uint64(len(r))], stamp
+}
+
+// signal passes a signal about the current frame b to learning, and reports whether it did.
+func (w *Walk) signal(p *table.Port, b []byte, v observe.Signal) bool {
+	if w.observer(p.ID) == nil || !w.limitsOf(p).signals[v.Kind].Take(w.Now) {
+		return false
+	}
+	v.Network, v.Port, v.Tags = w.ingress.network.Name, p.ID, packet.TagsOf(b, &w.ingress.layout)
+	return w.Signals.Put(v)
+}
+
+// signalOnce is like signal, but skips the signal if the port has just caused the same one.
+func (w *Walk) signalOnce(s *table.Snapshot, p *table.Port, b []byte, v observe.Signal) {
+	slot, stamp := w.repeated.slot(s, uint64(v.Kind)<<16|uint64(p.ID.Index()), v.IP, w.Now>>repeatShift)
+	if *slot != stamp && w.signal(p, b, v) {
+		*slot = stamp
+	}
+}
+
+// mayDoubt reports whether port p may make picot ask the owner of the neighbour n. The outside hosts cannot for each
+// other, and the isolation rules apply.
+func (w *Walk) mayDoubt(s *table.Snapshot, p *table.Port, n table.Neighbor) bool {
+	owner := s.FDB(p.Net, n.MAC48())
+	return owner == 0 || !(p.External && owner.External()) && w.ingress.network.Allows(p.Segment, owner.Segment())
+}
+
+// signalRouted signals that the gateway has the packet b for ip, whose neighbour n is movable.
+func (w *Walk) signalRouted(s *table.Snapshot, p *table.Port, b []byte, ip packet.IP, n table.Neighbor) {
+	slot, stamp := w.routed.slot(s, uint64(p.Net), ip, w.Now>>routedShift)
+	if *slot != stamp && w.mayDoubt(s, p, n) && w.signal(p, b, observe.Signal{Kind: observe.Routed, IP: ip}) {
+		*slot = stamp
+	}
+}
+
+// signalRequest signals the current ARP request or Neighbor Solicitation b, whose target has the movable
+// neighbour n.
+//
+// It returns true if the walk must leave the answer to the agent. That is so for duplicate address detection of a
+// learned address, because an answer for an owner that has left would make the new one give the address up.
+func (w *Walk) signalRequest(s *table.Snapshot, p *table.Port, b []byte, n table.Neighbor) (agentAnswers bool) {
+	switch m := &w.ingress.message; {
+	case m.Probe:
+		return w.signal(p, b, observe.Signal{Kind: observe.Check, IP: m.Target, MAC: m.EtherSrc}) && !n.Static()
+	case w.mayDoubt(s, p, n):
+		w.signalOnce(s, p, b, observe.Signal{Kind: observe.Request, IP: m.Target})
+	}
+	return false
+}
+
+// signalOutside signals the current message b from the external port p, if it is a request or an answer to picot. It
+// returns true if the agent answers the request.
+func (w *Walk) signalOutside(s *table.Snapshot, p *table.Port, b []byte) (agentAnswers bool) {
+	m := &w.ingress.message
+	if answersPicot(w.ingress.network, m) {
+		w.signalSender(s, p, b)
+	}
+	if !arpnd.NeedsView(m) {
+		return false
+	}
+	n, _ := s.Neighbor(p.Net, m.Target)
+	return n.Movable() && w.signalRequest(s, p, b, n) && belongsInside(s, p, n)
+}
+
+// signalSender signals the source of the current frame b, if the frame answers picot for a movable address, uses
+// another MAC's movable address, or uses a learned MAC of the other side of the external port. It reports whether the
+// address is bound to another MAC.
+func (w *Walk) signalSender(s *table.Snapshot, p *table.Port, b []byte) (conflicts bool) {
+	in := &w.ingress
+	v := observe.Signal{Kind: observe.Claim, MAC: packet.MAC(b[6:]), IP: in.layout.Source}
+	if isARPOrND(b, &in.layout) {
+		var m arpnd.Message
+		if arpnd.Parse(b, &in.layout, &m) != arpnd.OK || m.ShaMismatch && !p.External {
+			return false
+		}
+		v.MAC, v.IP, v.Router = m.SenderMAC, claimed(&m), m.Router
+		if m.Probe {
+			v.Kind, v.IP = observe.Check, m.Target
+		} else if answersPicot(in.network, &m) {
+			v.Kind = observe.Answer
+		}
+	}
+	if !in.network.Contains(v.IP) {
+		v.IP = packet.IP{}
+	}
+	n, _ := s.Neighbor(p.Net, v.IP)
+	at := s.FDB(p.Net, v.MAC.Uint64())
+	conflicts = n.Movable() && n.MAC() != v.MAC
+	crosses := at != 0 && !at.Static() && at.External() != p.External
+	switch {
+	case v.Kind == observe.Answer && (n.Movable() || crosses):
+		w.signal(p, b, v)
+	case conflicts || crosses:
+		w.signalOnce(s, p, b, v)
+	}
+	return conflicts
+}
+
+// signalNotice passes the notice n, which is in the frame f from another node, to learning.
+func (w *Walk) signalNotice(s *table.Snapshot, f *Frame, o *srv6.Outer, n srv6.Notice) {
+	net, ok := s.NetworkByID(table.NetworkID(n.Network))
+	from, known := s.NodeBySource(o.Src.Hi())
+	switch {
+	case !ok || !known:
+	case !w.notices.Take(w.Now):
+		f.Drop(ReasonOuterRate)
+	default:
+		w.Signals.Put(observe.Signal{
+			Kind: observe.SignalKind(n.Kind), Network: s.Networks[net].Name, IP: n.IP, MAC: n.MAC, Node: s.Nodes[from].Name,
+		})
+	}
+}

@@ -1,0 +1,132 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package walk_test
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	"picot.dev/picot/fastpath/observe"
+	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/fastpath/walk"
+	. "picot.dev/picot/fastpath/walk/walktest"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+)
+
+var macGuest = packet.MAC{2, 0, 0, 0, 7, 7}
+
+// newSignalWire adds a guest on node2 that has the learned address f.y, and makes f.d virtual. Port A lists f.d too.
+func newSignalWire(t testing.TB, f outsideFamily) wire {
+	x := newWire(t)
+	x.Must(x.SetFDB(Red, table.FDBEntry{MAC: macGuest, Node: "node2", Segment: 7}))
+	x.Must(x.SetNeighbor(Red, table.NeighborEntry{IP: f.y, MAC: macGuest}))
+	x.Must(x.SetNeighbor(Red, table.NeighborEntry{IP: f.d, MAC: MACD, Static: true, Virtual: true}))
+	x.changePort(x.PortA, func(p *table.Port) { p.Security, p.Virtual = model.SecurityOff, []netip.Addr{f.d} })
+	s, err := observe.NewSuppressor(observe.DefaultSuppressorOptions())
+	x.Must(err)
+	x.w.Observe(x.PortA, s)
+	return x
+}
+
+func TestFramesThatMakePicotAskTheOwner(t *testing.T) {
+	const none = observe.SignalKind(255)
+	var probe netip.Addr
+	inBothFamilies(t, func(t *testing.T, f outsideFamily) {
+		for name, c := range map[string]struct {
+			outside bool
+			frame   []byte
+			kind    observe.SignalKind
+			ip      netip.Addr
+			toAgent bool
+		}{
+			"request for a learned address":     {false, request(t, MACA, f.a, f.y), observe.Request, f.y, false},
+			"request for a virtual address":     {false, request(t, MACA, f.a, f.d), observe.Request, f.d, false},
+			"request for an outside address":    {false, request(t, MACA, f.a, f.x), observe.Request, f.x, false},
+			"unicast request":                   {false, withMACs(request(t, MACA, f.a, f.y), macGuest, MACA), observe.Request, f.y, false},
+			"routed packet":                     {false, datagram(t, GatewayMAC, MACA, f.a, f.x), observe.Routed, f.x, false},
+			"switched packet":                   {false, datagram(t, macX, MACA, f.a, f.x), none, probe, false},
+			"probe for a learned address":       {false, request(t, MACA, probe, f.y), observe.Check, f.y, true},
+			"claim of an outside address":       {false, announcement(t, MACA, f.x), observe.Claim, f.x, false},
+			"claim of an outside MAC":           {false, announcement(t, macX, f.x), observe.Claim, f.x, false},
+			"request from a virtual address":    {false, request(t, MACA, f.d, f.gateway), observe.Claim, f.d, false},
+			"answer for another host's address": {false, reply(t, GatewayMAC, MACA, f.y), observe.Answer, f.y, false},
+			"outside request":                   {true, request(t, macX, f.x, f.y), observe.Request, f.y, false},
+			"outside unicast request":           {true, withMACs(request(t, macX, f.x, f.y), macGuest, macX), observe.Request, f.y, false},
+			"outside request, static address":   {true, request(t, macX, f.x, f.a), none, probe, false},
+			"outside request, outside address":  {true, request(t, macY, f.far, f.x), none, probe, false},
+			"outside probe":                     {true, request(t, macY, probe, f.y), observe.Check, f.y, true},
+			"outside probe, outside address":    {true, request(t, macY, probe, f.x), observe.Check, f.x, false},
+			"outside probe, virtual address":    {true, request(t, macY, probe, f.d), observe.Check, f.d, false},
+			"outside claim":                     {true, announcement(t, macY, f.y), observe.Claim, f.y, false},
+			"outside packet from that address":  {true, datagram(t, MACA, macY, f.y, f.a), observe.Claim, f.y, false},
+			"outside claim of a learned MAC":    {true, announcement(t, macGuest, f.y), observe.Claim, f.y, false},
+			"outside claim of a static address": {true, announcement(t, macY, f.a), none, probe, false},
+			"outside answer":                    {true, reply(t, GatewayMAC, macY, f.y), observe.Answer, f.y, false},
+		} {
+			x := newSignalWire(t, f)
+			send := x.fromPort
+			if c.outside {
+				send = x.fromOutside
+			}
+			sent := send(c.frame)
+			got := x.w.Signals.Take()
+			if c.kind == none && len(got) > 0 || c.kind != none && (len(got) != 1 || got[0].Kind != c.kind || got[0].IP.Addr() != c.ip) {
+				t.Errorf("%s: got the signals %+v", name, got)
+			}
+			if learned := slices.DeleteFunc(x.learned(), func(s string) bool { return s == fmt.Sprint(f.x, " ", macX) }); sent.ToAgent() != c.toAgent || len(learned) > 0 {
+				t.Errorf("%s: %s, passed to the agent: %t, learned %v", name, x.where(sent), sent.ToAgent(), learned)
+			}
+		}
+	})
+}
+
+func TestSignalsAreLimitedAndDoNotAllocate(t *testing.T) {
+	f := outsideFamily{IPA, IPD, ipX, ipY, GatewayIP, Addr("192.0.2.1")}
+	for name, c := range map[string]struct {
+		frame       []byte
+		least, most int // in ten seconds
+	}{
+		"requests": {request(t, MACA, f.a, f.y), 70, 80},
+		"claims":   {announcement(t, MACA, f.x), 70, 80},
+		"packets":  {datagram(t, GatewayMAC, MACA, f.a, f.y), 5, 6},
+		"probes":   {request(t, MACA, netip.Addr{}, f.y), 1000, 1256},
+	} {
+		x := newSignalWire(t, f)
+		s, frames, buf := x.Snapshot(), []walk.Frame{{}}, make([]byte, 2048)
+		allocations := testing.AllocsPerRun(1, func() {
+			for range 5000 {
+				x.w.Now += int64(time.Millisecond)
+				frames[0] = walk.Frame{Buf: buf, Off: walk.Headroom, Len: copy(buf[walk.Headroom:], c.frame)}
+				x.w.FromPort(s, &s.Ports[x.PortA.Index()], frames)
+			}
+		})
+		if n := len(x.w.Signals.Take()); n < c.least || n > c.most || allocations != 0 {
+			t.Errorf("%s: %d signals, %v allocations", name, n, allocations)
+		}
+	}
+}
+
+func TestNoticeOfAnotherNodeBecomesASignal(t *testing.T) {
+	x := newWire(t)
+	s := x.Snapshot()
+	i, _ := s.NodeBySource(OtherLocator.Hi)
+	encap := s.Nodes[i].NextHops[0].Encap
+	inner := encap.Notice(0, srv6.Notice{Kind: uint8(observe.Silent), Network: uint32(Red), IP: ipOf(ip6X), MAC: macX})[encap.Overhead():]
+	want := []observe.Signal{{Kind: observe.Silent, Network: x.red().Name, IP: ipOf(ip6X), MAC: macX, Node: "node2"}}
+	x.expect(x.fromUplink(Outer(t, inner, nil, 0, 0)), "outer_probe")
+	if got := x.w.Signals.Take(); !slices.Equal(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+	for n := range inner {
+		x.fromUplink(Outer(t, inner[:n], nil, 0, 0))
+	}
+	x.fromUplink(Outer(t, inner, nil, uint32(Red), 7)) // a workload's frame
+	if got := x.w.Signals.Take(); len(got) > 0 {
+		t.Errorf("got %+v from short notices and from a workload", got)
+	}
+}

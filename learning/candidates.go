@@ -1,0 +1,283 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package learning
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"picot.dev/picot/arpnd"
+	"picot.dev/picot/fastpath/observe"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+)
+
+// When an owner is silent (inquiry.go), each node probes its candidates, and the first that answers gets the binding:
+//
+//	any binding       the claimants: hosts that have used the address, or have lost it to the owner
+//	virtual address   the endpoints that list it
+//	learned address   all outside hosts, by one broadcast; the workloads that have had a learned address
+//
+// A claimant that answers while the owner does too is probed again and again, and each answer is a new doubt. So a
+// duplicate address is resolved when one of its hosts gives it up, even if no client asks.
+
+const (
+	// silentFor is how long after a silent round a candidate's answer counts.
+	silentFor = 2 * second
+	// claimEvery is the interval between the probes of a claimant.
+	claimEvery = 3 * second
+	// leaseQuiet replaces Options.ProbeQuiet after a DHCP request. A client that checks its lease sends the first ARP
+	// probe within that time (RFC 5227 section 2.1.1).
+	leaseQuiet = 3 * second
+)
+
+// claimant is the latest host on one local port that wants a MAC or an address, or may have it.
+type claimant struct {
+	port table.PortID
+	mac  packet.MAC
+	ip   packet.IP // the address for which the host is probed; zero if only its MAC is known
+	tags packet.Tags
+
+	next        int64 // the time of the next probe, or 0
+	quiet       int64 // the time until which the host may be checking the address with ARP probes
+	checksUntil int64 // the time until which the host waits for the answer to its duplicate address detection
+	until       int64 // the time at which the Core forgets the host
+}
+
+// earliestProbe is like [port.earliestProbe], but waits only if the host checks this very address.
+func (x *claimant) earliestProbe(n *model.Network) int64 {
+	if probesFromZero(n, x.ip) {
+		return x.quiet
+	}
+	return 0
+}
+
+func (q *inquiry) claimantAt(id table.PortID) *claimant {
+	if i := slices.IndexFunc(q.claimants, func(x claimant) bool { return x.port == id }); i >= 0 {
+		return &q.claimants[i]
+	}
+	return nil
+}
+
+// addClaimant returns the claimant of e on port p, which it creates if there is none.
+func (c *Core) addClaimant(e *entry, p *port) *claimant {
+	q := c.inquiryOf(e)
+	if q.claimantAt(p.ID) == nil {
+		q.claimants = append(q.claimants, claimant{port: p.ID, ip: e.key.IP, until: c.now.Mono + repeatFor})
+	}
+	return q.claimantAt(p.ID)
+}
+
+// onSender processes a Claim, Check or Answer from a local port. e is the entry of its address, and may be nil.
+func (c *Core) onSender(e *entry, n *model.Network, s *observe.Signal) {
+	p := c.ports[s.Port]
+	if p == nil || !p.Up || c.endpoints[p.Endpoint] == nil {
+		return
+	}
+	if f := c.entries[model.MACKey(n.Name, s.MAC)]; c.movable(f) && f.b.Endpoint.IsExternal() != p.Endpoint.IsExternal() {
+		e = f // the MAC must move before its address can
+	} else if c.movable(f) && s.Kind == observe.Answer && c.owns(f, p, s.MAC) && f.inquiry != nil {
+		c.ownerPresent(f)
+		c.reconcile(f)
+	}
+	switch {
+	case !c.movable(e):
+	case s.Kind == observe.Answer && c.owns(e, p, s.MAC):
+		if e.inquiry != nil {
+			c.ownerPresent(e)
+			c.reconcile(e)
+		}
+	case s.Kind == observe.Answer && c.silent(e) && c.isCandidate(e, n, p, s.MAC):
+		c.give(e, p, s)
+	case s.Kind == observe.Check:
+		c.claim(e, n, p, s, c.opt.ProbeQuiet.Nanoseconds())
+	default:
+		c.claim(e, n, p, s, 0)
+	}
+}
+
+// owns reports whether the host with this MAC on port p is the owner of e.
+func (c *Core) owns(e *entry, p *port, mac packet.MAC) bool {
+	return e.b.Node == c.node && e.b.Endpoint.EndpointKey == p.Endpoint && e.mac() == mac
+}
+
+// isCandidate reports whether port security and the isolation rules let the host with this MAC on port p take e from
+// a silent owner. The outside hosts follow their own rule among each other (external.go).
+func (c *Core) isCandidate(e *entry, n *model.Network, p *port, mac packet.MAC) bool {
+	ep := c.endpoints[p.Endpoint]
+	switch {
+	case ep == nil || ep.Network != n.Name || ep.Standby || !p.Up, c.owns(e, p, mac), c.isolated(e, n, ep, mac):
+		return false
+	case e.b.Virtual:
+		return ep.Shares(e.key, e.b) && mac == ep.MAC
+	case ep.PortSecurity == model.SecurityMACIP, ep.IsExternal() && e.b.Endpoint.IsExternal():
+		return false
+	}
+	return learns(n, ep, e.key.IP) && (!e.key.IsNeighbor() || c.learnable(n, ep, e.key.IP))
+}
+
+// contest handles an observation that may not move e by itself. Routers, and servers behind a load balancer with
+// direct server return, send such packets all the time.
+func (c *Core) contest(e *entry, n *model.Network, p *port, o *observe.Observation, quiet int64) {
+	if c.movable(e) {
+		c.claim(e, n, p, &observe.Signal{Kind: observe.Claim, IP: o.IP, MAC: o.MAC, Tags: o.Tags}, quiet)
+	}
+}
+
+// claim records that a host on port p uses e, and doubts the owner. If the host only checks whether e is free, quiet
+// is how long that may take.
+func (c *Core) claim(e *entry, n *model.Network, p *port, s *observe.Signal, quiet int64) {
+	candidate := c.isCandidate(e, n, p, s.MAC)
+	if !candidate && s.Kind != observe.Check || !p.takeProbe(c.now.Mono) {
+		return
+	}
+	x := c.addClaimant(e, p)
+	if quiet != 0 {
+		x.quiet = max(x.quiet, c.now.Mono+quiet)
+	} else if x.mac == s.MAC {
+		x.quiet = 0
+	}
+	x.mac, x.ip, x.tags, x.until = s.MAC, cmp.Or(s.IP, x.ip), s.Tags, c.now.Mono+repeatFor
+	if candidate && !p.Endpoint.IsExternal() {
+		x.next, p.lastHost = cmp.Or(x.next, c.now.Mono+claimEvery), s.MAC
+	}
+	if s.Kind == observe.Check && !e.b.Static && s.MAC != e.mac() && e.b.Endpoint.EndpointKey != p.Endpoint {
+		x.checksUntil = c.now.Mono + silentFor
+	}
+	if !c.owns(e, p, s.MAC) {
+		c.doubt(e, s.Kind)
+	}
+	c.reconcile(e)
+}
+
+// give moves e from its silent owner to the candidate on port p that has sent the answer s.
+func (c *Core) give(e *entry, p *port, s *observe.Signal) {
+	if e.b.Virtual {
+		e.inquiry.silentUntil = 0
+		c.out.Takes = append(c.out.Takes, Take{Endpoint: c.ref(p.Endpoint), Key: e.key, Router: s.Router})
+		return
+	}
+	o := observe.Observation{IP: s.IP, Time: c.now.Mono, Port: p.ID, MAC: s.MAC, Class: arpnd.Strong, Tags: s.Tags}
+	if !s.IP.Is4() {
+		o.Flags = observe.Advert
+	}
+	if s.Router {
+		o.Flags |= observe.AdvertRouter
+	}
+	c.Observe(o, c.now)
+}
+
+// search probes this node's candidates for e, whose owner is silent.
+func (c *Core) search(e *entry, n *model.Network) {
+	q := c.inquiryOf(e)
+	if q.silentUntil-c.now.Mono > silentFor-checkPause {
+		return // the holder of the external port can get the same notice twice
+	}
+	q.silentUntil = c.now.Mono + silentFor
+	for _, k := range c.staticClaims[e.key] {
+		if p, mac := c.portOf[k], c.endpoints[k].MAC; p != nil && c.isCandidate(e, n, p, mac) {
+			c.addClaimant(e, p).mac = mac
+		}
+	}
+	if e.key.IsNeighbor() && !e.b.Virtual {
+		if p := c.outside[n.Name]; p != nil && c.isCandidate(e, n, p, packet.MAC{}) {
+			c.addClaimant(e, p)
+		}
+		c.probeLearnedHosts(e, n)
+	}
+	for i := range q.claimants {
+		q.claimants[i].next = c.now.Mono
+	}
+}
+
+// probeLearnedHosts probes the local hosts that choose their own addresses, because one of them may have taken e
+// without a word.
+func (c *Core) probeLearnedHosts(e *entry, n *model.Network) {
+	var ports []*port
+	for _, p := range c.ports {
+		if !p.lastHost.IsZero() && !p.Endpoint.IsExternal() && c.isCandidate(e, n, p, packet.MAC{}) {
+			ports = append(ports, p)
+		}
+	}
+	slices.SortFunc(ports, func(a, b *port) int { return cmp.Compare(a.ID, b.ID) })
+	for _, p := range ports {
+		hosts := slices.AppendSeq([]packet.MAC{p.lastHost}, maps.Keys(p.addresses))
+		slices.SortFunc(hosts, func(a, b packet.MAC) int { return cmp.Compare(a.Uint64(), b.Uint64()) })
+		x := e.inquiry.claimantAt(p.ID)
+		for _, mac := range slices.Compact(hosts) {
+			if c.owns(e, p, mac) || x != nil && x.mac == mac || c.now.Mono < p.earliestProbe(n, e.key.IP, mac) {
+				continue
+			}
+			if !c.learnedProbes.take(c.now.Mono, learnedProbeCost, probeBurst) {
+				return
+			}
+			c.sendProbe(p, e.key.IP, mac, c.tagsOf(n.Name, mac))
+		}
+	}
+}
+
+// askClaimants sends the probes that are due to the claimants of e, and forgets those whose time is over.
+func (c *Core) askClaimants(e *entry, n *model.Network) {
+	q := e.inquiry
+	q.claimants = slices.DeleteFunc(q.claimants, func(x claimant) bool {
+		return c.ports[x.port] == nil || c.now.Mono >= x.until && x.next == 0
+	})
+	for i := range q.claimants {
+		x := &q.claimants[i]
+		if all := c.bound[e.key]; x.ip == (packet.IP{}) && len(all) > 0 {
+			x.ip = sortedIPs(all)[0]
+		}
+		c.wakeAt(max(x.until, c.now.Mono+second))
+		if at := max(x.next, x.earliestProbe(n)); x.next == 0 || c.now.Mono < at {
+			if x.next != 0 {
+				c.wakeAt(at)
+			}
+			continue
+		}
+		p, to := c.ports[x.port], x.mac
+		if p.Endpoint.IsExternal() && e.key.IsNeighbor() {
+			to = packet.MAC{}
+		}
+		if x.next = 0; x.ip != (packet.IP{}) && c.isCandidate(e, n, p, to) {
+			c.tryProbe(p, x.ip, to, x.tags)
+		}
+	}
+}
+
+// changeOwner ends the rounds for e, which had the binding old and now has another owner. A local workload that has
+// lost an address becomes a claimant, because it may still have it.
+func (c *Core) changeOwner(e *entry, old *model.Binding) {
+	if q := e.inquiry; q != nil {
+		*q = inquiry{claimants: q.claimants}
+	}
+	p := c.portOf[old.Endpoint.EndpointKey]
+	if old.Node != c.node || p == nil || p.Endpoint.IsExternal() || !c.movable(e) ||
+		old.MAC == e.b.MAC || old.Endpoint == e.b.Endpoint {
+		return
+	}
+	x := c.addClaimant(e, p)
+	x.mac, x.tags, x.next = old.MAC, c.tagsOf(e.key.Network, old.MAC), c.now.Mono+claimEvery
+}
+
+// loseOwner ends the inquiry of e, whose binding is gone. The address is now tentative for its latest claimant.
+func (c *Core) loseOwner(e *entry) {
+	if e.inquiry == nil {
+		return
+	}
+	for _, x := range e.inquiry.claimants {
+		if p := c.ports[x.port]; p != nil && !p.Endpoint.IsExternal() && e.key.IsNeighbor() && x.next != 0 {
+			c.setTentative(e, tentative{port: x.port, mac: x.mac, tags: x.tags, next: c.now.Mono})
+		}
+	}
+	e.inquiry = nil
+}
+
+// tagsOf returns the VLAN tags of the last frame from a learned MAC.
+func (c *Core) tagsOf(network string, mac packet.MAC) packet.Tags {
+	if f := c.entries[model.MACKey(network, mac)]; f != nil {
+		return f.tags
+	}
+	return 0
+}

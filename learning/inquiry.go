@@ -1,0 +1,315 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package learning
+
+import (
+	"maps"
+	"slices"
+
+	"picot.dev/picot/arpnd"
+	"picot.dev/picot/fastpath/observe"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+)
+
+// picot answers for a host from its tables, so it must find out by itself that the host has left. An inquiry does that
+// for a learned or virtual address, and for a learned MAC that appears on the other side of an external port:
+//
+//	any node               the owner's node                    any node
+//	request, claim ─ notice ─► probes the owner ─ silent ─ notice ─► probes its candidates (candidates.go)
+//	                                 │                                   │ one answers
+//	                              answers: nothing changes               ▼ it gets the binding
+//
+// Only the node that has the owner's port decides that the owner is silent, so a lost notice or a stopped agent moves
+// nothing. An inquiry writes nothing until a candidate has answered.
+
+const (
+	// The owner is silent if it answers none of a round's ownerProbes probes, which are probeGap apart.
+	ownerProbes = 3
+	probeGap    = 2 * second / 5
+
+	// doubtPause is the minimum time between two rounds for one address. It is checkPause for duplicate address
+	// detection, and between two notices to the owner's node.
+	doubtPause, checkPause = second, second / 4
+	// Until the owner answers, rounds are repeated for repeatFor after the last doubt, at intervals that double up to
+	// maxPause. A client that got the old MAC asks again within that time (RFC 4861 section 6.3.2).
+	repeatFor, maxPause = 60 * second, 8 * second
+	// nextHopPause is how long a next hop may leave the checks of its node unanswered before a round begins.
+	nextHopPause = 2 * second
+)
+
+// inquiry is the state of the search for the host that has a MAC or an address now.
+type inquiry struct {
+	doubt int64 // the pause after which a waiting doubt begins a round, or 0 if none waits
+	until int64 // the time until which rounds are repeated
+	pause int64 // the current interval between repeated rounds
+	ended int64 // the time at which the last round ended
+
+	// These fields describe the current round. It runs while probes is not 0.
+	probes      int
+	began, next int64
+	// After each probe the Core sends an Ask, whose answer also proves that the workers have sent the probe.
+	asking, confirmed bool
+
+	askers      []string // the nodes that wait for the result
+	silentUntil int64    // the time until which a candidate that answers gets the binding
+	claimants   []claimant
+}
+
+// movable reports whether e, which may be nil, has a learned binding or that of a virtual address.
+func (c *Core) movable(e *entry) bool {
+	if e == nil || !e.have {
+		return false
+	}
+	return e.b.Virtual && !e.b.MAC.IsZero() || !e.b.Static && len(c.staticClaims[e.key]) == 0
+}
+
+// ownerDown reports whether the owner of e is on a dead node. An outside host is on no node.
+func (c *Core) ownerDown(e *entry) bool { return c.deadNodes[e.b.Node] && !e.b.Endpoint.IsExternal() }
+
+// silent reports whether the owner of e has just been found silent.
+func (c *Core) silent(e *entry) bool { return e.inquiry != nil && c.now.Mono < e.inquiry.silentUntil }
+
+func (c *Core) inquiryOf(e *entry) *inquiry {
+	if e.inquiry == nil {
+		c.local(e).inquiry = &inquiry{}
+	}
+	return e.inquiry
+}
+
+// doubt makes the next call of reconcile ask the owner of e, or its node.
+func (c *Core) doubt(e *entry, kind observe.SignalKind) {
+	q := c.inquiryOf(e)
+	q.until, q.pause = c.now.Mono+repeatFor, 0
+	if kind == observe.Check {
+		q.doubt = checkPause
+	} else if q.doubt == 0 {
+		q.doubt = doubtPause
+	}
+}
+
+// Signal processes one signal from a worker.
+func (c *Core) Signal(s observe.Signal, now Now) {
+	c.now = now
+	n, e := c.networks[s.Network], c.entries[model.IPKey(s.Network, s.IP)]
+	switch {
+	case n == nil:
+	case s.Node != "":
+		if s.IP == (packet.IP{}) {
+			e = c.entries[model.MACKey(s.Network, s.MAC)]
+		}
+		c.onNotice(e, n, &s)
+	case s.Kind != observe.Request && s.Kind != observe.Routed:
+		c.onSender(e, n, &s)
+	case c.movable(e):
+		c.doubt(e, s.Kind)
+		c.reconcile(e)
+	}
+}
+
+// onNotice processes a signal from another node about e, which may be nil. It ignores one about a former owner.
+func (c *Core) onNotice(e *entry, n *model.Network, s *observe.Signal) {
+	if !c.movable(e) || e.mac() != s.MAC {
+		return
+	}
+	switch ours := e.b.Node == c.node; {
+	case ours && (s.Kind == observe.Request || s.Kind == observe.Check):
+		if c.doubt(e, s.Kind); !slices.Contains(e.inquiry.askers, s.Node) {
+			e.inquiry.askers = append(e.inquiry.askers, s.Node)
+		}
+	case ours, s.Node != e.b.Node && !e.b.Endpoint.IsExternal() && !c.ownerDown(e):
+		return
+	case s.Kind == observe.Present:
+		c.ownerPresent(e)
+	case s.Kind == observe.Silent:
+		c.inquiryOf(e).until = 0 // the sender repeats the rounds
+		c.search(e, n)
+	}
+	c.reconcile(e)
+}
+
+// inquire sends the probes and notices that are due for e, and ends its inquiry when nothing is left to do.
+func (c *Core) inquire(e *entry) {
+	n := c.networks[e.key.Network]
+	if n == nil || !c.movable(e) {
+		if e.inquiry != nil {
+			e.inquiry = nil
+		}
+		return
+	}
+	if e.inquiry == nil {
+		if !c.hasNextHop(e, n) {
+			return
+		}
+		c.inquiryOf(e).ended = c.now.Mono
+	}
+	q := e.inquiry
+	if at := c.nextStep(e, n); at != 0 && at <= c.now.Mono {
+		c.askOwner(e, n)
+	}
+	c.askClaimants(e, n)
+	switch at, keep := c.nextStep(e, n), max(q.ended+doubtPause, q.silentUntil); {
+	case at != 0:
+		c.wakeAt(at)
+	case c.now.Mono < keep:
+		c.wakeAt(keep)
+	case len(q.claimants) == 0:
+		e.inquiry = nil
+	}
+}
+
+// hasNextHop reports whether e is the address of a next hop on this node. The gateway needs it all the time.
+func (c *Core) hasNextHop(e *entry, n *model.Network) bool {
+	return e.b.Node == c.node && e.key.IsNeighbor() && n.IsNextHop(e.key.IP.Addr())
+}
+
+// nextStep returns the time at which askOwner is due, or 0.
+func (c *Core) nextStep(e *entry, n *model.Network) int64 {
+	switch q := e.inquiry; {
+	case q.probes > 0:
+		return q.next
+	case q.doubt != 0 && e.b.Node != c.node && !c.ownerDown(e):
+		return q.ended + checkPause
+	case q.doubt != 0:
+		return q.ended + q.doubt
+	case c.hasNextHop(e, n):
+		return q.ended + nextHopPause
+	case q.ended+q.pause < q.until:
+		return q.ended + q.pause
+	}
+	return 0
+}
+
+// askOwner takes the next step of a round.
+func (c *Core) askOwner(e *entry, n *model.Network) {
+	q, p, ours := e.inquiry, c.portOf[e.b.Endpoint.EndpointKey], e.b.Node == c.node
+	switch {
+	case c.ownerDown(e):
+		c.ownerSilent(e, n, &c.deadSearches)
+	case !ours:
+		kind, to := observe.Request, e.b.Node
+		if q.doubt == checkPause {
+			kind = observe.Check
+		}
+		if e.b.Endpoint.IsExternal() {
+			to = ""
+		}
+		c.notify(e, kind, to)
+	case p != nil && !p.Up && e.b.Virtual: // a learned binding is deleted instead
+		c.ownerSilent(e, n, &p.searches)
+	case p == nil || !p.Up || e.want.class != arpnd.None:
+	case q.probes > 0 && !q.confirmed:
+		q.asking, q.next = true, c.now.Mono+c.opt.AskTimeout.Nanoseconds()
+		c.out.Asks = append(c.out.Asks, Ask{Key: e.key, Port: p.ID, IP: e.key.IP, MAC: e.mac()})
+		return
+	case q.probes == ownerProbes:
+		c.ownerSilent(e, n, &p.searches)
+	case c.probeOwner(e, n, p):
+		if q.probes == 0 {
+			q.began = c.now.Mono
+		}
+		q.probes, q.confirmed, q.next = q.probes+1, false, c.now.Mono+probeGap
+		return
+	}
+	q.endRound(c.now.Mono)
+}
+
+func (q *inquiry) endRound(now int64) {
+	q.doubt, q.probes, q.asking = 0, 0, false
+	q.ended, q.pause = now, min(max(2*q.pause, doubtPause), maxPause)
+}
+
+// maxOwnerAddresses is the number of addresses for which a host is probed if its MAC is in doubt.
+const maxOwnerAddresses = 8
+
+// probeOwner probes the owner of e on its port p, and reports whether it could. The last probe for an outside address
+// goes to all outside hosts, so that they come before the workloads.
+func (c *Core) probeOwner(e *entry, n *model.Network, p *port) (sent bool) {
+	q, to := e.inquiry, e.mac()
+	if !e.key.IsNeighbor() {
+		all := sortedIPs(c.bound[e.key])
+		for _, ip := range all[:min(len(all), maxOwnerAddresses)] {
+			sent = c.now.Mono >= p.earliestProbe(n, ip, to) && c.tryProbe(p, ip, to, e.tags) || sent
+		}
+		return sent
+	}
+	x := q.claimantAt(p.ID)
+	quiet := x != nil && c.now.Mono < x.earliestProbe(n)
+	if p.Endpoint.IsExternal() && q.probes == ownerProbes-1 && !quiet {
+		to = packet.MAC{}
+	}
+	return (!quiet || x.mac != to) && c.tryProbe(p, e.key.IP, to, c.tagsOf(n.Name, e.b.MAC))
+}
+
+// onAsked processes the workers' answer to the Ask of a round. They last saw the owner of e at the given time, or
+// never if that is 0.
+func (c *Core) onAsked(e *entry, seen int64) {
+	q := e.inquiry
+	q.asking, q.confirmed, q.next = false, true, c.now.Mono
+	if seen >= q.began {
+		c.ownerPresent(e)
+	}
+}
+
+// ownerPresent ends the doubts about e, and answers the hosts that have just checked whether its address is free.
+func (c *Core) ownerPresent(e *entry) {
+	q := e.inquiry
+	if q == nil {
+		return
+	}
+	q.endRound(c.now.Mono)
+	for _, node := range q.askers {
+		c.notify(e, observe.Present, node)
+	}
+	q.until, q.silentUntil, q.askers = 0, 0, nil
+	for i := range q.claimants {
+		x := &q.claimants[i]
+		if c.now.Mono < x.checksUntil && x.mac != e.b.MAC {
+			c.out.Defences = append(c.out.Defences, Defence{
+				Port: x.port, To: x.mac, Tags: x.tags, IP: e.key.IP, MAC: e.b.MAC, Router: e.b.Router == model.RouterYes,
+			})
+		}
+		x.checksUntil = 0
+	}
+}
+
+// ownerSilent makes this node and the others ask their candidates for e. If the limit is reached, it tells only the
+// nodes that have asked, and the holder of the external port.
+func (c *Core) ownerSilent(e *entry, n *model.Network, limit *pace) {
+	nodes := slices.Clone(e.inquiry.askers)
+	if members := c.members[n.Name]; limit.take(c.now.Mono, max(searchCost, int64(len(members))*noticeCost), searchBurst) {
+		nodes = slices.AppendSeq(nodes, maps.Keys(members))
+	}
+	if n.External.Enabled() && c.outside[n.Name] == nil && !e.b.Virtual {
+		nodes = append(nodes, "")
+	}
+	slices.Sort(nodes)
+	for _, node := range slices.Compact(nodes) {
+		if node != c.node && !c.deadNodes[node] {
+			c.notify(e, observe.Silent, node)
+		}
+	}
+	c.search(e, n)
+}
+
+func (c *Core) notify(e *entry, kind observe.SignalKind, node string) {
+	c.out.Notices = append(c.out.Notices, Notice{Kind: kind, Node: node, Network: e.key.Network, IP: e.key.IP, MAC: e.mac()})
+}
+
+// countMember adds n to the number of FDB entries that the node of e has in its network.
+func (c *Core) countMember(e *entry, n int) {
+	if e.key.IsNeighbor() || e.b.Endpoint.IsExternal() {
+		return
+	}
+	members := c.members[e.key.Network]
+	if members == nil {
+		members = map[string]int{}
+		c.members[e.key.Network] = members
+	}
+	if members[e.b.Node] += n; members[e.b.Node] == 0 {
+		delete(members, e.b.Node)
+	}
+	if len(members) == 0 {
+		delete(c.members, e.key.Network)
+	}
+}

@@ -1,0 +1,141 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package learning
+
+import (
+	"net/netip"
+	"testing"
+	"time"
+
+	"picot.dev/picot/arpnd"
+	"picot.dev/picot/fastpath/observe"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+)
+
+// signal is a worker's signal about a frame from a port.
+func (s *sim) signal(n *simNode, ep string, kind observe.SignalKind, mac packet.MAC, ip packet.IP) {
+	n.core.Signal(observe.Signal{Kind: kind, Network: n.nets[0].Name, Port: n.ports[ep], MAC: mac, IP: ip}, s.now(n))
+}
+
+// signalAnswer signals a host's answer to a probe, and reports whether a worker also passes it on as an observation.
+func (s *sim) signalAnswer(n *simNode, h host) bool {
+	outside := h.ep == "outside"
+	f, known := n.core.Holds(model.MACKey(n.nets[0].Name, h.mac))
+	nb, bound := n.core.Holds(model.IPKey(n.nets[0].Name, h.ip))
+	s.signal(n, h.ep, observe.Answer, h.mac, h.ip)
+	return !(known && f.Endpoint.IsExternal() != outside) && (!bound || nb.MAC == h.mac || outside && nb.Endpoint.IsExternal())
+}
+
+// carryOutInquiries stands for the underlay, and for k8s/bindings.
+func (s *sim) carryOutInquiries(n *simNode, out *Intents) {
+	s.notices, s.defences = s.notices+len(out.Notices), s.defences+len(out.Defences)
+	for _, m := range out.Notices {
+		for _, to := range s.nodes {
+			if (to.name == m.Node || m.Node == "" && to.up["outside"]) && !to.apart && !n.apart {
+				to.core.Signal(observe.Signal{Kind: m.Kind, Network: m.Network, IP: m.IP, MAC: m.MAC, Node: n.name}, s.now(to))
+			}
+		}
+	}
+	for _, t := range out.Takes {
+		s.take(n, t.Endpoint.Name, t.Key)
+	}
+}
+
+func (s *sim) take(n *simNode, name string, k model.Key) {
+	s.ops[model.OpTakeOver]++
+	s.set(k, model.Binding{Static: true, Virtual: true, Node: n.name, Endpoint: n.eps[name].EndpointRef, MAC: n.eps[name].MAC})
+}
+
+// inquiry carries out one line of a script, or returns false:
+//
+//	virtual NODE NAME IP               the endpoint lists the address
+//	announce NODE NAME IP              and takes it over
+//	request|routed NODE IP             a client needs the address
+//	claim|check NODE NAME MAC [IP]     a signal from a port
+//	lease NODE NAME MAC IP             a DHCP request
+//	apart|joined NODE                  from the underlay
+//	defences N                         so many so far
+func (r *script) inquiry(w []string) bool {
+	s := r.sim
+	switch w[0] {
+	case "virtual":
+		ep := s.node(w[1]).eps[w[2]]
+		ep.VirtualAddresses = append(ep.VirtualAddresses, netip.MustParseAddr(w[3]))
+		s.setEndpoint(s.node(w[1]), ep)
+	case "announce":
+		s.take(s.node(w[1]), w[2], model.IPKey(r.net, mustIP(r.t, w[3])))
+	case "request":
+		s.signal(s.node(w[1]), "", observe.Request, packet.MAC{}, mustIP(r.t, w[2]))
+	case "routed":
+		s.signal(s.node(w[1]), "", observe.Routed, packet.MAC{}, mustIP(r.t, w[2]))
+	case "claim", "check":
+		kind, ip := map[string]observe.SignalKind{"claim": observe.Claim, "check": observe.Check}[w[0]], packet.IP{}
+		if len(w) > 4 {
+			ip = mustIP(r.t, w[4])
+		}
+		s.signal(s.node(w[1]), w[2], kind, mustMAC(r.t, w[3]), ip)
+	case "lease":
+		s.frame(s.node(w[1]), w[2], mustMAC(r.t, w[3]), mustIP(r.t, w[4]), arpnd.Weak, observe.ARPProbe)
+	case "apart", "joined":
+		s.node(w[1]).apart = w[0] == "apart"
+	case "defences":
+		if s.defences != r.number(w[1]) {
+			r.fatalf("%d defences, want %s", s.defences, w[1])
+		}
+	default:
+		return false
+	}
+	s.pump()
+	return true
+}
+
+// A tenant asks for addresses as fast as it can, from all nodes. Another host's move still takes two seconds.
+func TestRequestsAreNotMultipliedIntoProbesOrWrites(t *testing.T) {
+	const seconds = 20
+	for name, c := range map[string]struct {
+		addresses             int
+		answer                bool
+		mostProbes, mostNotes int // per second
+	}{
+		"one owner that answers": {addresses: 1, answer: true, mostProbes: 2, mostNotes: 12},
+		"one silent owner":       {addresses: 1, mostProbes: 4, mostNotes: 12},
+		"many silent owners":     {addresses: 200, mostProbes: 125, mostNotes: 2*4*200 + 100},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := lab(t, Options{MaxAddresses: 256}, "A", "B", "C")
+			a, b := s.nodes[0], s.nodes[1]
+			for i := range c.addresses {
+				s.observe(a, "vm", macN(1), ipN(1+i), arpnd.Strong, 0)
+				if c.answer {
+					s.hosts[host{"A", "vm", macN(1), ipN(1 + i)}] = true
+				}
+			}
+			addPort(s, a, "victim")
+			s.observe(a, "victim", macN(2), ipN(250), arpnd.Strong, 0)
+			s.observe(b, "vm", macN(3), packet.IP{}, arpnd.Strong, 0)
+			writes := s.ops
+			flood := func(d time.Duration) {
+				for ; d > 0; d -= 50 * time.Millisecond {
+					for _, n := range s.nodes {
+						for i := range c.addresses {
+							s.signal(n, "vm", observe.Request, packet.MAC{}, ipN(1+i))
+						}
+					}
+					s.advance(50 * time.Millisecond)
+				}
+			}
+			flood(seconds * time.Second)
+			probes := int(a.core.Stats().Probes + b.core.Stats().Probes)
+			if probes > c.mostProbes*seconds || s.notices > c.mostNotes*seconds || s.ops != writes {
+				t.Errorf("%d probes, %d notices and the writes %v after %v in %d s", probes, s.notices, s.ops, writes, seconds)
+			}
+			s.hosts[host{"B", "vm", macN(3), ipN(250)}] = true
+			s.observe(b, "vm", macN(3), ipN(250), arpnd.Packet, 0)
+			flood(2 * time.Second)
+			if got := s.store[model.IPKey(modelNet, ipN(250))].MAC; got != macN(3) {
+				t.Errorf("%v has the address", got)
+			}
+		})
+	}
+}

@@ -1,0 +1,43 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package learner
+
+import (
+	"math/rand/v2"
+
+	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/learning"
+)
+
+// sendNotices sends the core's notices to other nodes, over the paths of the snapshot s. A notice that cannot be sent
+// is dropped, because the core repeats it.
+func sendNotices(e Workers, s *table.Snapshot, notices []learning.Notice) {
+	if len(notices) == 0 {
+		return
+	}
+	nodes, networks := map[string]*table.NodeView{}, map[string]*table.NetworkView{}
+	for i := range s.Nodes {
+		nodes[s.Nodes[i].Name] = &s.Nodes[i]
+	}
+	for i := range s.Networks {
+		networks[s.Networks[i].Name] = &s.Networks[i]
+	}
+	for _, n := range notices {
+		network, node := networks[n.Network], nodes[n.Node]
+		if network == nil {
+			continue
+		}
+		if n.Node == "" {
+			if network.Outside.Kind() != table.KindRemote {
+				continue
+			}
+			node = s.Node(network.Outside)
+		}
+		if node == nil || len(node.NextHops) == 0 {
+			continue
+		}
+		hop, flow := node.NextHops[rand.N(len(node.NextHops))], rand.Uint64()
+		_, _ = e.SendUplink(int(hop.Uplink), flow, hop.Encap.Notice(flow, srv6.Notice{Kind: uint8(n.Kind), Network: network.ID, IP: n.IP, MAC: n.MAC}))
+	}
+}

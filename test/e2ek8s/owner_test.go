@@ -1,0 +1,257 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"fmt"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/apitest"
+)
+
+// healLimit is far above the time in which picot follows a host, and below the 100 s after which it probes a silent one.
+const healLimit = 40 * time.Second
+
+// pair returns the addresses 10.0.0.N and fd00:10::N.
+func pair(n int) []netip.Addr {
+	return []netip.Addr{netip.MustParseAddr(fmt.Sprint("10.0.0.", n)), netip.MustParseAddr(fmt.Sprint("fd00:10::", n))}
+}
+
+// change adds or deletes addresses without any announcement. The host does not use them as its source by itself.
+func (c *cluster) change(p *lab.Pod, verb string, addresses ...netip.Addr) {
+	c.t.Helper()
+	for _, a := range addresses {
+		flags := ""
+		if a.Is6() && verb == "add" {
+			flags = " nodad preferred_lft 0"
+		}
+		c.sh(p.Host, fmt.Sprintf("ip address %s %s dev eth0%s", verb, netip.PrefixFrom(a, a.BitLen()), flags))
+	}
+}
+
+// bound waits until the addresses are bound to the MAC.
+func (c *cluster) bound(mac string, addresses ...netip.Addr) {
+	c.t.Helper()
+	for _, a := range addresses {
+		c.eventually(healLimit, fmt.Sprint(a, " is at ", mac), func() error {
+			if n := c.neighbor(a); n == nil || string(n.Status.MAC) != mac {
+				return fmt.Errorf("the Neighbor is %+v", n)
+			}
+			return nil
+		})
+	}
+}
+
+// answers pings the addresses at the same time, until each has answered, and logs how long that took.
+func (c *cluster) answers(what string, client *lab.Pod, addresses ...netip.Addr) {
+	var group sync.WaitGroup
+	began := time.Now()
+	for _, a := range addresses {
+		group.Go(func() {
+			_, err := client.Run(testnet.Within(c.t, 2*healLimit), "timeout", fmt.Sprint(healLimit.Seconds()), "sh", "-c",
+				"until ping -n -c1 -W0.2 "+a.String()+" >/dev/null; do sleep 0.05; done")
+			if err != nil {
+				c.t.Errorf("%s: %s does not reach %s: %v", what, client.Name, a, err)
+				return
+			}
+			c.t.Logf("%s: %s reaches %s after %v", what, client.Name, a, time.Since(began).Round(10*time.Millisecond))
+		})
+	}
+	group.Wait()
+}
+
+// keepalived runs one VRRP instance for each address in p, with unicast to its peer.
+func (c *cluster) keepalived(p, peer *lab.Pod, priority int, addresses ...netip.Addr) {
+	c.t.Helper()
+	dir, config := c.t.TempDir(), ""
+	for i, a := range addresses {
+		from, to := p.IP4(), peer.IP4()
+		if a.Is6() {
+			from, to = p.IP6(), peer.IP6()
+		}
+		options := fmt.Sprintf("priority %d\n garp_master_delay 0\n unicast_src_ip %s\n unicast_peer {\n %s\n }", priority, from, to)
+		config += strings.NewReplacer("nopreempt", "", "advert_int 0.1", "advert_int 0.5").Replace(fmt.Sprintf(vrrpInstance, i+1, a, options))
+	}
+	file, pid := filepath.Join(dir, "config"), filepath.Join(dir, "pid")
+	testnet.Must(c.t, os.WriteFile(file, []byte(config), 0o600))
+	c.serve(p, "keepalived", "--dont-fork", "--log-console", "--no-syslog", "--vrrp", "-f", file, "-p", pid, "-r", pid+"-vrrp")
+}
+
+// has waits until p has all of the addresses, or none.
+func (c *cluster) has(p *lab.Pod, want bool, addresses ...netip.Addr) {
+	c.t.Helper()
+	for _, a := range addresses {
+		testnet.Until(c.t, fmt.Sprint(p.Name, " has ", a, ": ", want), func() bool {
+			return strings.Contains(c.sh(p.Host, "ip address show"), " "+a.String()+"/") == want
+		})
+	}
+}
+
+const ignoreVRRP = "nft 'add table inet t; add chain inet t in { type filter hook input priority 0; }; add rule inet t in meta l4proto 112 drop'"
+
+// Both routers were master. The backup hears the master first and steps back, so the master never announces again.
+func TestAddressReturnsWhenTheBackupStepsBackInSilence(t *testing.T) {
+	t.Parallel()
+	testnet.RequireRoot(t)
+	testnet.RequireTool(t, "keepalived", "nft")
+	c := newCluster(t)
+	testnet.Must(t, c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, "portSecurity: mac"))
+	lists := func(o *lab.PodOptions) {
+		o.Spec = `virtualAddresses: [10.0.0.100, "fd00:10::100", 10.0.0.102, "fd00:10::102"]`
+	}
+	master, backup, client := c.addPod(c.n1, "a", lists), c.addPod(c.n2, "b", lists), c.addPod(c.n2, "c")
+	c.start(1)
+	c.reaches(backup, master)
+	c.reaches(client, master)
+
+	// The holder of a virtual address never had it.
+	for _, a := range pair(102) {
+		testnet.Until(t, "the address has a holder", func() bool { return c.neighbor(a) != nil && c.neighbor(a).Status.MAC != "" })
+		c.change(map[string]*lab.Pod{master.MAC: backup, backup.MAC: master}[string(c.neighbor(a).Status.MAC)], "add", a)
+	}
+	c.answers("the holder never had the address", client, pair(102)...)
+
+	addresses := append(pair(100), pair(101)...) // the second two are learned
+	c.keepalived(master, backup, 200, addresses...)
+	c.has(master, true, addresses...)
+	c.bound(master.MAC, addresses...)
+	c.answers("before", client, addresses...)
+	c.sh(master.Host, ignoreVRRP)
+	c.sh(backup.Host, ignoreVRRP)
+	c.keepalived(backup, master, 100, addresses...)
+	c.bound(backup.MAC, addresses...)
+
+	c.sh(backup.Host, "nft delete table inet t")
+	c.has(backup, false, addresses...)
+	began := time.Now()
+	c.bound(master.MAC, addresses...)
+	t.Logf("without a client, all addresses are back after %v", time.Since(began).Round(10*time.Millisecond))
+	c.answers("then", client, addresses...)
+}
+
+// An address goes from one host to another, which says nothing. Then one client needs it.
+func TestClientFindsTheHostThatTookAnAddressInSilence(t *testing.T) {
+	t.Parallel()
+	l := newOutsideLab(newClusterOn(t, lab.Options{Transport: model.UDP, ExtraMTU: lab.RoomForUDP}, apitest.Options{}),
+		`gateway: {addresses: [10.0.0.1, "fd00:10::1"]}`)
+	old, spare, visitor := l.host(201), l.host(202), l.host(203)
+	guest1, guest2, routed := l.addPod(l.n1, "c"), l.addPod(l.n2, "d"), l.addPod(l.n2, "e")
+	l.begin()
+	cases := []struct {
+		name             string
+		from, to, client *lab.Pod
+	}{
+		{"a physical host is replaced", old, spare, l.far},
+		{"the same behind the gateway", old, spare, routed},
+		{"from the outside to a guest", old, guest2, l.near},
+		{"from a guest to the outside", guest2, spare, l.far},
+		{"the same for an outside client", guest2, spare, visitor},
+		{"two guests swap", guest1, guest2, visitor},
+		{"the other half of the swap", guest2, guest1, routed},
+	}
+	var group sync.WaitGroup
+	for i, c := range cases {
+		l.change(c.from, "add", pair(100+i)...)
+		for family, a := range pair(100 + i) {
+			if c.client == routed {
+				l.sh(routed.Host, fmt.Sprint("ip route add ", a, " via ", pair(1)[family]))
+			}
+			if c.from != old {
+				l.succeeds(c.from, fmt.Sprint("ping -c1 -W1 -I ", a, " ", l.near.Addresses[family]))
+			}
+		}
+		group.Go(func() { l.answers("before", c.client, pair(100+i)...) })
+	}
+	group.Wait()
+	for i, c := range cases {
+		l.bound(c.from.MAC, pair(100+i)...)
+	}
+	for i, c := range cases {
+		l.change(c.from, "delete", pair(100+i)...)
+		l.change(c.to, "add", pair(100+i)...)
+	}
+	for _, p := range []*lab.Pod{l.near, l.far, visitor} {
+		l.sh(p.Host, "ip neighbour flush dev eth0")
+	}
+	for i, c := range cases {
+		group.Go(func() { l.answers(c.name, c.client, pair(100+i)...) })
+	}
+	group.Wait()
+	for i, c := range cases {
+		l.bound(c.to.MAC, pair(100+i)...)
+	}
+	l.reaches(visitor, spare) // picot's announcements have not misled the switch
+}
+
+func TestGuestAndPhysicalHostTakeEachOthersPlace(t *testing.T) {
+	t.Parallel()
+	testnet.RequireRoot(t)
+	testnet.RequireTool(t, "keepalived", "dnsmasq", "dhclient")
+	l := newOutsideLab(newCluster(t), "portSecurity: \"off\"\ndhcp: {server: network}")
+	server, physical := l.host(201), l.host(202)
+	guest := l.addPod(l.n2, "c")
+	l.begin()
+	l.reaches(guest, physical)
+
+	// The guest gets the lease that the physical host has released.
+	leased := pair(100)[0]
+	l.serve(server, "dnsmasq", strings.Fields("--no-daemon --conf-file=/dev/null --port=0 --leasefile-ro --log-dhcp --interface=eth0 --no-ping"+
+		" --dhcp-broadcast --dhcp-range=10.0.0.100,10.0.0.100")...)
+	dir := t.TempDir()
+	script, config := filepath.Join(dir, "script"), filepath.Join(dir, "config")
+	testnet.WriteProgram(t, script, []byte(leaseScript))
+	testnet.Must(t, os.WriteFile(config, []byte("initial-interval 1; backoff-cutoff 2; retry 1;\n"), 0o600))
+	dhclient := func(p *lab.Pod) []string {
+		return []string{"--no-pid", "-sf", script, "-cf", config, "-lf", filepath.Join(dir, p.Name), "-d", lab.PodDevice}
+	}
+	l.serve(physical, "dhclient", dhclient(physical)...)
+	l.answers("before", l.near, leased)
+	l.bound(physical.MAC, leased)
+	l.sh(physical.Host, "dhclient -r "+strings.Join(dhclient(physical), " "), "ip address flush to "+leased.String())
+	l.serve(guest, "dhclient", dhclient(guest)...)
+	l.has(guest, true, leased)
+	l.answers("the guest has the lease", l.near, leased)
+
+	// Duplicate address detection fails while the owner is there, and not after it has left.
+	checked := pair(102)[1]
+	l.change(physical, "add", checked)
+	l.answers("before", l.near, checked)
+	l.bound(physical.MAC, checked)
+	add := "sysctl -qw net.ipv6.conf.eth0.accept_dad=1; ip address flush to " + checked.String() + "; ip address add " + checked.String() + " dev eth0"
+	l.succeeds(guest, add+"; sleep 2.5; ip address show dadfailed | grep inet6")
+	l.change(physical, "delete", checked)
+	l.sh(guest.Host, add)
+	l.answers("the guest has checked the address", l.near, checked)
+
+	// keepalived moves to the guest, and back.
+	virtual := pair(101)
+	l.keepalived(physical, guest, 200, virtual...)
+	l.answers("before", l.near, virtual...)
+	l.bound(physical.MAC, virtual...)
+	l.keepalived(guest, physical, 100, virtual...)
+	testnet.Must(t, l.sw.Unplug(physical.Name))
+	l.has(guest, true, virtual...)
+	l.answers("keepalived is in the guest", l.near, virtual...)
+	testnet.Must(t, l.sw.Plug(physical.Name))
+	l.has(guest, false, virtual...)
+	l.answers("keepalived is outside again", l.near, virtual...)
+
+	// A host crosses the port with its MAC, in both directions.
+	const create = "ip link add link eth0 name moved address 02:00:00:00:77:01 type macvlan; echo 1 >/proc/sys/net/ipv4/conf/all/arp_ignore\n" +
+		"ip link set moved up; ip address add 10.0.0.103/32 dev moved; ip route add 10.0.0.10 dev moved; arping -U -c1 -I moved 10.0.0.103 >/dev/null &"
+	for _, p := range []*lab.Pod{server, guest, server} {
+		l.sh(p.Host, create)
+		l.answers("the MAC is at "+p.Name, l.near, pair(103)[0])
+		l.bound("02:00:00:00:77:01", pair(103)[0])
+		l.sh(p.Host, "ip link delete moved")
+	}
+}
