@@ -26,7 +26,7 @@ import (
 const (
 	// The owner is silent if it answers none of a round's ownerProbes probes, which are probeGap apart.
 	ownerProbes = 3
-	probeGap    = 2 * second / 5
+	probeGap    = second * 35 / 100
 
 	// doubtPause is the minimum time between two rounds for one address. It is checkPause for duplicate address
 	// detection, and between two notices to the owner's node.

@@ -303,17 +303,17 @@ func TestTimelineOfQuestions(t *testing.T) {
 	runTimelines(t, Options{}, map[string]func(*timeline){
 		"a claimant that answers gets the address of a silent host": func(l *timeline) {
 			contested(l)
-			l.until(2200 * time.Millisecond)
-			l.want("1.4s ask ip1, 1.4s probe ip1 mac1 7, 1.8s ask ip1, 1.8s probe ip1 mac1 7, 2.2s ask ip1, 2.2s probe ip1 mac2 8")
+			l.until(2050 * time.Millisecond)
+			l.want("1.35s ask ip1, 1.35s probe ip1 mac1 7, 1.7s ask ip1, 1.7s probe ip1 mac1 7, 2.05s ask ip1, 2.05s probe ip1 mac2 8")
 			answer(l, 8, 2)
-			l.want("2.2s Observations 5, 2.2s takeover ip1 8, 2.2s moved ip1 8")
+			l.want("2.05s Observations 5, 2.05s takeover ip1 8, 2.05s moved ip1 8")
 		},
 		"a host is not silent while the workers send no probe": func(l *timeline) {
 			contested(l)
 			l.mute = true
 			l.until(3 * sec)
 			answer(l, 8, 2)
-			l.want("1.4s ask ip1, 2.4s ask ip1")
+			l.want("1.35s ask ip1, 2.35s ask ip1")
 		},
 		"a host that answers is asked once per second": func(l *timeline) {
 			contested(l)
@@ -330,7 +330,7 @@ func TestTimelineOfQuestions(t *testing.T) {
 			l.until(2 * sec)
 			l.LastSeen(ipKey(1), l.time().Mono-second, true, l.time())
 			l.until(20 * sec)
-			l.want("1.4s ask ip1, 4s probe ip1 mac2 8")
+			l.want("1.35s ask ip1, 4s probe ip1 mac2 8")
 		},
 		"the address moves meanwhile": func(l *timeline) {
 			contested(l)

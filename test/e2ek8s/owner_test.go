@@ -182,6 +182,9 @@ func TestClientFindsTheHostThatTookAnAddressInSilence(t *testing.T) {
 	for _, p := range []*lab.Pod{l.near, l.far, visitor} {
 		l.sh(p.Host, "ip neighbour flush dev eth0")
 	}
+	for _, a := range pair(103) { // the visitor does not ask for this address, so only an announcement corrects it
+		l.sh(visitor.Host, fmt.Sprint("ip neighbour replace ", a, " lladdr ", guest2.MAC, " dev eth0 nud stale"))
+	}
 	for i, c := range cases {
 		group.Go(func() { l.answers(c.name, c.client, pair(100+i)...) })
 	}
@@ -189,7 +192,9 @@ func TestClientFindsTheHostThatTookAnAddressInSilence(t *testing.T) {
 	for i, c := range cases {
 		l.bound(c.to.MAC, pair(100+i)...)
 	}
-	l.reaches(visitor, spare) // picot's announcements have not misled the switch
+	for _, a := range pair(103) {
+		l.succeeds(visitor, fmt.Sprint("ip neighbour show ", a, " | grep ", spare.MAC))
+	}
 }
 
 func TestGuestAndPhysicalHostTakeEachOthersPlace(t *testing.T) {
