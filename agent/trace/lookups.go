@@ -26,11 +26,7 @@ func (x *run) explainLookups(net table.NetIndex) {
 		x.step("next hop", "the answer shows the agent that the next hop is alive")
 		return
 	}
-	if t.ToAgent && t.Message.Probe {
-		x.step("owner", "the address is learned, so the agent answers only after its owner has")
-		return
-	}
-	if t.ToAgent {
+	if t.ToAgent && !t.Message.Probe {
 		x.step("dhcp", "the worker passes the request to the agent")
 		return
 	}

@@ -223,7 +223,9 @@ func (x *run) conclude() {
 		}
 	case walk.Answered:
 		r.Meaning = "picot answers on the port that the frame came from"
-		if t.ToAgent && !answersCheck(t) && !t.Message.Probe {
+		if t.ToAgent && t.Message.Probe {
+			x.caveat("not checked: whether the owner still has this learned address; the agent asks it, and answers only if so")
+		} else if t.ToAgent && !answersCheck(t) {
 			x.caveat("not checked: the contents of the request; the agent ignores one that is invalid or names another server")
 		}
 	case walk.Local:
