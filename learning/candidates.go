@@ -193,7 +193,7 @@ func (c *Core) search(e *entry, n *model.Network) {
 }
 
 // probeLearnedHosts probes the local hosts that choose their own addresses, because one of them may have taken e
-// without a word.
+// without an announcement.
 func (c *Core) probeLearnedHosts(e *entry, n *model.Network) {
 	var ports []*port
 	for _, p := range c.ports {
@@ -226,14 +226,15 @@ func (c *Core) askClaimants(e *entry, n *model.Network) {
 	})
 	for i := range q.claimants {
 		x := &q.claimants[i]
-		if all := c.bound[e.key]; x.ip == (packet.IP{}) && len(all) > 0 {
-			x.ip = sortedIPs(all)[0]
-		}
 		c.wakeAt(max(x.until, c.now.Mono+second))
-		if at := max(x.next, x.earliestProbe(n)); x.next == 0 || c.now.Mono < at {
-			if x.next != 0 {
-				c.wakeAt(at)
-			}
+		if x.next == 0 {
+			continue
+		}
+		if all := c.bound[e.key]; x.ip == (packet.IP{}) && len(all) > 0 {
+			x.ip = sortedIPs(all)[0] // a host that has shown only its MAC most likely kept its addresses
+		}
+		if at := max(x.next, x.earliestProbe(n)); c.now.Mono < at {
+			c.wakeAt(at)
 			continue
 		}
 		p, to := c.ports[x.port], x.mac

@@ -139,7 +139,7 @@ func (n Neighbor) Static() bool      { return n&neighborStatic != 0 }
 // Gateway reports whether the address belongs to the network's gateway.
 func (n Neighbor) Gateway() bool { return n&neighborGateway != 0 }
 
-// Movable reports whether n, which may be 0, is a learned or virtual address, whose owner may leave without a word.
+// Movable reports whether n, which may be 0, is a learned or virtual address, whose owner may leave unannounced.
 func (n Neighbor) Movable() bool {
 	return n != 0 && n&(neighborStatic|neighborVirtual) != neighborStatic
 }

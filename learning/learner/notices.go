@@ -37,7 +37,7 @@ func sendNotices(e Workers, s *table.Snapshot, notices []learning.Notice) {
 		if node == nil || len(node.NextHops) == 0 {
 			continue
 		}
-		hop, flow := node.NextHops[rand.N(len(node.NextHops))], rand.Uint64()
+		hop, flow := &node.NextHops[rand.N(len(node.NextHops))], rand.Uint64()
 		_, _ = e.SendUplink(int(hop.Uplink), flow, hop.Encap.Notice(flow, srv6.Notice{Kind: uint8(n.Kind), Network: network.ID, IP: n.IP, MAC: n.MAC}))
 	}
 }
