@@ -197,7 +197,7 @@ func assemble(base platform, c Config, queues []int, owner *upgrade.Owner) (*Age
 		PinDir: c.pinDir(), Queues: queues, MaxMTU: c.maxMTU, HashKey: owner.HashKey(), Learns: !c.fromManifests(),
 		Devices: base.devices, Routes: base.routes, Programs: base.programs, Log: c.Log,
 		Alive: a.alive, Published: a.onPublished, AttachTook: a.timings.Attach.Observe, ChangeTook: a.timings.Change.Observe,
-		NodeDown: a.nodeDown, NodeAnswers: a.nodeAnswers, Unready: a.podUnready,
+		NodeDown: a.nodeDown, NodeAnswers: a.nodeAnswers, Unready: a.podUnready, ReachesAPI: a.reachesAPI,
 		CheckUplinkMemory: engineConfig(&c, queues).CheckUplinkMemory,
 	}, c.identity, api)
 	a.reported.Set(a.loopFindings()...)

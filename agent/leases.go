@@ -3,6 +3,7 @@
 package agent
 
 import (
+	"context"
 	"time"
 
 	"picot.dev/picot/k8s/controller"
@@ -53,4 +54,14 @@ func (a *Agent) nodeAnswers(node string, answers bool) {
 	if a.kube != nil {
 		a.kube.node.NoteAnswering(node, answers)
 	}
+}
+
+// reachesAPI reports whether the API server answers within a second.
+func (a *Agent) reachesAPI() bool {
+	if a.kube == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	return a.kube.api.Core().RESTClient().Get().AbsPath("/version").Do(ctx).Error() == nil
 }

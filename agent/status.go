@@ -97,10 +97,10 @@ func routeStatus(s *table.Snapshot) []status.Route {
 	out := []status.Route{}
 	for i := range s.Networks {
 		v := &s.Networks[i]
-		for _, r := range v.Routes {
+		for j, r := range v.Routes {
 			for _, a := range r.Via {
 				router := v.Router(a)
-				row := status.Route{Network: v.Name, To: r.To.String(), Via: a.String(), State: router.State(), Reason: router.Reason}
+				row := status.Route{Network: v.Name, To: r.To.String(), Via: a.String(), State: v.State(table.Route(j), a), Reason: router.Reason}
 				if !router.MAC.IsZero() {
 					row.MAC, row.Where = router.MAC.String(), where(s, s.FDB(table.NetIndex(i), router.MAC.Uint64()))
 				}

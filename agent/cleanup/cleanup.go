@@ -17,6 +17,7 @@ import (
 	"picot.dev/picot/agent/checkpoint"
 	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/external"
+	"picot.dev/picot/agent/nexthop"
 	"picot.dev/picot/agent/portguard"
 	"picot.dev/picot/agent/ports"
 	"picot.dev/picot/agent/routes"
@@ -72,6 +73,7 @@ func Run(c Config, dryRun bool, report func(string)) error {
 		}
 	}
 	removeSaved("holders of external ports", external.HoldersPath(c.RunDir))
+	removeSaved("order of the next hops", nexthop.QueuePath(c.RunDir))
 	if c.StateDir != "" {
 		removeSaved("last working settings", c.LastSettings)
 		removeSaved("private key", c.PrivateKey)

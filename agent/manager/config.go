@@ -65,6 +65,9 @@ type Config struct {
 	NodeAnswers func(node string, answers bool)
 	// Unready, if it is not nil, reports whether the pod of a local endpoint is known not to be ready.
 	Unready func(model.EndpointKey) bool
+	// ReachesAPI, if it is not nil, reports whether the API server answers a request within a second. Any goroutine may
+	// call it.
+	ReachesAPI func() bool
 }
 
 // DataPath bundles the engine with the interfaces through which the managers open sockets and send

@@ -3,6 +3,7 @@
 package nexthop
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -21,7 +22,7 @@ import (
 //	failure                  all nodes know within
 //	port down or deleted     3 rounds: 0.75 s
 //	host does not answer     peers.MaxMissed + 3 rounds: 2.25 s
-//	node does not answer     peers.MaxMissed + 1 rounds: 1.75 s
+//	node does not answer     peers.MaxMissed + 1 rounds: 1.75 s; an active next hop gets more time (silence.go)
 
 const (
 	// startRounds is the number of answers, about two seconds' worth, that a new or recovered next hop must give
@@ -31,6 +32,8 @@ const (
 	// startGrace is how long a starting agent waits for the first answer of another node, because its own uplinks
 	// and next hops may not work yet.
 	startGrace = 5 * time.Second
+	// answerActive is a flag in the answer to [srv6.AskNextHop], beside the state; see [place.Active].
+	answerActive = 1 << 8
 )
 
 // hopCheck is the progress of the checks of one next hop on one node.
@@ -39,64 +42,141 @@ type hopCheck struct {
 	sawUp  bool   // true if the port, which is on this node, has been up
 	missed int    // the number of rounds since the last result
 	passed int    // the number of answers since the last failure
+	// unheard is the number of rounds since the other node last gave a result.
+	unheard int
 }
+
+func (k *hopCheck) silent() bool { return k.unheard > peers.MaxMissed }
+
+// round is one round of queries.
+type round struct {
+	*Manager
+	now     time.Time
+	network model.Network // the network that is being checked
+	asked   map[srv6.QuestionKind][]peers.Asked
+}
+
+func (r *round) question(kind srv6.QuestionKind, h *nextHop) srv6.Question {
+	return srv6.Question{Kind: kind, Network: r.network.ID, IP: packet.IPFromAddr(h.address)}
+}
+
+// ask returns a node's latest answer about a next hop, and repeats the question.
+func (r *round) ask(node string, kind srv6.QuestionKind, h *nextHop) peers.Answer {
+	a := peers.Asked{Node: node, Question: r.question(kind, h)}
+	r.asked[kind] = append(r.asked[kind], a)
+	return r.peers.Answer(a)
+}
+
+// answer sets this node's answers about a next hop.
+func (r *round) answer(h *nextHop) {
+	state, t := uint32(h.state), h.ticket()
+	switch {
+	case r.isLocal(h) && h.place.Active:
+		state |= answerActive
+	case r.isLocal(h):
+	case h.check.silent():
+		state = uint32(hopNodeSilent)
+	default:
+		state = uint32(hopElsewhere)
+	}
+	if h.place.Verdict == revoked {
+		t = ticketRevoked
+	}
+	for q, value := range map[srv6.Question]uint32{r.question(srv6.AskNextHop, h): state, r.question(srv6.AskTicket, h): uint32(t)} {
+		r.tables.SetAnswer(q, value)
+		r.answered[q] = true
+	}
+}
+
+func (r *round) isLocal(h *nextHop) bool { return h.check.node == r.config.NodeName }
+
+func (r *round) justStarted() bool { return r.now.Sub(r.started) < startGrace }
 
 // busy reports whether the manager needs rounds.
 func (m *Manager) busy() bool { return len(m.networks) > 0 || len(m.answered) > 0 }
 
-// round evaluates the last check of each next hop, and starts the next one.
-func (m *Manager) round(now time.Time) {
-	t := m.tables
-	var asked []peers.Asked
+// runRound evaluates the last check of each next hop, and starts the next one.
+func (m *Manager) runRound(now time.Time) {
+	r := &round{Manager: m, now: now, asked: map[srv6.QuestionKind][]peers.Asked{}}
 	stale := m.answered
-	m.answered = map[srv6.Question]bool{}
+	m.answered, m.rounds = map[srv6.Question]bool{}, m.rounds+1
 	for name, x := range m.networks {
-		n := t.State().Networks[name]
-		net, known := t.Last().NetworkByID(table.NetworkID(n.ID))
-		watched := known && (x.local || slices.ContainsFunc(t.Last().Ports, func(p table.Port) bool { return p.ID != 0 && p.Net == net }))
-		differs := watched != x.watched
-		x.watched = watched
-		for _, h := range x.all {
-			was := h.state
-			switch {
-			case !was.accepted():
-			case watched:
-				asked = m.check(now, &n, net, h, asked)
-			default:
-				h.state, h.check = hopUnchecked, hopCheck{}
-			}
-			if h.state != was {
-				differs = true
-				m.logChange(name, x, h, was)
-			}
-		}
-		if differs {
-			m.setNextHops(&n, x)
-		}
+		r.network = m.tables.State().Networks[name]
+		r.checkNetwork(x)
 	}
 	for q := range stale {
 		if !m.answered[q] {
-			t.SetAnswer(q, 0)
+			m.tables.SetAnswer(q, 0)
 		}
 	}
-	m.peers.Ask(srv6.AskNextHop, asked)
-}
-
-func (m *Manager) logChange(network string, x *networkHops, h *nextHop, was hopState) {
-	switch {
-	case h.state == hopAlive:
-		m.log.Info("a next hop is alive", "network", network, "address", h.address)
-	case !h.state.undecided() && (was == hopAlive || was.undecided()):
-		m.log.Warn("a next hop is down", "network", network, "address", h.address, "reason", x.reason(h))
+	maps.DeleteFunc(m.attempts, func(_ string, a *attempt) bool { return a.round != m.rounds })
+	m.peers.Ask(srv6.AskNextHop, r.asked[srv6.AskNextHop])
+	m.peers.Ask(srv6.AskTicket, r.asked[srv6.AskTicket])
+	if m.unsaved {
+		m.unsaved = false
+		m.save()
 	}
 }
 
-// check updates the state of one next hop. If the next hop is on another node, check appends the question for that
-// node to asked.
-func (m *Manager) check(now time.Time, n *model.Network, net table.NetIndex, h *nextHop, asked []peers.Asked) []peers.Asked {
-	s := m.tables.Last()
+// outcome holds the facts about a next hop on which the tables depend.
+type outcome struct {
+	state     hopState
+	place     place
+	unsettled bool
+}
+
+func (h *nextHop) outcome() outcome { return outcome{h.state, h.place, h.unsettled()} }
+
+func (r *round) checkNetwork(x *networkHops) {
+	s := r.tables.Last()
+	net, known := s.NetworkByID(table.NetworkID(r.network.ID))
+	watched := known && (x.pinned || slices.ContainsFunc(s.Ports, func(p table.Port) bool { return p.ID != 0 && p.Net == net }))
+	differs := watched != x.watched
+	x.watched = watched
+	before := make([]outcome, len(x.all))
+	for i, h := range x.all {
+		switch before[i] = h.outcome(); {
+		case !h.state.accepted():
+		case watched:
+			r.check(net, h)
+		case !r.justStarted(): // a starting agent may not have attached its ports yet
+			h.state, h.check, h.place = hopUnchecked, hopCheck{}, place{}
+		}
+	}
+	if watched {
+		r.queue(x)
+	}
+	maps.DeleteFunc(x.silences, func(_ string, s *silence) bool { return s.round != r.rounds })
+	for i, h := range x.all {
+		if watched && h.state.accepted() {
+			r.answer(h)
+		}
+		differs = differs || h.outcome() != before[i]
+		r.logChange(x, h, before[i])
+	}
+	if differs {
+		r.setNextHops(&r.network, x)
+	}
+}
+
+func (r *round) logChange(x *networkHops, h *nextHop, was outcome) {
+	switch {
+	case h.state == was.state:
+	case h.state == hopAlive:
+		r.log.Info("a next hop is alive", "network", r.network.Name, "address", h.address)
+	case !h.state.undecided() && (was.state == hopAlive || was.state.undecided()):
+		r.log.Warn("a next hop is down", "network", r.network.Name, "address", h.address, "reason", x.reason(h))
+	}
+	if h.place.Active && !was.place.Active && len(h.rivals) > 0 {
+		r.log.Info("a next hop is active", "network", r.network.Name, "address", h.address)
+	}
+}
+
+// check updates the state of one next hop.
+func (r *round) check(net table.NetIndex, h *nextHop) {
+	s := r.tables.Last()
 	// A local endpoint has no entry in the forwarding table while its port is not attached.
-	node, target := m.config.NodeName, s.FDB(net, h.mac.Uint64())
+	node, target := r.config.NodeName, s.FDB(net, h.mac.Uint64())
 	if target.Kind() == table.KindRemote {
 		node = s.Node(target).Name
 	}
@@ -106,33 +186,38 @@ func (m *Manager) check(now time.Time, n *model.Network, net table.NetIndex, h *
 			h.state = hopUnchecked
 		}
 	}
-	q := srv6.Question{Kind: srv6.AskNextHop, Network: n.ID, IP: packet.IPFromAddr(h.address)}
-	if node != m.config.NodeName {
-		h.follow(m.peers.Answer(peers.Asked{Node: node, Question: q}), now.Sub(m.started) < startGrace)
-		return append(asked, peers.Asked{Node: node, Question: q})
+	if !r.isLocal(h) {
+		h.follow(r.ask(node, srv6.AskNextHop, h), r.justStarted())
+		return
 	}
 	var port *table.Port
 	if target.Kind() == table.KindLocal {
 		port = s.Port(target)
 	}
 	up := port != nil && !port.Down
-	h.observe(up, h.heard.Swap(false), m.config.Unready != nil && m.config.Unready(h.owner))
-	if up {
-		m.solicit(n, port, h)
+	// A next hop that worked under the previous agent is not new, whenever its port is attached and its pod is ready.
+	if !up && !h.check.sawUp && h.restored && r.justStarted() {
+		return
 	}
-	m.tables.SetAnswer(q, uint32(h.state))
-	m.answered[q] = true
-	return asked
+	proven := h.restored || h.place.Active && len(h.rivals) > 0
+	h.observe(up, h.heard.Swap(false), !proven && r.config.Unready != nil && r.config.Unready(h.owner))
+	h.restored = h.restored && h.state.undecided()
+	if up {
+		r.solicit(&r.network, port, h)
+	}
 }
 
 // follow sets the state of a next hop on another node from that node's answer.
 func (h *nextHop) follow(a peers.Answer, justStarted bool) {
-	switch {
+	h.check.unheard++
+	switch state := hopState(a.Value & 0xff); {
 	case !a.Received && justStarted:
 	case a.Silent():
 		h.state = hopNodeSilent
-	case a.Value >= uint32(hopUnchecked) && a.Value <= uint32(hopNoAnswer):
-		h.state, h.check.missed = hopState(a.Value), 0
+	case state >= hopUnchecked && state <= hopNoAnswer:
+		if h.state, h.check.missed = state, 0; a.Missed == 0 {
+			h.check.unheard, h.place.Active = 0, a.Value&answerActive != 0
+		}
 	case a.Received:
 		// The other agent may have just started, or may learn of the route or the binding a moment later.
 		if h.check.missed++; h.check.missed > 2*peers.MaxMissed {

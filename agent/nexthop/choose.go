@@ -5,6 +5,7 @@ package nexthop
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync/atomic"
@@ -17,20 +18,21 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// This file decides which next hops of a network's routes get packets; check.go finds their states.
-// Moving a flow to another router breaks it if that router does NAT, so the rules avoid every needless move:
+// This file tells the tables which next hops get packets. A route with standbys uses the order of order.go. For a
+// route that spreads its flows, these rules avoid every needless move:
 //
 //   - A next hop gets packets while it is alive.
 //   - A next hop whose first checks are still running gets packets if it had them before, or if one of its routes
 //     has no next hop that is alive. So the restart of an agent moves no flow.
-//   - A route without such a next hop uses those that fail their checks, because the check may be at fault. It
-//     never uses one whose port is down.
-//   - A next hop that returns takes no flow that began while it was away; see [table.Displaced].
+//   - A route without such a next hop uses those that fail their checks, because the check may be at fault.
+//
+// No route uses a next hop whose port is down.
 
 // hopState is the state of a next hop.
 type hopState uint8
 
-// A node sends the states up to hopNoAnswer in its answers to queries, so their values must not change.
+// The values are sent in answers to queries, so they must not change. A node sends the states up to hopNoAnswer about
+// its own next hops, and hopNodeSilent or hopElsewhere about all others.
 const (
 	hopUnchecked hopState = iota + 1
 	hopStarting
@@ -43,6 +45,7 @@ const (
 	hopNotThere
 	hopAbsent
 	hopRefused
+	hopElsewhere // only an answer: the next hop's node answers this one
 )
 
 // undecided reports whether the checks of a next hop have neither passed nor failed yet.
@@ -60,20 +63,30 @@ type nextHop struct {
 	inUse   bool         // true if the next hop gets its share of the flows
 	heard   *atomic.Bool // the flag behind [table.Router.Heard]
 	check   hopCheck
+
+	// rivals are the other next hops of its routes with standbys.
+	rivals   []*nextHop
+	place    place
+	restored bool // true if it had a ticket under the previous agent, until its first checks end
+	settling int  // the number of rounds until all nodes know the ticket
+	rank     int  // the position in the queue
+	first    bool // true if it is the first of a route with standbys, or has no rivals
 }
 
 // networkHops holds the next hops of one network.
 type networkHops struct {
 	all  []*nextHop          // in the order of [model.Network.NextHops]
 	macs map[packet.MAC]bool // the MACs in the Neighbors of the next hops
-	// local is true if an endpoint of this node has the address of a next hop, even if its port is gone.
-	local bool
-	// watched is true while this node has such an endpoint or a port in the network. Only then does it check the
-	// next hops.
+	// contests holds the next hops of the routes with standbys.
+	contests [][]*nextHop
+	routes   []model.NetworkRoute // the routes from which the contests were made
+	// pinned is true if an endpoint of this node has the address of a next hop, even if its port is gone. It is also
+	// true if an outside host has rivals, because a node that takes the external port over must know their order.
+	pinned bool
+	// watched is true while pinned is, or this node has a port in the network. Only then does it check the next hops.
 	watched  bool
 	findings finding.List
-	// displaced is nil unless the network is watched and has several next hops, because it takes 128 KiB.
-	displaced *table.Displaced
+	silences map[string]*silence // by node
 }
 
 // find returns the next hop with the given address, or nil.
@@ -110,13 +123,11 @@ func (m *Manager) onDesired(d *model.Delta) {
 func (m *Manager) resolveNextHops(network string) {
 	n, old := m.tables.State().Networks[network], cmp.Or(m.networks[network], &networkHops{})
 	if len(n.NextHops) == 0 {
-		if old.displaced != nil {
-			m.tables.SetDisplaced(network, nil)
-		}
 		delete(m.networks, network)
 		return
 	}
-	x := &networkHops{macs: map[packet.MAC]bool{}, watched: old.watched, displaced: old.displaced}
+	x := &networkHops{macs: map[packet.MAC]bool{}, watched: old.watched, routes: n.Routes, silences: map[string]*silence{}}
+	maps.Copy(x.silences, old.silences)
 	for _, a := range n.NextHops {
 		h := old.find(a)
 		if h == nil {
@@ -128,20 +139,27 @@ func (m *Manager) resolveNextHops(network string) {
 		if neighbor != nil && !neighbor.MAC.IsZero() {
 			fdb, x.macs[neighbor.MAC] = m.tables.State().FDB[model.MACKey(network, neighbor.MAC)], true
 		}
-		x.local = x.local || fdb != nil && fdb.Static && fdb.Node == m.config.NodeName
+		x.pinned = x.pinned || fdb != nil && fdb.Static && fdb.Node == m.config.NodeName
 		switch {
 		case fdb == nil:
-			*h = nextHop{address: a, heard: h.heard, state: hopAbsent}
+			*h = nextHop{address: a, heard: h.heard, rivals: h.rivals, state: hopAbsent}
 		// An agent that does not learn reads manifests, all of which an administrator has written.
 		case m.config.Learns && !n.AcceptsNextHop(neighbor, fdb):
-			*h = nextHop{address: a, heard: h.heard, state: hopRefused, owner: fdb.Endpoint.EndpointKey}
+			*h = nextHop{address: a, heard: h.heard, rivals: h.rivals, state: hopRefused, owner: fdb.Endpoint.EndpointKey}
 		case h.mac != neighbor.MAC:
 			// The flows stay with an address that moves from one host to another, as a virtual address does.
-			*h = nextHop{address: a, heard: h.heard, state: hopUnchecked, owner: fdb.Endpoint.EndpointKey, mac: neighbor.MAC, inUse: h.inUse}
+			*h = nextHop{address: a, heard: h.heard, rivals: h.rivals, state: hopUnchecked, owner: fdb.Endpoint.EndpointKey, mac: neighbor.MAC, inUse: h.inUse}
+			m.restore(network, h)
 		default:
 			h.owner = fdb.Endpoint.EndpointKey
 		}
 	}
+	if model.SameRoutes(x.routes, old.routes) {
+		x.contests = old.contests
+	} else {
+		x.findRivals(x.routes)
+	}
+	x.pinned = x.pinned || slices.ContainsFunc(x.all, func(h *nextHop) bool { return h.owner.IsExternal() && len(h.rivals) > 0 })
 	m.networks[network] = x
 	m.setNextHops(&n, x)
 }
@@ -157,22 +175,18 @@ func (m *Manager) setNextHops(n *model.Network, x *networkHops) {
 			dead = append(dead, &n.Routes[i])
 		}
 	}
+	x.rank()
 	routers := make([]table.Router, len(x.all))
 	for i, h := range x.all {
 		routers[i] = table.Router{
 			Address: h.address, MAC: h.mac, Alive: h.inUse, LastResort: h.state.accepted() && h.state != hopPortDown,
+			Rank: h.rank, Unsettled: h.unsettled(), Confirmed: h.place.Active,
 			Unchecked: !x.watched, Reason: x.reason(h), Heard: h.heard,
 		}
 	}
 	m.tables.SetRouters(n.Name, routers)
-	if !x.watched || len(x.all) < 2 {
-		x.displaced = nil
-	} else if x.displaced == nil {
-		x.displaced = new(table.Displaced)
-	}
-	m.tables.SetDisplaced(n.Name, x.displaced)
 	x.setFindings(n.Name, dead)
-	m.changed = true
+	m.changed, m.unsaved = true, true
 }
 
 // serve puts the undecided next hops of a route into use if none is alive. It reports whether the route has a next

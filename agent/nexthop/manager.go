@@ -2,12 +2,18 @@
 
 // Package nexthop finds out which next hops of a Network's routes are alive, and programs those that get packets.
 //
-// It needs no API server for that (check.go), and moves no flow to another router without need (choose.go). Only
-// the agent's event loop may call a [Manager].
+//	check.go     which next hops answer
+//	order.go     which of them is active, on all nodes alike
+//	silence.go   when to give up one whose node is silent
+//	saved.go     the order on disk, for the next agent
+//	choose.go    the result for the tables, and the findings
+//
+// It works without the API server. Only the agent's event loop may call a [Manager].
 package nexthop
 
 import (
 	"log/slog"
+	"net/netip"
 	"time"
 
 	"picot.dev/picot/agent/manager"
@@ -30,12 +36,23 @@ type Manager struct {
 	started  time.Time               // the time at which the data path was set
 	answered map[srv6.Question]bool  // the questions for which the tables hold an answer
 	changed  bool                    // true if the findings were made again since the last Apply
+	rounds   uint64                  // the number of rounds so far
+	saved    map[string]place        // the contents of the file at QueuePath
+	unsaved  bool                    // true if a place may have changed since the last round
+	attempts map[string]*attempt     // the tests that run while a node is silent
+
+	// A simulation replaces these functions.
+	ping       func([]netip.Addr) bool
+	background func(func())
 }
 
 // New returns a manager whose checks run in the rounds in which p queries other nodes.
 func New(c manager.Config, t *tables.Tables, p *peers.Manager) *Manager {
-	m := &Manager{config: c, log: c.Log, tables: t, peers: p, networks: map[string]*networkHops{}}
-	p.OnRound(m.busy, m.round)
+	m := &Manager{
+		config: c, log: c.Log, tables: t, peers: p, networks: map[string]*networkHops{}, attempts: map[string]*attempt{},
+		ping: pingAny, background: func(f func()) { go f() },
+	}
+	p.OnRound(m.busy, m.runRound)
 	return m
 }
 

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -26,13 +27,30 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// hopSite is three nodes with real tables and walks, in simulated time. Node i has one host with the address
-// 10.0.0.(10+i). Host 0 is a client, and hosts 1 and 2 are the next hops of the default route.
+// hopSite is up to four nodes with real tables and walks, in simulated time. Node i has one host with the address
+// 10.0.0.(10+i). Hosts 1 and 2 are the next hops of the default route, and the others are clients.
 type hopSite struct {
 	t     *testing.T
 	now   time.Time
-	nodes [3]*hopNode
+	nodes [4]*hopNode
+	dirs  [4]string
 	state model.Delta
+
+	side           [4]bool // the nodes that reach each other, but neither the rest nor the API server
+	broken         [2]int  // two nodes that do not reach each other
+	skew           [4]time.Duration
+	noAPI, noPings bool
+}
+
+// part cuts the given nodes off, and connects all others.
+func (s *hopSite) part(nodes ...int) {
+	for i := range s.side {
+		s.side[i] = slices.Contains(nodes, i)
+	}
+}
+
+func (s *hopSite) connects(a, b int) bool {
+	return !s.nodes[a].off && !s.nodes[b].off && s.side[a] == s.side[b] && s.broken != [2]int{a, b} && s.broken != [2]int{b, a}
 }
 
 // hopNode is an agent, and stands in for its workers and its host.
@@ -45,7 +63,9 @@ type hopNode struct {
 	queries int // the number of queries sent
 
 	off, frozen, unready bool
-	stalled              bool // true if the workers run, but the event loop does not
+	stalled              bool       // true if the workers run, but the event loop does not
+	stopped              bool       // true if only the node's kernel runs
+	mute                 netip.Addr // an address for which the host does not answer
 }
 
 func hopName(i int) string        { return fmt.Sprintf("n%d", i) }
@@ -65,22 +85,32 @@ func hopBindings(d *model.Delta, i int) {
 	d.SetBinding(model.AddrKey("red", hopAddress(i)), &b)
 }
 
+func hopSRv6Node(i int) *model.Node {
+	return &model.Node{Name: hopName(i), Locator: hopLocator(i).Prefix(), Addresses: []netip.Addr{netip.AddrFrom4([4]byte{172, 30, 0, byte(i)})}}
+}
+
+// newHopSite returns three nodes with a route that spreads its flows.
 func newHopSite(t *testing.T) *hopSite {
+	s := newSiteOf(t, []int{0, 1, 2}, walktest.SpreadRoute("0.0.0.0/0", hopAddress(1), hopAddress(2)))
+	s.run(2*startGrace, "1 2")
+	return s
+}
+
+func newSiteOf(t *testing.T, nodes []int, routes ...model.NetworkRoute) *hopSite {
 	red := &model.Network{
 		Name: "red", ID: 100, Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")},
 		Grants:  []model.Grant{{Namespaces: []string{"routers"}, Rights: model.Rights{Roles: model.RoleRouter}}},
 		Gateway: model.Gateway{Addresses: []netip.Addr{walktest.GatewayIP}, MAC: walktest.GatewayMAC},
 	}
-	red.SetRoutes([]model.NetworkRoute{walktest.Route("0.0.0.0/0", hopAddress(1), hopAddress(2))})
+	red.SetRoutes(routes)
 	s := &hopSite{t: t, now: time.Now(), state: model.Delta{Networks: map[string]*model.Network{"red": red}, Nodes: map[string]*model.Node{}}}
-	for i := range s.nodes {
-		s.state.Nodes[hopName(i)] = &model.Node{Name: hopName(i), Locator: hopLocator(i).Prefix()}
+	for _, i := range nodes {
+		s.state.Nodes[hopName(i)] = hopSRv6Node(i)
 		hopBindings(&s.state, i)
 	}
-	for i := range s.nodes {
+	for _, i := range nodes {
 		s.start(i).plug(false)
 	}
-	s.run(2*startGrace, "1 2")
 	return s
 }
 
@@ -94,25 +124,38 @@ func hopTo(t *testing.T, from, to int) []table.NextHop {
 func (s *hopSite) start(i int) *hopNode {
 	n := &hopNode{site: s, index: i, walk: walk.New(4, walk.DefaultLimits()), echoes: outbox.NewReader[walk.EchoAnswer]()}
 	n.echoes.Add(n.walk.Echoes)
+	if s.dirs[i] == "" {
+		s.dirs[i] = s.t.TempDir()
+	}
 	c := manager.Config{
+		RunDir: s.dirs[i], ReachesAPI: func() bool { return !s.noAPI && !s.side[i] },
 		NodeName: hopName(i), Function: srv6.DefaultFunction, Learns: true, Log: slog.New(slog.DiscardHandler),
 		Unready: func(model.EndpointKey) bool { return n.unready },
 	}
 	ts := tables.New(tables.Config{NodeName: c.NodeName, Function: c.Function, Learns: true})
 	n.Manager = New(c, ts, peers.New(c, ts, fixedPaths{tables: ts}))
+	n.background = func(f func()) { f() }
+	n.ping = func(to []netip.Addr) bool { return !s.noPings && s.connects(i, int(to[0].As4()[3])) }
 	n.update(manager.Update{DataPath: &manager.DataPath{Sender: n, Prober: n}, Desired: s.state})
 	for j := range s.nodes {
-		if j != i {
-			n.tables.SetPath(hopName(j), tables.Path{NextHops: hopTo(s.t, i, j)})
+		if j != i && s.state.Nodes[hopName(j)] != nil {
+			n.connect(j)
 		}
 	}
+	n.Restore()
 	n.tables.Compile()
 	s.nodes[i] = n
 	return n
 }
 
+func (n *hopNode) connect(to int) {
+	n.tables.SetPath(hopName(to), tables.Path{NextHops: hopTo(n.site.t, n.index, to)})
+}
+
+func (n *hopNode) clock() time.Time { return n.site.now.Add(n.site.skew[n.index]) }
+
 func (n *hopNode) update(u manager.Update) {
-	u.Now = n.site.now
+	u.Now = n.clock()
 	n.tables.Apply(u.Desired)
 	n.peers.OnUpdate(&u)
 	n.OnUpdate(&u)
@@ -150,16 +193,16 @@ func (n *hopNode) Echoes() *outbox.Reader[walk.EchoAnswer] { return n.echoes }
 func (n *hopNode) SendUplink(_ int, _ uint64, frame []byte) (*atomic.Int64, error) {
 	n.queries++
 	to, f := n.site.nodes[frame[5]-10], walkFrame(frame)
-	if to.walk.FromUplink(to.tables.Last(), 0, f); !to.off && !n.off && f[0].Verdict == walk.Answered {
+	if to.walk.FromUplink(to.tables.Last(), 0, f); n.site.connects(n.index, to.index) && !to.stopped && f[0].Verdict == walk.Answered {
 		n.walk.FromUplink(n.tables.Last(), 0, walkFrame(f[0].Bytes()))
 	}
 	return new(atomic.Int64), nil
 }
 
 // Send passes the host's ARP reply through the walk.
-func (n *hopNode) Send(port int, _ []byte) error {
-	if s := n.tables.Last(); !n.frozen {
-		n.walk.FromPort(s, &s.Ports[port], walkFrame(walktest.ARPFrame(n.site.t, walktest.GatewayMAC, hopMAC(n.index), 2, hopAddress(n.index), walktest.GatewayIP)))
+func (n *hopNode) Send(port int, request []byte) error {
+	if s, address := n.tables.Last(), netip.AddrFrom4([4]byte(request[38:])); !n.frozen && address != n.mute {
+		n.walk.FromPort(s, &s.Ports[port], walkFrame(walktest.ARPFrame(n.site.t, walktest.GatewayMAC, hopMAC(n.index), 2, address, walktest.GatewayIP)))
 	}
 	return nil
 }
@@ -167,8 +210,10 @@ func (n *hopNode) Send(port int, _ []byte) error {
 func (s *hopSite) apply(d model.Delta) {
 	s.state.Merge(d)
 	for _, n := range s.nodes {
-		n.update(manager.Update{Desired: d})
-		n.tables.Compile()
+		if n != nil {
+			n.update(manager.Update{Desired: d})
+			n.tables.Compile()
+		}
 	}
 }
 
@@ -176,22 +221,27 @@ func (s *hopSite) apply(d model.Delta) {
 func (s *hopSite) round() {
 	s.now = s.now.Add(peers.QueryEvery)
 	for _, n := range s.nodes {
-		if !n.stalled {
-			n.peers.Apply(s.now)
+		if n != nil && !n.stalled && !n.stopped {
+			n.walk.Now += int64(peers.QueryEvery)
+			n.peers.Apply(n.clock())
 			n.tables.Compile()
 		}
 	}
 }
 
 // used returns the numbers of the hosts that get the client's flows to ip, such as "1 2".
-func (s *hopSite) used(ip string) string {
-	snap := s.nodes[0].tables.Last()
+func (s *hopSite) used(ip string) string { return s.nodes[0].used(ip) }
+
+func (n *hopNode) used(ip string) string {
+	snap := n.tables.Last()
 	net, _ := snap.NetworkByID(100)
 	route, _ := snap.Networks[net].Route(packet.IPFromAddr(netip.MustParseAddr(ip)))
 	var hosts []string
 	for flow := range uint64(64) {
-		if r := snap.Networks[net].Choose(route, flow); r != nil {
-			hosts = append(hosts, fmt.Sprint(r.Address.As4()[3]-10))
+		if r, _ := snap.Networks[net].Choose(route, flow); r != nil && r.Address.As4()[3] < 20 {
+			hosts = append(hosts, strconv.Itoa(int(r.Address.As4()[3]-10)))
+		} else if r != nil {
+			hosts = append(hosts, strconv.Itoa(int(r.MAC[5]-10)))
 		}
 	}
 	slices.Sort(hosts)

@@ -41,6 +41,7 @@ type Node struct {
 	keys     *keys.Manager
 	peers    *peers.Manager
 	external *external.Manager
+	nexthop  *nexthop.Manager
 	publish  *publish.Manager
 	drops    *drops.Manager
 }
@@ -55,6 +56,7 @@ func New(c manager.Config, id keys.Identity, api external.API) *Node {
 	n.keys = keys.New(c, t, id)
 	n.peers = peers.New(c, t, n.underlay)
 	n.external = external.New(c, t, n.links, n.ports, n.peers, api)
+	n.nexthop = nexthop.New(c, t, n.peers)
 	n.publish = publish.New(c, t)
 	n.drops = drops.New(t, n.ports)
 
@@ -67,7 +69,7 @@ func New(c manager.Config, id keys.Identity, api external.API) *Node {
 		n.underlay,
 		n.keys,
 		n.peers,
-		nexthop.New(c, t, n.peers),
+		n.nexthop,
 
 		n.publish,
 

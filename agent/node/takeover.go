@@ -97,7 +97,10 @@ func (n *Node) PortsLost(old *status.Status) []string { return n.ports.Lost(old)
 func (n *Node) ResolveNodes() { n.underlay.ResolveNodes() }
 
 // Compile returns the first snapshot of the tables, before the workers have started.
-func (n *Node) Compile() *table.Snapshot { return n.publish.First() }
+func (n *Node) Compile() *table.Snapshot {
+	n.nexthop.Restore()
+	return n.publish.First()
+}
 
 // ReachesOneOf reports whether one of the named nodes answers; see [peers.Manager.ReachesOneOf].
 func (n *Node) ReachesOneOf(names []string) bool { return n.peers.ReachesOneOf(names) }

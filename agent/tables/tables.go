@@ -83,11 +83,6 @@ func (t *Tables) SetRouters(network string, routers []table.Router) {
 	t.dirty = t.builder.SetRouters(t.ids[network], routers) || t.dirty
 }
 
-// SetDisplaced sets the table of a network's displaced flows, or removes it if d is nil.
-func (t *Tables) SetDisplaced(network string, d *table.Displaced) {
-	t.dirty = t.builder.SetDisplaced(t.ids[network], d) || t.dirty
-}
-
 // SetHolder sets the port or node that gets a network's frames for the outside. It takes the network's ID too,
 // because the network may already have been deleted or renumbered.
 func (t *Tables) SetHolder(network string, id table.NetworkID, where table.Holder) {

@@ -25,13 +25,13 @@ func (x *run) explainRoute(net table.NetIndex, ip packet.IP) {
 		x.step("route", "%s is outside the network, and no route matches it", ip)
 		return
 	}
-	x.step("route", "%s", describeRoute(v, &v.Routes[r]))
+	x.step("route", "%s", describeRoute(v, r))
 	router := x.trace.Router
 	if router == nil {
 		return
 	}
 	x.step("next hop", "this flow takes %s, MAC %s", router.Address, router.MAC)
-	if len(v.Routes[r].Via) > 1 {
+	if len(v.Routes[r].Via) > 1 && v.Routes[r].Spread {
 		x.note("a flow with other addresses or ports may take another next hop")
 	}
 	target := x.snap.FDB(net, router.MAC.Uint64())
@@ -51,18 +51,18 @@ func (x *run) explainSource(p *table.Port) {
 	switch r, ok := v.Route(l.Source); {
 	case !ok:
 	case x.trace.Reason == walk.ReasonSpoofedIP:
-		x.step("source", "only the next hops of its route may send from %s: %s", l.Source, describeRoute(v, &v.Routes[r]))
+		x.step("source", "only the next hops of its route may send from %s: %s", l.Source, describeRoute(v, r))
 	case v.LeadsTo(r, p.MAC):
 		x.step("source", "the port may send from %s, because it is a next hop to %s", l.Source, v.Routes[r].To)
 	}
 }
 
-// describeRoute returns a text such as "0.0.0.0/0 via 10.0.0.2 (alive), 10.0.0.3 (down)".
-func describeRoute(v *table.NetworkView, r *model.NetworkRoute) string {
+// describeRoute returns a text such as "0.0.0.0/0 via 10.0.0.2 (active), 10.0.0.3 (down)".
+func describeRoute(v *table.NetworkView, route table.Route) string {
+	r := &v.Routes[route]
 	hops := make([]string, len(r.Via))
 	for i, a := range r.Via {
-		router := v.Router(a)
-		hops[i] = fmt.Sprintf("%s (%s)", a, router.State())
+		hops[i] = fmt.Sprintf("%s (%s)", a, v.State(route, a))
 	}
 	return fmt.Sprintf("%s via %s", r.To, strings.Join(hops, ", "))
 }

@@ -28,7 +28,7 @@ const (
 type QuestionKind uint8
 
 const (
-	// AskNextHop asks whether the next hop of a route, which is on the asked node, is alive.
+	// AskNextHop asks whether the next hop of a route is alive or, if it is on a third node, whether that node answers.
 	AskNextHop QuestionKind = 1
 	// AskExternalPort asks whether the node holds the network's external port, and in which term.
 	AskExternalPort QuestionKind = 2
@@ -41,6 +41,8 @@ const (
 	// AskExternalHost asks for 32 bits of the address of the host that the holder asks. The question's IP selects
 	// them, by the numbers 0 to 3.
 	AskExternalHost QuestionKind = 6
+	// AskTicket asks for a next hop's place in the order in which routes use their next hops.
+	AskTicket QuestionKind = 7
 )
 
 // RefusesNative is a flag in the answer to AskTransport. The node does not accept native SRv6 from the asking one.

@@ -134,7 +134,7 @@ func (b *Builder) compileNetworks() []NetworkView {
 			view[n.index] = NetworkView{
 				Network: n.spec, Known: true, Outside: n.external, prefixes: n.prefixes, isolation: n.isolation, Recipients: n.compileRecipients(),
 				server4: packet.IPFromAddr(n.spec.ServerLinkLocal4()), server6: packet.IPFromAddr(n.spec.ServerLinkLocal6()),
-				routes: n.routes, routers: n.compileRouters(), displaced: n.displaced,
+				routes: n.routes, routers: n.compileRouters(),
 			}
 		case b.networks[n.id] == n:
 			view[n.index] = NetworkView{Network: model.Network{ID: uint32(n.id)}}

@@ -22,7 +22,6 @@ type network struct {
 	isolation *isolation
 	routes    *routeTable
 	routers   []Router // the next hops that SetRouters passed
-	displaced *Displaced
 
 	fdb       map[uint64]claim
 	neighbors map[packet.IP]Neighbor
@@ -114,7 +113,7 @@ func (b *Builder) DeleteNetwork(id NetworkID) {
 	}
 	old := n.spec
 	n.known, n.spec, n.prefixes, n.isolation = false, model.Network{}, nil, nil
-	n.routes, n.routers, n.displaced = nil, nil, nil
+	n.routes, n.routers = nil, nil
 	delete(b.names, old.Name)
 	b.ids.remove(uint64(id))
 	b.dirtyNetworks, b.portsDirty = append(b.dirtyNetworks, n), true

@@ -5,7 +5,7 @@
 //
 // A [Snapshot] is immutable, so any goroutine may read it for any length of time. A [Builder] keeps the state
 // from which snapshots are made, and only one goroutine may use it. [Builder.Snapshot] shares all unchanged
-// parts with the previous snapshot. Its few atomic values, such as a [Displaced] cache, are shared by all snapshots.
+// parts with the previous snapshot. Its few atomic values, such as [Router.Heard], are shared by all snapshots.
 //
 // An FDB entry refers to its port or node by a stable index, so a node's next hop or a port's state can
 // change without rewriting the FDB. An entry may be added before or after its network, port or node. A

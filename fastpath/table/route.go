@@ -19,8 +19,12 @@ type Router struct {
 	Alive   bool
 	// LastResort is true if the next hop gets packets although it is not alive, while its route has none that is.
 	LastResort bool
-	Unchecked  bool   // true if this node does not check whether the next hop is alive
-	Reason     string // explains the state to the user
+	Unchecked  bool // true if this node does not check whether the next hop is alive
+	// Rank is the next hop's place in the order in which routes with standbys use their next hops. Unsettled is true
+	// while this node is not sure of that place, and Confirmed is true if the next hop's own node has found it first.
+	Rank                 int
+	Unsettled, Confirmed bool
+	Reason               string // explains the state to the user
 	// Heard, if it is not nil, is set to true by a worker that receives an ARP reply or a Neighbor Advertisement
 	// from the next hop to the gateway. The agent clears it.
 	Heard *atomic.Bool
@@ -40,6 +44,8 @@ func (r *Router) State() string {
 	}
 	return "down"
 }
+
+func (r *Router) usable() bool { return r.Alive || r.LastResort }
 
 // score returns a number below 2^63. A flow prefers the next hop with the highest one.
 func (r *Router) score(flow uint64) uint64 { return packet.Scramble(flow^r.seed) >> 1 }
@@ -99,13 +105,31 @@ func (v *NetworkView) LeadsTo(r Route, mac packet.MAC) bool {
 	return false
 }
 
-// Choose returns the next hop of r for the flow with the given hash, or nil if none is alive or a last
-// resort. The caller must not modify the result.
-//
-// Each next hop scores each flow, and the highest score wins (rendezvous hashing, RFC 2991 section 4). So a
+// Choose returns the next hop of r for the flow with the given hash. It returns nil if none is alive or a last resort,
+// or if "wait" is true, which means that this node does not know the active one yet. A connection that began through
+// another one would break. The caller must not modify the result.
+func (v *NetworkView) Choose(r Route, flow uint64) (best *Router, wait bool) {
+	if v.Routes[r].Spread {
+		return v.spread(r, flow), false
+	}
+	usable, unsettled := 0, false
+	for _, i := range v.via(r) {
+		if h := &v.routers[i]; h.usable() {
+			usable, unsettled = usable+1, unsettled || h.Unsettled
+			if best == nil || h.Rank < best.Rank {
+				best = h
+			}
+		}
+	}
+	if usable > 1 && unsettled && !best.Confirmed {
+		return nil, true
+	}
+	return best, false
+}
+
+// spread lets each next hop score the flow, and the highest score wins (rendezvous hashing, RFC 2991 section 4). So a
 // next hop that fails or is added changes the choice only for the flows that it loses or wins.
-func (v *NetworkView) Choose(r Route, flow uint64) *Router {
-	var best *Router
+func (v *NetworkView) spread(r Route, flow uint64) (best *Router) {
 	var highest uint64
 	for _, i := range v.via(r) {
 		h := &v.routers[i]
@@ -113,11 +137,24 @@ func (v *NetworkView) Choose(r Route, flow uint64) *Router {
 		if h.Alive {
 			score |= 1 << 63
 		}
-		if (h.Alive || h.LastResort) && score >= highest {
+		if h.usable() && score >= highest {
 			best, highest = h, score
 		}
 	}
 	return best
+}
+
+// State is like [Router.State] for a next hop of r, but returns "active" or "standby" instead of "alive" if the route
+// has standbys.
+func (v *NetworkView) State(r Route, address netip.Addr) string {
+	h := v.Router(address)
+	if state := h.State(); state != "alive" || !v.Routes[r].HasStandby() {
+		return state
+	}
+	if active, _ := v.Choose(r, 0); active != nil && active.Address == address {
+		return "active"
+	}
+	return "standby"
 }
 
 // Router returns the state of the next hop with the given address.

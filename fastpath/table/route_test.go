@@ -14,7 +14,7 @@ import (
 
 // routedNetwork returns a network whose default route has the given number of next hops, and these next hops.
 func routedNetwork(hops int) (n model.Network, routers []Router) {
-	route := model.NetworkRoute{To: netip.MustParsePrefix("0.0.0.0/0")}
+	route := model.NetworkRoute{To: netip.MustParsePrefix("0.0.0.0/0"), Spread: true}
 	for i := range byte(hops) {
 		a := netip.AddrFrom4([4]byte{10, 0, 0, 2 + i})
 		route.Via = append(route.Via, a)
@@ -36,7 +36,7 @@ func choices(t *testing.T, n model.Network, routers []Router) []netip.Addr {
 	v := &b.Snapshot().Networks[1]
 	chosen := make([]netip.Addr, 8000)
 	for flow := range chosen {
-		chosen[flow] = v.Choose(0, uint64(flow)).Address
+		chosen[flow] = v.spread(0, uint64(flow)).Address
 	}
 	return chosen
 }
@@ -82,7 +82,7 @@ func TestNextHopsFollowTheirNetwork(t *testing.T) {
 	if !b.SetRouters(1, routers) || b.SetRouters(1, routers) {
 		t.Error("SetRouters must report a change, and only a change")
 	}
-	if v := set(n); v.routes != first.routes || v.Choose(0, 0) == nil || first.Choose(0, 0) != nil {
+	if v := set(n); v.routes != first.routes || v.spread(0, 0) == nil || first.spread(0, 0) != nil {
 		t.Error("a change of the next hops must keep the prefix table, and must not affect an older snapshot")
 	}
 	fewer, _ := routedNetwork(1)
@@ -91,7 +91,7 @@ func TestNextHopsFollowTheirNetwork(t *testing.T) {
 	}
 	_ = b.SetNeighbor(1, NeighborEntry{IP: routers[0].Address, MAC: routers[0].MAC}) // keeps the network's index
 	b.DeleteNetwork(1)
-	if v := set(n); v.Choose(0, 0) != nil || v.LeadsTo(0, packet.MAC{}) {
+	if v := set(n); v.spread(0, 0) != nil || v.LeadsTo(0, packet.MAC{}) {
 		t.Error("a new network has the next hops of a deleted one")
 	}
 	n.NextHops = nil

@@ -26,7 +26,6 @@ type NetworkView struct {
 	server4, server6 packet.IP
 	routes           *routeTable // nil if the network has no routes
 	routers          []Router    // the state of each address in NextHops, in the same order
-	displaced        *Displaced  // nil unless SetDisplaced has set it
 }
 
 // IsServerIP is like [model.Network.IsServer], but fast enough for each ARP request.

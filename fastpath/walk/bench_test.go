@@ -54,9 +54,9 @@ func BenchmarkRoute(b *testing.B) {
 			b.Run(fmt.Sprintf("routes=%d/%s", size, family.Name), func(b *testing.B) {
 				routes := make([]model.NetworkRoute, size)
 				for i := range routes {
-					to := Route(fmt.Sprintf("%d.%d.0.0/%d", 11+i/256, i%256, 16+i%17), family.D, family.B)
+					to := SpreadRoute(fmt.Sprintf("%d.%d.0.0/%d", 11+i/256, i%256, 16+i%17), family.D, family.B)
 					if family.D.Is6() {
-						to = Route(fmt.Sprintf("2001:db8:%x::/%d", i, 48+i%81), family.D, family.B)
+						to = SpreadRoute(fmt.Sprintf("2001:db8:%x::/%d", i, 48+i%81), family.D, family.B)
 					}
 					routes[i] = to
 				}

@@ -276,7 +276,7 @@ var reasonTable = [NumReasons]ReasonInfo{
 	ReasonGatewayNoNeighbor:  {"gateway_no_neighbor", StageLookup, Fault, "the network's gateway has no binding for the destination address", checkBindings},
 	ReasonGatewayNotIP:       {"gateway_not_ip", StageLookup, Fault, "the frame is addressed to the network's gateway, but is neither a routable IP packet nor an echo request", "the sender's routes: the gateway forwards only unicast IP packets"},
 	ReasonGatewayNoRoute:     {"gateway_no_route", StageLookup, Fault, "the destination is outside the network, and no route matches it or routers must not forward to it", "picot show routes, and spec.routes of the Network"},
-	ReasonGatewayNextHopDown: {"gateway_next_hop_down", StageLookup, Fault, "each next hop of the route is absent, or its port is down", "picot show routes: a next hop that is down does not answer, and the address of an absent one belongs to no host that may be a next hop"},
+	ReasonGatewayNextHopDown: {"gateway_next_hop_down", StageLookup, Fault, "each next hop of the route is absent or its port is down, or the node does not know the active one yet", "picot show routes: a next hop that is down does not answer, and the address of an absent one belongs to no host that may be a next hop"},
 	ReasonGatewayLoop:        {"gateway_routing_loop", StageLookup, Fault, "the sender is itself a next hop of the route to the destination", "the routing table of the sender: it must reach the destination through another interface"},
 	ReasonGatewaySource:      {"gateway_invalid_source", StageLookup, Fault, "the source address is link-local, loopback, multicast or unspecified, so the packet must not leave the network", "that the sender has an address within the network's prefixes"},
 

@@ -35,11 +35,13 @@ func (w *Walk) routeOut(s *table.Snapshot, p *table.Port, f *Frame, in *ingress,
 	if l.Fragment {
 		flow = w.limitsOf(p).fragments.flowOf(packet.FragmentKey(b, l), flow)
 	}
-	router := network.Steer(route, flow, !w.tracing && opensFlow(b, l))
+	router, wait := network.Choose(route, flow)
 	if w.tracing {
 		w.router = router
 	}
-	if router == nil || !w.forward(s, p, f, in, router.MAC) {
+	if wait {
+		f.Drop(ReasonGatewayNextHopDown) // an ICMP error would end a connection whose next attempt succeeds
+	} else if router == nil || !w.forward(s, p, f, in, router.MAC) {
 		w.reject(s, p, f, l, ReasonGatewayNextHopDown, icmperr.HostUnreachable)
 	}
 }
@@ -51,22 +53,12 @@ func mayRouteLinkLocal(n *table.NetworkView, from, to packet.IP) bool {
 	return routed || from.IsLinkLocal6() && to.IsLinkLocal6()
 }
 
-// opensFlow reports whether the packet b can begin a connection through a router that does NAT. Other TCP segments
-// cannot, so their connection returns to its own next hop after that has been away. An ICMP error belongs to the flow
-// that it quotes, and an echo request works through any router.
-func opensFlow(b []byte, l *packet.Layout) bool {
-	if l.Proto == packet.ProtoTCP {
-		return l.L4 != 0 && l.L4+tcpFlags < l.End() && b[l.L4+tcpFlags]&tcpSYN != 0
-	}
-	return l.Proto != packet.ProtoICMP && l.Proto != packet.ProtoICMPv6
-}
-
 // fragments remembers the flows of the last fragmented packets from one port.
 //
 // Only the first fragment has the ports that identify its flow. If all fragments were hashed without ports, the
-// long and the short datagrams of one UDP flow would take different next hops, and NAT would give them different
-// sources. So the fragment that arrives first decides for all. Hosts send the fragments of a packet in order and
-// together, so a few entries are enough.
+// long and the short datagrams of one UDP flow would take different next hops of a route that spreads its flows.
+// So the fragment that arrives first decides for all. Hosts send the fragments of a packet in order and together, so
+// a few entries are enough.
 type fragments struct {
 	recent [16]struct{ key, flow uint64 }
 	oldest uint8
@@ -111,7 +103,7 @@ func isErrorFromRoute(s *table.Snapshot, p *table.Port, b []byte, l *packet.Layo
 // that of the next hop which carries the packet's flow. It returns 0 if there is none.
 func macOfSource(s *table.Snapshot, net table.NetIndex, b []byte, l *packet.Layout) uint64 {
 	if route, ok := s.Networks[net].Route(l.Source); ok {
-		if router := s.Networks[net].Steer(route, packet.RouteHash(b, l), false); router != nil {
+		if router, _ := s.Networks[net].Choose(route, packet.RouteHash(b, l)); router != nil {
 			return router.MAC.Uint64()
 		}
 	}

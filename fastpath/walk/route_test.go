@@ -167,9 +167,8 @@ func TestGatewayReportsWhatItCannotRoute(t *testing.T) {
 	}
 }
 
-// A next hop that does NAT must get all packets of a flow.
 func TestFragmentsAndErrorsFollowTheirFlow(t *testing.T) {
-	n := routedNode(t, Route("0.0.0.0/0", IPB, IPD), Route("::/0", IP6B, IP6D))
+	n := routedNode(t, SpreadRoute("0.0.0.0/0", IPB, IPD), SpreadRoute("::/0", IP6B, IP6D))
 	w := walk.New(16, walk.DefaultLimits())
 	hop := func(frame []byte) packet.MAC {
 		f := fromA(t, n, w, frame)
@@ -197,6 +196,25 @@ func TestFragmentsAndErrorsFollowTheirFlow(t *testing.T) {
 		}
 		if flows[MACB] < 30 || flows[MACD] < 30 {
 			t.Errorf("%s: 100 flows are spread as %v", family.Name, flows)
+		}
+	}
+}
+
+// A connection that began through the wrong router would break, and an ICMP error would end it at once.
+func TestPacketIsDroppedInSilenceUntilTheActiveNextHopIsKnown(t *testing.T) {
+	n, w := routedNode(t, Route("0.0.0.0/0", IPB, IPD)), walk.New(16, walk.DefaultLimits())
+	for _, confirmed := range []bool{false, true} {
+		n.SetRouters(Red, []table.Router{
+			{Address: IPB, MAC: MACB, Alive: true, Rank: 1, Unsettled: true}, {Address: IPD, MAC: MACD, Alive: true, Confirmed: confirmed},
+		})
+		for port := range uint16(20) {
+			frame := routedUDP(t, MACA, IPA, outsideOf(IPA), 1000+port)
+			switch f := fromA(t, n, w, frame); {
+			case confirmed && (f.Verdict != walk.Remote || packet.MAC(sent(f)) != MACD):
+				t.Fatalf("the verdict is %v, %v, want the active next hop", f.Verdict, f.Reason)
+			case !confirmed && (f.Reason != walk.ReasonGatewayNextHopDown || !slices.Equal(f.Bytes(), frame)):
+				t.Fatalf("the verdict is %v, %v, and the frame %x", f.Verdict, f.Reason, f.Bytes())
+			}
 		}
 	}
 }

@@ -11,7 +11,12 @@ import (
 type NetworkRoute struct {
 	To  netip.Prefix
 	Via []netip.Addr // the next hops, which are in the network and have the address family of To
+	// Spread is true if all next hops that are alive share the flows. Otherwise one of them gets all.
+	Spread bool
 }
+
+// HasStandby reports whether the route uses one of several next hops at a time.
+func (r *NetworkRoute) HasStandby() bool { return !r.Spread && len(r.Via) > 1 }
 
 // SetRoutes sets Routes, and derives NextHops from them.
 func (n *Network) SetRoutes(routes []NetworkRoute) {
@@ -31,5 +36,7 @@ func (n *Network) IsNextHop(ip netip.Addr) bool {
 
 // SameRoutes reports whether a and b hold the same routes in the same order.
 func SameRoutes(a, b []NetworkRoute) bool {
-	return slices.EqualFunc(a, b, func(x, y NetworkRoute) bool { return x.To == y.To && slices.Equal(x.Via, y.Via) })
+	return slices.EqualFunc(a, b, func(x, y NetworkRoute) bool {
+		return x.To == y.To && x.Spread == y.Spread && slices.Equal(x.Via, y.Via)
+	})
 }

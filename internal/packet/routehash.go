@@ -4,8 +4,8 @@ package packet
 
 import "encoding/binary"
 
-// RouteHash returns the hash by which a gateway assigns an IP packet to a next hop. A next hop may keep state for
-// each connection, as NAT does, so the hash differs from [FlowHash]:
+// RouteHash returns the hash by which a route that spreads its flows assigns an IP packet to a next hop. It differs
+// from [FlowHash]:
 //
 //   - It has no key, so it is the same on every node, and after a restart or a live migration.
 //   - It is the same for both directions of a connection.

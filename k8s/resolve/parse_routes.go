@@ -30,7 +30,7 @@ func (p *problems) routes(in []v1alpha1.NetworkRoute, n *model.Network) (out []m
 			p.invalid(field+".to", "list all its next hops in one route", "%s is also the destination of spec.routes[%d]", to, first)
 		}
 		listed[to] = i
-		out = append(out, model.NetworkRoute{To: to, Via: p.nextHops(field+".via", in[i].Via, to, n)})
+		out = append(out, model.NetworkRoute{To: to, Via: p.nextHops(field+".via", in[i].Via, to, n), Spread: in[i].Spread})
 	}
 	if len(p.list) > before {
 		p.list = p.list[:before+1]

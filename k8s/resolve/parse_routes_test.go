@@ -26,8 +26,8 @@ func parseRouted(t *testing.T, spec string) (model.Network, []model.Problem) {
 const routesWithGateway = `gateway: {addresses: [10.0.0.1, "fd00::1"]}, routes: `
 
 func TestRoutesAreParsed(t *testing.T) {
-	n, list := parseRouted(t, routesWithGateway+`[{to: "::/0", via: ["fe80::2", "FD00::2"]}, {to: 0.0.0.0/0, via: [10.0.0.3, 10.0.0.2]}, {to: 10.0.0.0/8, via: [10.0.0.2]}]`)
-	const want = "[{::/0 [fe80::2 fd00::2]} {0.0.0.0/0 [10.0.0.3 10.0.0.2]} {10.0.0.0/8 [10.0.0.2]}] [10.0.0.2 10.0.0.3 fd00::2 fe80::2]"
+	n, list := parseRouted(t, routesWithGateway+`[{to: "::/0", via: ["fe80::2", "FD00::2"]}, {to: 0.0.0.0/0, via: [10.0.0.3, 10.0.0.2], spread: true}, {to: 10.0.0.0/8, via: [10.0.0.2]}]`)
+	const want = "[{::/0 [fe80::2 fd00::2] false} {0.0.0.0/0 [10.0.0.3 10.0.0.2] true} {10.0.0.0/8 [10.0.0.2] false}] [10.0.0.2 10.0.0.3 fd00::2 fe80::2]"
 	if got := fmt.Sprint(n.Routes, n.NextHops); len(list) > 0 || got != want || n.Gateway.MAC != model.ReservedMAC() {
 		t.Errorf("got %s with the gateway MAC %s and the problems %v", got, n.Gateway.MAC, list)
 	}

@@ -9,7 +9,6 @@ import (
 	"io"
 	"net"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -113,13 +112,13 @@ func (c *cluster) wantNextHop(n *lab.Node, address, reason string) {
 	testnet.Must(c.t, err)
 }
 
-// Next hop c fails and returns in several ways. Connections through b continue, also those that began while c was
-// away. The test only logs the times, because they depend on the machine's load; package reconcile limits them.
-func TestConnectionsSurviveTheFailureAndReturnOfAnotherNextHop(t *testing.T) {
+// Next hop c of a route that spreads its flows fails and returns in several ways. The test only logs the times,
+// because they depend on the machine's load; package nexthop limits them.
+func TestSpreadFlowsAvoidAFailedNextHop(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	testnet.Must(t, c.AddNetwork("red", 100, hopPrefixes, hopGateway+
-		`routes: [{to: 0.0.0.0/0, via: [10.0.0.11, 10.0.0.12]}, {to: "::/0", via: ["fd00:10::b", "fd00:10::c"]}]`))
+		`routes: [{to: 0.0.0.0/0, via: [10.0.0.11, 10.0.0.12], spread: true}, {to: "::/0", via: ["fd00:10::b", "fd00:10::c"], spread: true}]`))
 	sender, survivor, victim := c.addPod(c.n1, "a"), c.addPod(c.n1, "b"), c.addPod(c.n2, "c")
 	c.routeByGateway(sender)
 	c.serveRouted(survivor, 'b')
@@ -130,57 +129,26 @@ func TestConnectionsSurviveTheFailureAndReturnOfAnotherNextHop(t *testing.T) {
 		testnet.Must(t, err)
 	}
 	var reconnect func()
-	replacements := 0
+	c.connectRouted(sender, "bc")
 	for _, fault := range []struct {
 		name         string
 		fail, repair func()
 	}{
 		{"link down", func() { link("down") }, func() { link("up") }},
 		{"pod deleted", func() { testnet.Must(t, c.DeletePod(t.Context(), victim)); c.wantGone(victim.Name) }, func() {
-			replacements++
-			victim = c.addPod(c.n2, "c", func(o *lab.PodOptions) {
-				o.Name, o.MAC = fmt.Sprint("c", replacements), fmt.Sprintf("02:00:00:00:%02x:0c", replacements)
-			})
+			victim = c.addPod(c.n2, "c", func(o *lab.PodOptions) { o.Name, o.MAC = "c1", "02:00:00:00:01:0c" })
 			c.serveRouted(victim, 'c')
 		}},
 		{"node cut off", func() { reconnect = c.cutOff(c.n2) }, func() { reconnect() }},
 	} {
-		downs := func() int { return len(survivorDown.FindAllString(c.n1.Log(), -1)) }
-		for attempt := 1; ; attempt++ {
-			downsBefore := downs()
-			for _, a := range survivor.Addresses {
-				c.wantNextHop(c.n1, a.String(), "it answers")
-			}
-			kept, began := c.connectRouted(sender, "bc")['b'], time.Now()
-			fault.fail()
-			kept = append(kept, c.connectRouted(sender, "b")['b']...)
-			t.Logf("%s: new connections work after %v", fault.name, time.Since(began).Round(10*time.Millisecond))
-			fault.repair()
-			c.connectRouted(sender, "bc")
-			err := allReach(kept, 'b')
-			if err == nil {
-				break
-			}
-			// If the machine stalls, b misses its checks and rightly loses its connections.
-			if downs() == downsBefore || attempt == 5 {
-				t.Fatalf("%s, attempt %d: %v", fault.name, attempt, err)
-			}
-			t.Logf("%s: b has missed its checks, so the test repeats this fault: %v", fault.name, err)
-		}
+		began := time.Now()
+		fault.fail()
+		c.connectRouted(sender, "b")
+		t.Logf("%s: new connections work after %v", fault.name, time.Since(began).Round(10*time.Millisecond))
+		fault.repair()
+		c.connectRouted(sender, "bc")
 	}
 }
-
-// allReach returns an error unless the next hop with this letter answers on each connection.
-func allReach(conns []net.Conn, letter byte) error {
-	for i, conn := range conns {
-		if hop, err := hopOf(conn, testnet.Patience); err != nil || hop != letter {
-			return errors.Join(fmt.Errorf("connection %d of %d reaches %q", i, len(conns), hop), err)
-		}
-	}
-	return nil
-}
-
-var survivorDown = regexp.MustCompile(`a next hop is down.*(10\.0\.0\.11|fd00:10::b)\b`)
 
 // The pods of the namespace default are tenants, until the Network gives them the role router.
 func TestOnlyChosenPodsBecomeNextHops(t *testing.T) {
@@ -291,7 +259,7 @@ func TestOnlyChosenPodsBecomeNextHops(t *testing.T) {
 func TestNextHopsBehindTheExternalPort(t *testing.T) {
 	t.Parallel()
 	l := newOutsideLab(newCluster(t), hopGateway+
-		`routes: [{to: 0.0.0.0/0, via: [10.0.0.201, 10.0.0.202]}, {to: "::/0", via: ["fd00:10::201", "fd00:10::202"]}]`)
+		`routes: [{to: 0.0.0.0/0, via: [10.0.0.201, 10.0.0.202], spread: true}, {to: "::/0", via: ["fd00:10::201", "fd00:10::202"], spread: true}]`)
 	master, backup := l.host(202), l.host(203)
 	l.serveRouted(l.host(201), 'x')
 	l.serveRouted(master, 'y')

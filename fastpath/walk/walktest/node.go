@@ -112,6 +112,13 @@ func Route(to string, via ...netip.Addr) model.NetworkRoute {
 	return model.NetworkRoute{To: netip.MustParsePrefix(to), Via: via}
 }
 
+// SpreadRoute is like [Route] for a route that spreads its flows.
+func SpreadRoute(to string, via ...netip.Addr) model.NetworkRoute {
+	r := Route(to, via...)
+	r.Spread = true
+	return r
+}
+
 // SetRoutes sets a network with the given routes. Hosts A, B and D are accepted as next hops, and are alive.
 func (n *Node) SetRoutes(network model.Network, routes ...model.NetworkRoute) {
 	n.T.Helper()

@@ -17,11 +17,16 @@ type NetworkRoute struct {
 	// routes.
 	// +required
 	To Prefix `json:"to"`
-	// via lists the next hops: addresses of hosts in the network. The gateway spreads the
-	// flows over those that are alive.
+	// via lists the next hops: addresses of hosts in the network. One of them gets all packets
+	// until it fails, and the others stand by. Their order does not matter.
 	// +kubebuilder:validation:MinItems=1
 	// +kubebuilder:validation:MaxItems=16
 	// +listType=set
 	// +required
 	Via []IPAddress `json:"via"`
+	// spread shares the flows among all next hops that are alive. Set it only for next hops that
+	// keep no state: behind NAT or a stateful firewall, a flow breaks when it moves. The default
+	// is false.
+	// +optional
+	Spread bool `json:"spread,omitempty"`
 }

@@ -1,0 +1,270 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+)
+
+// natSite has two nodes, each with a member and a pod that runs picot router. The Network is written as the guide
+// does. Router i masquerades behind 10.88.i.2 and fd88:i::2, and forwards port 2222 to the first member.
+type natSite struct {
+	*cluster
+	outside          *testnet.NS
+	routers, members []*sandbox
+}
+
+func newNATSite(t *testing.T) *natSite {
+	s := &natSite{cluster: newCluster(t)}
+	testnet.RequireTool(t, "unshare", "setpriv")
+	// The order of the addresses differs between the families.
+	testnet.Must(t, s.AddNetwork("red", 100, hopPrefixes, hopGateway+`mtu: 1380
+grants: [{namespaces: [default], roles: [router]}]
+routes: [{to: 0.0.0.0/0, via: [10.0.0.2, 10.0.0.3]}, {to: "::/0", via: ["fd00:10::3", "fd00:10::2"]}]`))
+	s.start(0)
+	s.outside = testnet.New(t, "outside")
+	s.outside.Addr(t, "lo", "192.0.2.1/32", "2001:db8:9::1/128")
+	for i, n := range s.Nodes() {
+		r := s.runtime(n)
+		router, member := r.sandbox(fmt.Sprint("r", i), `picot.dev/router: "true", picot.dev/next-hop-for: "0.0.0.0/0,::/0"`), r.sandbox(fmt.Sprint("m", i), "")
+		connectCluster(t, router, s.outside, i+1)
+		member.conf.CapabilityArgs["ips"] = []string{fmt.Sprint("10.0.0.1", i), fmt.Sprint("fd00:10::1", i)}
+		for _, pod := range []*sandbox{router, member} {
+			s.eventually(0, "ADD of "+pod.name, func() error { _, err := r.add(r.list("1.1.0", `"network": "red"`), pod); return err })
+		}
+		s.routers, s.members = append(s.routers, router), append(s.members, member)
+	}
+	for _, router := range s.routers {
+		startRouter(t, router, "--forward=2222=10.0.0.10:22", "--forward=2222=[fd00:10::10]:22")
+	}
+	s.waitForBoth()
+	s.serve(s.outside, ":7", func(c net.Conn) {
+		fmt.Fprintln(c, c.RemoteAddr())
+		_, _ = io.Copy(c, c) // the client reports a broken connection
+	})
+	return s
+}
+
+func (s *natSite) waitForBoth() {
+	s.t.Helper()
+	for _, n := range s.Nodes() {
+		for _, address := range []string{"10.0.0.2", "10.0.0.3", "fd00:10::2", "fd00:10::3"} {
+			s.wantNextHop(n, address, "it answers")
+		}
+	}
+}
+
+// serve accepts TCP connections until the test ends.
+func (s *natSite) serve(in *testnet.NS, address string, handle func(net.Conn)) {
+	var l net.Listener
+	testnet.Must(s.t, in.Do(func() (err error) { l, err = net.Listen("tcp", address); return err }))
+	s.t.Cleanup(func() { l.Close() })
+	go func() {
+		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
+			context.AfterFunc(s.t.Context(), func() { c.Close() })
+			go handle(c)
+		}
+	}()
+}
+
+// greet connects to a server, and returns the first line that it sends.
+func (s *natSite) greet(from *sandbox, server string, limit time.Duration) (c net.Conn, line string, err error) {
+	if err := from.Do(func() (err error) { c, err = net.DialTimeout("tcp", server, limit); return err }); err != nil {
+		return nil, "", err
+	}
+	s.t.Cleanup(func() { c.Close() })
+	if err = c.SetDeadline(time.Now().Add(limit)); err == nil {
+		line, err = bufio.NewReader(c).ReadString('\n')
+	}
+	return c, strings.TrimSpace(line), err
+}
+
+// routerOf returns the index of the router that has an address in the cluster's network.
+func routerOf(addressAndPort string) int {
+	if a := netip.MustParseAddrPort(addressAndPort).Addr().Unmap().String(); a == "10.88.1.2" || a == "fd88:1::2" {
+		return 0
+	}
+	return 1
+}
+
+// active returns the index of the router that a new connection of the member takes, or -1.
+func (s *natSite) active(member *sandbox, server string) int {
+	if _, source, err := s.greet(member, server, 500*time.Millisecond); err == nil {
+		return routerOf(source)
+	}
+	return -1
+}
+
+// takeOver waits until the members reach the servers through one router, and logs how long that took.
+func (s *natSite) takeOver(fault string, router int, members ...*sandbox) {
+	s.t.Helper()
+	began := time.Now()
+	for _, m := range members {
+		for _, server := range hopServers {
+			testnet.Until(s.t, fmt.Sprintf("%s: router %d to carry %s", fault, router, m.name), func() bool { return s.active(m, server) == router })
+		}
+	}
+	s.t.Logf("%s: new connections take the other router after %v", fault, time.Since(began).Round(10*time.Millisecond))
+}
+
+// busyConnections are TCP connections that each exchange a byte five times a second.
+type busyConnections struct {
+	t         *testing.T
+	exchanges [40]atomic.Int64
+	broken    [40]atomic.Bool
+	routers   []int // the routers that they began through
+}
+
+// open opens 40 connections of both families from the members.
+func (s *natSite) open(members ...*sandbox) *busyConnections {
+	s.t.Helper()
+	b := &busyConnections{t: s.t}
+	var workers sync.WaitGroup
+	s.t.Cleanup(workers.Wait)
+	for i := range b.exchanges {
+		c, source, err := s.greet(members[i/2%len(members)], hopServers[i%2], testnet.Patience)
+		testnet.Must(s.t, err)
+		b.routers = append(b.routers, routerOf(source))
+		workers.Go(func() {
+			for ticks := time.Tick(200 * time.Millisecond); s.t.Context().Err() == nil; <-ticks {
+				if _, err := hopOf(c, testnet.Patience); err != nil {
+					b.broken[i].Store(true)
+					return
+				}
+				b.exchanges[i].Add(1)
+			}
+		})
+	}
+	b.routers = slices.Compact(slices.Sorted(slices.Values(b.routers)))
+	return b
+}
+
+// survive fails the test unless each connection still carries bytes, for two seconds.
+func (b *busyConnections) survive(event string) {
+	b.t.Helper()
+	var before [40]int64
+	for i := range before {
+		before[i] = b.exchanges[i].Load()
+	}
+	broken := 0
+	for i := range before {
+		testnet.Until(b.t, event+": a connection to continue or break", func() bool { return b.broken[i].Load() || b.exchanges[i].Load() > before[i]+10 })
+		if b.broken[i].Load() {
+			broken++
+		}
+	}
+	if broken > 0 {
+		b.t.Fatalf("%s: %d of %d connections broke", event, broken, len(before))
+	}
+}
+
+func (s *natSite) pause(n *lab.Node, d time.Duration) {
+	pid := n.PID()
+	testnet.Must(s.t, syscall.Kill(pid, syscall.SIGSTOP))
+	time.Sleep(d) // the length of the fault
+	testnet.Must(s.t, syscall.Kill(pid, syscall.SIGCONT))
+}
+
+// With one router, connections survive all of these faults.
+func TestNATConnectionsSurviveTheFaultsOfAgents(t *testing.T) {
+	t.Parallel()
+	s := newNATSite(t)
+	b := s.open(s.members...)
+	n := s.Nodes()[b.routers[0]]
+	s.pause(n, 3*time.Second)
+	b.survive("the agent stopped for 3 s")
+	// Only the answers of the node's kernel tell this from a dead node.
+	s.pause(n, 7*time.Second)
+	b.survive("the agent stopped for 7 s")
+	s.way.Cut()
+	for _, n := range s.Nodes() {
+		testnet.Must(t, n.Kill(), n.Start(testnet.Within(t, 0)))
+	}
+	b.survive("both agents were killed while the API server was away")
+}
+
+func TestReturningRouterTakesNoConnection(t *testing.T) {
+	t.Parallel()
+	s := newNATSite(t)
+	first := s.open(s.members...).routers[0]
+	// A router that drops all frames is as good as frozen.
+	s.routers[first].Exec(t, "nft", "table netdev fault { chain in { type filter hook ingress device net1 priority 0; policy drop; }; }")
+	s.takeOver("no answer", 1-first, s.members...)
+	b := s.open(s.members...)
+	s.routers[first].Exec(t, "nft", "delete table netdev fault")
+	s.waitForBoth()
+	b.survive("the router came back")
+	for _, n := range s.Nodes() {
+		testnet.Must(t, n.TakeOver(testnet.Within(t, 0)))
+	}
+	b.survive("both agents were upgraded")
+}
+
+func TestRouterOnADeadNodeIsReplacedForGood(t *testing.T) {
+	t.Parallel()
+	s := newNATSite(t)
+	first := s.open(s.members...).routers[0]
+	reconnect := s.cutOff(s.Nodes()[first])
+	s.takeOver("dead node", 1-first, s.members[1-first])
+	b := s.open(s.members[1-first])
+	b.survive("the node is away")
+	reconnect()
+	s.takeOver("the node is back", 1-first, s.members[first])
+	s.waitForBoth()
+	b.survive("the node came back")
+}
+
+// A server for passive FTP accepts a data connection only from the address of the control connection (RFC 2577
+// section 4). So a member must keep its outside address (RFC 4787 REQ-2).
+func TestPassiveTransfersAndForwardedPortsWorkWithTwoRouters(t *testing.T) {
+	t.Parallel()
+	s := newNATSite(t)
+	s.serve(s.outside, ":21", func(control net.Conn) {
+		var l net.Listener
+		if s.outside.Do(func() (err error) { l, err = net.Listen("tcp", ":0"); return err }) != nil {
+			return // the client gets no port
+		}
+		defer l.Close()
+		defer context.AfterFunc(t.Context(), func() { l.Close() })()
+		fmt.Fprintln(control, l.Addr().(*net.TCPAddr).Port)
+		if data, err := l.Accept(); err == nil {
+			fmt.Fprintln(data, data.RemoteAddr().(*net.TCPAddr).IP.Equal(control.RemoteAddr().(*net.TCPAddr).IP))
+			data.Close()
+		}
+	})
+	accepted := 0
+	for i := range 40 {
+		member, host := s.members[i/20], []string{"192.0.2.1", "2001:db8:9::1"}[i%2]
+		_, port, controlErr := s.greet(member, net.JoinHostPort(host, "21"), testnet.Patience)
+		_, same, dataErr := s.greet(member, net.JoinHostPort(host, port), testnet.Patience)
+		if testnet.Must(t, errors.Join(controlErr, dataErr)); same == "true" {
+			accepted++
+		}
+	}
+	if accepted != 40 {
+		t.Errorf("%d of 40 transfers were accepted", accepted)
+	}
+	if routers := s.open(s.members...).routers; len(routers) != 1 {
+		t.Errorf("the members use the routers %v, want one for both nodes and families", routers)
+	}
+	// A Service also selects the standby.
+	for _, to := range []string{"10.88.1.2:2222", "10.88.2.2:2222", "[fd88:1::2]:2222", "[fd88:2::2]:2222"} {
+		openStream(t, s.outside, s.members[0].NS, to, ":22").exchange(t)
+	}
+}
