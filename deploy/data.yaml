@@ -1719,6 +1719,12 @@ spec:
                 items:
                   description: NetworkRoute is a route of a network's gateway.
                   properties:
+                    spread:
+                      description: |-
+                        spread shares the flows among all next hops that are alive. Set it only for next hops that
+                        keep no state: behind NAT or a stateful firewall, a flow breaks when it moves. The default
+                        is false.
+                      type: boolean
                     to:
                       description: |-
                         to is the destination, such as 192.168.0.0/16. 0.0.0.0/0 and ::/0 are the default
@@ -1735,8 +1741,8 @@ spec:
                           cidr(''224.0.0.0/4'').containsIP(cidr(self).ip()) || cidr(''ff00::/8'').containsIP(cidr(self).ip()))'
                     via:
                       description: |-
-                        via lists the next hops: addresses of hosts in the network. The gateway spreads the
-                        flows over those that are alive.
+                        via lists the next hops: addresses of hosts in the network. One of them gets all packets
+                        until it fails, and the others stand by. Their order does not matter.
                       items:
                         description: |-
                           IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
