@@ -20,6 +20,8 @@ import (
 
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/apitest"
 )
 
 // natSite has two nodes, each with a member and a pod that runs picot router. The Network is written as the guide
@@ -30,8 +32,8 @@ type natSite struct {
 	routers, members []*sandbox
 }
 
-func newNATSite(t *testing.T) *natSite {
-	s := &natSite{cluster: newCluster(t)}
+func newNATSite(c *cluster) *natSite {
+	s, t := &natSite{cluster: c}, c.t
 	testnet.RequireTool(t, "unshare", "setpriv")
 	// The order of the addresses differs between the families.
 	testnet.Must(t, s.AddNetwork("red", 100, hopPrefixes, hopGateway+`mtu: 1380
@@ -184,7 +186,8 @@ func (s *natSite) pause(n *lab.Node, d time.Duration) {
 // With one router, connections survive all of these faults.
 func TestNATConnectionsSurviveTheFaultsOfAgents(t *testing.T) {
 	t.Parallel()
-	s := newNATSite(t)
+	// With the lab's native SRv6, a node publishes no address that another could ping.
+	s := newNATSite(newClusterOn(t, lab.Options{Transport: model.UDP, ExtraMTU: lab.RoomForUDP}, apitest.Options{}))
 	b := s.open(s.members...)
 	n := s.Nodes()[b.routers[0]]
 	s.pause(n, 3*time.Second)
@@ -201,7 +204,7 @@ func TestNATConnectionsSurviveTheFaultsOfAgents(t *testing.T) {
 
 func TestReturningRouterTakesNoConnection(t *testing.T) {
 	t.Parallel()
-	s := newNATSite(t)
+	s := newNATSite(newCluster(t))
 	first := s.open(s.members...).routers[0]
 	// A router that drops all frames is as good as frozen.
 	s.routers[first].Exec(t, "nft", "table netdev fault { chain in { type filter hook ingress device net1 priority 0; policy drop; }; }")
@@ -218,7 +221,7 @@ func TestReturningRouterTakesNoConnection(t *testing.T) {
 
 func TestRouterOnADeadNodeIsReplacedForGood(t *testing.T) {
 	t.Parallel()
-	s := newNATSite(t)
+	s := newNATSite(newCluster(t))
 	first := s.open(s.members...).routers[0]
 	reconnect := s.cutOff(s.Nodes()[first])
 	s.takeOver("dead node", 1-first, s.members[1-first])
@@ -234,7 +237,7 @@ func TestRouterOnADeadNodeIsReplacedForGood(t *testing.T) {
 // section 4). So a member must keep its outside address (RFC 4787 REQ-2).
 func TestPassiveTransfersAndForwardedPortsWorkWithTwoRouters(t *testing.T) {
 	t.Parallel()
-	s := newNATSite(t)
+	s := newNATSite(newCluster(t))
 	s.serve(s.outside, ":21", func(control net.Conn) {
 		var l net.Listener
 		if s.outside.Do(func() (err error) { l, err = net.Listen("tcp", ":0"); return err }) != nil {
