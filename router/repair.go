@@ -16,8 +16,8 @@ import (
 )
 
 // keepOpen restores the tables, routes and rules of an open router whenever another process of the pod changes
-// them. It returns when ctx ends, or if it cannot watch the kernel.
-func (r *Router) keepOpen(ctx context.Context, log *slog.Logger) error {
+// them, and keeps its readiness up to date. It returns when ctx ends, or if it cannot watch the kernel or listen.
+func (r *Router) keepOpen(ctx context.Context, log *slog.Logger, ready *readiness) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	watches, ctx := errgroup.WithContext(ctx)
@@ -34,10 +34,16 @@ func (r *Router) keepOpen(ctx context.Context, log *slog.Logger) error {
 	}
 	watches.Go(func() error { return routing.Signal(ctx, func([]byte) bool { return true }, changed) })
 	var retry <-chan time.Time
-	for {
+	for samples := time.Tick(sampleEvery); ; {
 		select {
 		case <-ctx.Done():
 			return watches.Wait()
+		case <-samples:
+			if err := ready.sample(); err != nil {
+				cancel()
+				return errors.Join(err, watches.Wait())
+			}
+			continue
 		case <-changed:
 		case <-retry:
 		}

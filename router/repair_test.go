@@ -45,7 +45,7 @@ func TestRouterRepairsItsTablesAndRoutes(t *testing.T) {
 		ended <- s.pod.Do(func() error { return r.Run(ctx, slog.New(slog.NewTextHandler(&repairs, nil))) })
 	}()
 	defer func() { stop(); testnet.Must(t, <-ended) }()
-	testnet.Eventually(t, 0, "the readiness probe", func() error { _, err := s.dial(s.node, "tcp", at("10.244.0.5", ReadyPort)); return err })
+	s.waitReady()
 	for _, change := range []string{
 		"nft flush ruleset",
 		"nft add chain inet picot-router forward '{ policy accept; }'",

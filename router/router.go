@@ -18,7 +18,7 @@ import (
 const (
 	// ClusterInterface is the name that container runtimes give a pod's interface in the cluster's own network.
 	ClusterInterface = "eth0"
-	// ReadyPort is the TCP port that accepts connections while the router is open.
+	// ReadyPort is the TCP port that accepts connections while the router is open and its node checks it.
 	ReadyPort = 9417
 	// drainTime is how long a terminated router keeps its pod alive. It exceeds the time in which the nodes notice a
 	// silent next hop.
@@ -151,33 +151,15 @@ func (r *Router) Run(ctx context.Context, log *slog.Logger) error {
 	if err := r.Open(); err != nil {
 		return err
 	}
-	probes, err := net.ListenTCP("tcp", &net.TCPAddr{Port: ReadyPort})
-	if err != nil {
-		return errors.Join(fmt.Errorf("listen for readiness probes: %w", err), r.Drain())
-	}
 	r.describe(log)
-	go answerProbes(probes)
-	err = r.keepOpen(ctx, log)
-	if err := errors.Join(err, probes.Close(), r.Drain()); err != nil {
+	ready := &readiness{networks: r.networks, log: log}
+	err := r.keepOpen(ctx, log, ready)
+	if err := errors.Join(err, ready.close(), r.Drain()); err != nil {
 		return err
 	}
 	log.Info("the router was terminated, and keeps forwarding until the nodes have moved its flows", "for", drainTime)
 	time.Sleep(drainTime)
 	return nil
-}
-
-// answerProbes accepts and closes connections until the listener is closed.
-func answerProbes(l net.Listener) {
-	for {
-		switch conn, err := l.Accept(); {
-		case errors.Is(err, net.ErrClosed):
-			return
-		case err != nil:
-			time.Sleep(100 * time.Millisecond) // the kernel may lack memory or file descriptors for a moment
-		default:
-			_ = conn.Close() // the handshake was the whole answer
-		}
-	}
 }
 
 func (r *Router) describe(log *slog.Logger) {

@@ -260,6 +260,18 @@ func TestConnectionsSurviveARestartAndTheDrain(t *testing.T) {
 	}
 }
 
+// waitReady sends the router frames from its network, as the node's checks do, until it is ready in both families.
+func (s *site) waitReady() {
+	s.t.Helper()
+	for _, f := range families() {
+		testnet.Eventually(s.t, 0, "the readiness probe", func() error {
+			s.answers(families()[0])
+			_, err := s.dial(s.node, "tcp", at(f.outside, ReadyPort))
+			return err
+		})
+	}
+}
+
 func TestRouterAnswersAndIsReadyOnlyWhileItRuns(t *testing.T) {
 	s := newSite(t, 1386)
 	wantSilence := func(when string) {
@@ -283,11 +295,21 @@ func TestRouterAnswersAndIsReadyOnlyWhileItRuns(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { ended <- s.pod.Do(func() error { return r.Run(ctx, slog.New(slog.DiscardHandler)) }) }()
 	for _, f := range families() {
-		testnet.Eventually(t, 0, "the readiness probe", func() error { _, err := s.dial(s.node, "tcp", at(f.outside, ReadyPort)); return err })
 		testnet.Until(t, "the router to answer", func() bool { return s.answers(f) })
 	}
 	s.send(pod, "10.244.0.5:53", "open")
 	s.wantNext(member, "open")
+	s.waitReady()
+	// Without the checks of its node, the router cannot take over.
+	s.member.IP(t, "link set lan down")
+	testnet.Until(t, "the router to be unready", func() bool {
+		_, err := s.dial(s.node, "tcp", at("10.244.0.5", ReadyPort))
+		return errors.Is(err, unix.ECONNREFUSED)
+	})
+	s.member.Sysctl(t, "net.ipv6.conf.lan.accept_dad", "0")
+	s.member.IP(t, "link set lan up")
+	s.member.Addr(t, "lan", "fd00:30::9/64")
+	s.waitReady()
 	terminate()
 	testnet.Must(t, <-ended)
 	wantSilence("after the end")
