@@ -1,5 +1,6 @@
 # With Multus, the routers of masquerade.yaml ask for their network by Multus' annotation, and each
-# namespace with routers or members needs a NetworkAttachmentDefinition:
+# namespace with routers or members needs a NetworkAttachmentDefinition. The PodDisruptionBudget
+# and the NetworkPolicy of masquerade.yaml apply unchanged.
 #
 #   sed 's|picot.dev/networks:|k8s.v1.cni.cncf.io/networks:|' examples/masquerade.yaml | kubectl apply -f -
 #   kubectl apply -f examples/masquerade-multus.yaml

@@ -16,7 +16,7 @@ spec:
   grants: [{namespaces: [picot-transit], roles: [router]}]
   prefixes: [10.31.0.0/24]
   gateway: {addresses: [10.31.0.1]}
-  routes: [{to: 10.32.0.0/24, via: [10.31.0.2, 10.31.0.3]}]
+  routes: [{to: 10.32.0.0/24, via: [10.31.0.2, 10.31.0.3], spread: true}] # they keep no state
 ---
 apiVersion: picot.dev/v1alpha1
 kind: Network
@@ -28,7 +28,7 @@ spec:
   grants: [{namespaces: [picot-transit], roles: [router]}]
   prefixes: [10.32.0.0/24]
   gateway: {addresses: [10.32.0.1]}
-  routes: [{to: 10.31.0.0/24, via: [10.32.0.2, 10.32.0.3]}]
+  routes: [{to: 10.31.0.0/24, via: [10.32.0.2, 10.32.0.3], spread: true}]
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -63,3 +63,12 @@ spec:
           readOnlyRootFilesystem: true
           seccompProfile: {type: RuntimeDefault}
           capabilities: {drop: [ALL], add: [NET_ADMIN]}
+---
+# A drain evicts a router only while the other one is ready.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {name: east-west, namespace: picot-transit}
+spec:
+  minAvailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector: {matchLabels: {router: east-west}}

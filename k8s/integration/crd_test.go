@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	appsv1 "k8s.io/api/apps/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	policyv1 "k8s.io/api/policy/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
@@ -39,8 +41,8 @@ func TestAPI(t *testing.T) {
 }
 
 // testExamples holds that the API server accepts every object of the examples. It skips the objects of
-// KubeVirt and Multus, whose schemas this server does not have. The server has no Deployments either, so the test
-// only checks their fields.
+// KubeVirt and Multus, whose schemas this server does not have. The server has no Deployments,
+// PodDisruptionBudgets or NetworkPolicies either, so the test only checks their fields.
 func testExamples(t *testing.T, s *apitest.Server) {
 	files, err := filepath.Glob(filepath.Join(apitest.Root(), "examples", "*.yaml"))
 	testnet.Must(t, err)
@@ -54,9 +56,14 @@ func testExamples(t *testing.T, s *apitest.Server) {
 			if strings.Contains(object, "apiVersion: kubevirt.io/") || strings.Contains(object, "apiVersion: k8s.cni.cncf.io/") {
 				continue
 			}
-			if strings.Contains(object, "\nkind: Deployment\n") {
+			switch {
+			case strings.Contains(object, "\nkind: Deployment\n"):
 				err = yaml.UnmarshalStrict([]byte(object), &appsv1.Deployment{})
-			} else {
+			case strings.Contains(object, "\nkind: PodDisruptionBudget\n"):
+				err = yaml.UnmarshalStrict([]byte(object), &policyv1.PodDisruptionBudget{})
+			case strings.Contains(object, "\nkind: NetworkPolicy\n"):
+				err = yaml.UnmarshalStrict([]byte(object), &networkingv1.NetworkPolicy{})
+			default:
 				err = s.TryApply(t, object)
 			}
 			if err != nil {

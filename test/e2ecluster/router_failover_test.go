@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -22,8 +23,8 @@ const (
 	maxFailover = 3 * time.Second
 )
 
-// checkFailover kills one router of the network "office" in several ways, while pods on both nodes use the Service. New
-// connections must work again within maxFailover, and the flows through the other router must not lose a packet.
+// checkFailover kills the active router of the network "office" in several ways, while pods on both nodes use the Service.
+// New connections must work again within maxFailover, and must not lose a packet when the replacement starts.
 func (s *site) checkFailover(t *testing.T, pods ...member) {
 	for _, x := range []struct{ name, kill string }{
 		{"forced deletion", inRouters + "delete pod $pod --force"},
@@ -32,34 +33,28 @@ func (s *site) checkFailover(t *testing.T, pods ...member) {
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			routers := s.routers(t, "office")
-			victim := strings.Fields(s.run(t, inRouters+"get pods -l router=office -o jsonpath='{.items[0].metadata.name} {.items[0].spec.nodeName}'"))
+			victim := s.activeRouter(t, pods[0])
 			ctx, cancel := context.WithCancel(t.Context())
 			var tr routedTraffic
 			stop := func() { cancel(); tr.workers.Wait() }
 			defer stop()
 			for _, m := range pods {
 				for _, address := range s.clusterIPs {
-					for range 4 {
-						tr.keepFlow(ctx, t, m, address, func(source string) bool { return routers[source] != "" && routers[source] != victim[0] })
-					}
 					tr.workers.Go(func() { tr.keepConnecting(ctx, m, address) })
 				}
 			}
 
 			killed := time.Now()
-			s.run(t, fmt.Sprintf("pod=%s node=%s; %s", victim[0], victim[1], x.kill))
-			// The replacement has other addresses in the cluster's network, also if it is a new sandbox of the same pod.
+			s.run(t, fmt.Sprintf("pod=%s node=%s; %s", victim, s.nodeOf(t, victim), x.kill))
 			for _, m := range pods {
 				for _, address := range s.clusterIPs {
-					openFlow(t, m, address, func(source string) bool { return routers[source] == "" }).Close()
+					tr.keepFlow(ctx, t, m, address, func(source string) bool { return routers[source] != "" && routers[source] != victim })
 				}
 			}
-			replaced := time.Since(killed)
-			s.run(t, inRouters+"rollout status deployment/office --timeout=4m")
+			s.awaitStandby(t)
 			stop()
 
-			t.Logf("%d of %d new connections failed; the replacement carried flows after %v; the other router carried %d packets",
-				tr.failed, tr.attempts, replaced.Round(time.Millisecond), tr.packets)
+			t.Logf("%d of %d new connections failed; the other router carried %d packets", tr.failed, tr.attempts, tr.packets)
 			if tr.failed > 0 {
 				t.Logf("connections failed from %v to %v after the command began",
 					tr.firstFailure.Sub(killed).Round(time.Millisecond), tr.lastFailure.Sub(killed).Round(time.Millisecond))
@@ -70,6 +65,94 @@ func (s *site) checkFailover(t *testing.T, pods ...member) {
 			}
 		})
 	}
+}
+
+func (c *cluster) nodeOf(t *testing.T, router string) string {
+	t.Helper()
+	return c.run(t, inRouters+"get pod "+router+" -o jsonpath={.spec.nodeName}")
+}
+
+// awaitStandby waits until the network "office" has two routers that are ready and alive.
+func (c *cluster) awaitStandby(t *testing.T) {
+	t.Helper()
+	c.await(t, "kubectl picot show routes | grep 'office.* standby '")
+	c.run(t, inRouters+"wait --for=jsonpath={.status.currentHealthy}=2 pdb/office --timeout=4m")
+}
+
+// checkDrains drains the routers from both nodes in turn, beginning with the active one. The eviction API must keep the
+// second router until the first node is back, and new connections must never fail for longer than maxFailover.
+func (s *site) checkDrains(t *testing.T, pods ...member) {
+	first := s.nodeOf(t, s.activeRouter(t, pods[0]))
+	second := map[string]string{"node1": "node2", "node2": "node1"}[first]
+	const drain = "kubectl drain --pod-selector router=office "
+	t.Cleanup(func() { s.try("kubectl uncordon node1 node2") })
+	step := func(script string) {
+		t.Helper()
+		ctx, cancel := context.WithCancel(t.Context())
+		var tr routedTraffic
+		stop := func() { cancel(); tr.workers.Wait() }
+		defer stop()
+		for _, m := range pods {
+			tr.workers.Go(func() { tr.keepConnecting(ctx, m, s.clusterIPs[0]) })
+		}
+		s.run(t, script)
+		stop()
+		t.Logf("%d of %d new connections failed during: %s", tr.failed, tr.attempts, script)
+		if outage := tr.lastFailure.Sub(tr.firstFailure); outage > maxFailover {
+			t.Errorf("new connections failed for %v, want at most %v", outage, maxFailover)
+		}
+	}
+	step(drain + first)
+	if out := s.try(drain + "--timeout=10s " + second); !strings.Contains(out, "would violate the pod's disruption budget") {
+		t.Fatalf("the drain of the last router's node printed:\n%s", out)
+	}
+	step("kubectl uncordon " + first + "; " + drain + "--timeout=4m " + second)
+	if got := s.nodeOf(t, s.activeRouter(t, pods[0])); got != first {
+		t.Errorf("the active router is on %s, want %s", got, first)
+	}
+}
+
+// The node of the active router loses power. The standby takes over, and a third node gets a new standby while the dead
+// pod still has its addresses.
+func TestRoutersSurviveADeadNode(t *testing.T) {
+	t.Setenv("PICOT_CLUSTER_NODES", "3")
+	c := startOn(t, "dual-stack")
+	serveEcho(t, "/proc/"+strings.TrimSpace(c.run(t, "cat "+c.dir()+"/outside/pid"))+"/ns/net")
+	c.run(t, `kubectl apply -f deploy/data.yaml -f deploy/install.yaml
+		kubectl -n picot-system wait --for=jsonpath='{.status.numberReady}'=3 daemonset/picot-agent --timeout=5m
+		kubectl apply -f `+routerExample+"\n"+inRouters+"rollout status deployment --timeout=4m")
+	c.awaitStandby(t)
+	pods := strings.Fields(c.run(t, inRouters+"get pods -o jsonpath={..nodeName}"))
+	if len(pods) != 2 || pods[0] == pods[1] {
+		t.Fatalf("the routers are on the nodes %v", pods)
+	}
+	third := slices.DeleteFunc([]string{"node1", "node2", "node3"}, func(n string) bool { return slices.Contains(pods, n) })[0]
+	c.run(t, memberPod("member", "office", third, 9)+"kubectl wait --for=condition=Ready pod/member --timeout=4m")
+	m := c.podMember(t, "member", "office")
+	// The outside sees the address of the router's node.
+	var before string
+	openFlow(t, m, outsideAddresses[0], func(source string) bool { before = source; return true }).Close()
+	dead := "node" + before[len(before)-1:]
+
+	ctx, cancel := context.WithCancel(t.Context())
+	var tr routedTraffic
+	stop := func() { cancel(); tr.workers.Wait() }
+	defer stop()
+	tr.workers.Go(func() { tr.keepConnecting(ctx, m, outsideAddresses[0]) })
+	c.run(t, "test/lab/cluster/cluster off "+dead)
+	off := time.Now()
+	tr.keepFlow(ctx, t, m, outsideAddresses[0], func(source string) bool { return source != before })
+	t.Logf("the standby carried flows after %v", time.Since(off).Round(time.Millisecond))
+	testnet.Eventually(t, 5*time.Minute, "a ready router on "+third, func() error {
+		if out := c.try(inRouters + "get pods --field-selector spec.nodeName=" + third); !strings.Contains(out, " 1/1 ") {
+			return errors.New(out)
+		}
+		return nil
+	})
+	t.Logf("the new standby was ready after %v", time.Since(off).Round(time.Second))
+	c.run(t, inRouters+"get pods --field-selector spec.nodeName="+dead+" | grep Terminating")
+	stop()
+	t.Logf("new connections failed for %v", tr.lastFailure.Sub(tr.firstFailure).Round(time.Millisecond))
 }
 
 // routedTraffic counts flows and new connections through routers. Read its counters after its workers have ended.

@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -52,6 +51,7 @@ func TestRouter(t *testing.T) {
 		s.checkTraces(t, first)
 		s.checkEqualAddresses(t, first, twin)
 		s.checkFailover(t, first, second)
+		s.checkDrains(t, first, second)
 	})
 	t.Run("guest", func(t *testing.T) {
 		k := c.installKubeVirt(t)
@@ -244,7 +244,7 @@ func (c *cluster) routers(t *testing.T, network string) map[string]string {
 	return names
 }
 
-// checkWayOut checks that a member reaches the Service through both of its routers, and the outside, in both families
+// checkWayOut checks that a member reaches the Service through one of its routers, and the outside, in both families
 // and with packets of full size.
 func (s *site) checkWayOut(t *testing.T, m member) {
 	t.Helper()
@@ -257,21 +257,18 @@ func (s *site) checkWayOut(t *testing.T, m member) {
 		defer conn.Close()
 		return echo(conn)
 	}
-	for _, address := range s.clusterIPs {
-		used := map[string]bool{}
-		testnet.Eventually(t, time.Minute, m.name+" to reach "+address+" through both routers", func() error {
+	used := map[string]bool{}
+	for _, address := range slices.Repeat(s.clusterIPs, 8) {
+		testnet.Eventually(t, time.Minute, m.name+" to reach "+address, func() error {
 			source, err := connect(address)
-			if err != nil {
-				return err
+			if err == nil {
+				used[routers[source]] = true
 			}
-			if routers[source] == "" {
-				t.Fatalf("the Service saw %s as %s, want one of its routers: %v", m.name, source, routers)
-			}
-			if used[source] = true; len(used) < 2 {
-				return fmt.Errorf("all connections came from %s", source)
-			}
-			return nil
+			return err
 		})
+	}
+	if len(used) != 1 || used[""] {
+		t.Fatalf("the Service saw %s as the pods %v, want one of its routers: %v", m.name, used, routers)
 	}
 	mtu, err := strconv.Atoi(s.run(t, "kubectl get network "+m.network+" -o jsonpath={.status.mtu}"))
 	testnet.Must(t, err)
@@ -319,20 +316,21 @@ func hostOf(text string) string {
 	return host
 }
 
-// checkTraces traces packets to outside addresses until each of the two routers has been the next hop. One of them
-// is on another node than the pod.
+// checkTraces checks that the trace of a packet to the outside ends at the router that the member's flows take.
 func (s *site) checkTraces(t *testing.T, m member) {
 	t.Helper()
-	delivered := regexp.MustCompile(`picot would deliver it to pod picot-routers/(\S+)`)
-	routers := map[string]bool{}
-	for host := 1; len(routers) < 2; host++ {
-		out := s.try(fmt.Sprintf("kubectl picot trace -v %s 198.51.100.%d", m.name, host))
-		router := delivered.FindStringSubmatch(out)
-		if router == nil || host > 32 {
-			t.Fatalf("trace %d, after those to the routers %v:\n%s", host, routers, out)
-		}
-		routers[router[1]] = true
+	want := "picot would deliver it to pod picot-routers/" + s.activeRouter(t, m)
+	if out := s.try("kubectl picot trace -v " + m.name + " 198.51.100.1"); !strings.Contains(out, want) {
+		t.Fatalf("the trace lacks %q:\n%s", want, out)
 	}
+}
+
+// activeRouter returns the name of the pod through which a pod reaches the Service.
+func (s *site) activeRouter(t *testing.T, m member) (name string) {
+	t.Helper()
+	routers := s.routers(t, m.network)
+	openFlow(t, m, s.clusterIPs[0], func(source string) bool { name = routers[source]; return name != "" }).Close()
+	return name
 }
 
 // checkEqualAddresses checks that pods of different networks can have connections with the same addresses and ports at
