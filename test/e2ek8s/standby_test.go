@@ -271,3 +271,39 @@ func TestPassiveTransfersAndForwardedPortsWorkWithTwoRouters(t *testing.T) {
 		openStream(t, s.outside, s.members[0].NS, to, ":22").exchange(t)
 	}
 }
+
+// The node that checks two outside routers changes, and it has no member of the network.
+func TestActiveRouterOutsideOutlastsTheHolder(t *testing.T) {
+	t.Parallel()
+	l := newHolderLab(t)
+	// The active router has the higher addresses and MAC, so it would lose each choice that forgets the past.
+	active, err := l.sw.AddHost("active", "02:00:00:00:01:02", "10.0.0.201", "fd00:10::201")
+	testnet.Must(t, err)
+	l.serveRouted(active, 'x')
+	l.serveRouted(l.server, 'y')
+	route := func(via4, via6 string) {
+		l.cluster.server.Patch(t, redPath, `{"spec": {"allocation": {"ranges": ["10.0.0.0/26", "fd00:10::/122"]},
+			"gateway": {"addresses": ["10.0.0.1", "fd00:10::1"]},
+			"routes": [{"to": "0.0.0.0/0", "via": [`+via4+`]}, {"to": "::/0", "via": [`+via6+`]}]}}`)
+	}
+	wantAlive := func(addresses ...string) {
+		for _, a := range addresses {
+			l.wantNextHop(l.Nodes()[2], a, "it answers")
+		}
+	}
+	l.routeByGateway(l.pod)
+	route(`"10.0.0.201"`, `"fd00:10::201"`)
+	wantAlive("10.0.0.201", "fd00:10::201")
+	route(`"10.0.0.200", "10.0.0.201"`, `"fd00:10::200", "fd00:10::201"`)
+	wantAlive("10.0.0.200", "fd00:10::200")
+	conns := l.connectRouted(l.pod, "x")['x']
+
+	holder, next := l.holder(l.Nodes()...)
+	testnet.Must(t, holder.Stop(testnet.Within(t, 0)))
+	l.wantSwitchPort(next)
+	l.connectRouted(l.pod, "x")
+	for _, c := range conns {
+		_, err := hopOf(c, testnet.Patience)
+		testnet.Must(t, err)
+	}
+}
