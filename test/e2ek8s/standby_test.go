@@ -14,7 +14,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -177,10 +176,8 @@ func (b *busyConnections) survive(event string) {
 }
 
 func (s *natSite) pause(n *lab.Node, d time.Duration) {
-	pid := n.PID()
-	testnet.Must(s.t, syscall.Kill(pid, syscall.SIGSTOP))
+	defer testnet.Pause(s.t, n.PID())()
 	time.Sleep(d) // the length of the fault
-	testnet.Must(s.t, syscall.Kill(pid, syscall.SIGCONT))
 }
 
 // With one router, connections survive all of these faults.
