@@ -77,7 +77,7 @@ func connect(config *rest.Config, c *Config, took metrics.Timings, wall func() t
 		return nil, err
 	}
 	if k.node, err = lease.NewNode(lease.NodeOptions{
-		Config: config, Namespace: v1alpha1.NodesNamespace, Node: c.NodeName, Instance: rand.Text(),
+		Client: api, Namespace: v1alpha1.NodesNamespace, Node: c.NodeName, Instance: rand.Text(),
 		Every: c.Leases.Interval, Duration: c.Leases.Stale, Summary: func() string { return k.summary() }, Log: c.Log,
 	}); err != nil {
 		return nil, err

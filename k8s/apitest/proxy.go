@@ -40,8 +40,8 @@ type Proxy struct {
 	delay   atomic.Int64 // delay is how long the proxy delays forwarded data, in nanoseconds.
 
 	mu    sync.Mutex
-	in    net.Listener // in accepts the clients' connections. It is nil between Proxy.Cut and Proxy.Restore.
-	conns map[net.Conn]bool
+	in    net.Listener      // in accepts the clients' connections. It is nil between Proxy.Cut and Proxy.Restore.
+	conns map[net.Conn]bool // conns holds both ends of each connection. The value is false after Proxy.Silence.
 }
 
 // Proxy starts a proxy to the server, which stops when the test ends. The server may be restarted while the
@@ -94,6 +94,22 @@ func (p *Proxy) Fail(status int) {
 
 // Delay delays the data in both directions by d, so that requests are slow and watches lag.
 func (p *Proxy) Delay(d time.Duration) { p.delay.Store(int64(d)) }
+
+// Silence makes all open connections discard their data, as if their API server had lost power behind a load
+// balancer. New connections work.
+func (p *Proxy) Silence() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for c := range p.conns {
+		p.conns[c] = false
+	}
+}
+
+func (p *Proxy) forwards(c net.Conn) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.conns[c]
+}
 
 // Cut closes all open connections and refuses new ones, as if the server were down. After Restore, clients
 // can resume their watches.
@@ -169,6 +185,9 @@ func (p *Proxy) track(ends ...net.Conn) bool {
 func (p *Proxy) copy(to, from net.Conn) {
 	for b := make([]byte, 32<<10); ; {
 		n, err := from.Read(b)
+		if err == nil && !p.forwards(from) {
+			continue
+		}
 		time.Sleep(time.Duration(p.delay.Load()))
 		if _, failed := to.Write(b[:n]); err != nil || failed != nil {
 			break

@@ -69,7 +69,7 @@ func New(config *rest.Config) (*Client, error) {
 	c.QPS = -1
 	c.ContentType, c.AcceptContentTypes = runtime.ContentTypeJSON, runtime.ContentTypeJSON
 	c.UserAgent = cmp.Or(c.UserAgent, "picot")
-	connection, err := rest.HTTPClientFor(c)
+	connection, err := httpClient(c)
 	if err != nil {
 		return nil, fmt.Errorf("API client: %w", err)
 	}

@@ -9,6 +9,8 @@
 //   - [Reflect] and [Client.Stream] for k8s/source and for bindings, which are too many to keep as
 //     API objects.
 //
-// Requests other than lists and watches time out after 30 seconds. A Client has no rate limit, and
-// is safe for concurrent use.
+// Requests other than lists and watches time out after 30 seconds. A connection that falls silent is
+// replaced within 6 seconds, and its watches resume without a list. Each Client has its own
+// connection, so a program should have one. A Client has no rate limit, and is safe for concurrent
+// use.
 package client

@@ -14,7 +14,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
-	utilnet "k8s.io/apimachinery/pkg/util/net"
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/klog/v2"
@@ -110,11 +109,9 @@ func canRepeatList(err error) bool {
 		!apierrors.HasStatusCause(err, metav1.CauseTypeResourceVersionTooLarge)
 }
 
-// canRepeatWatch reports whether client-go would repeat a failed watch request. After other errors
-// client-go lists the objects again.
-func canRepeatWatch(err error) bool {
-	return utilnet.IsConnectionRefused(err) || apierrors.IsTooManyRequests(err)
-}
+// canRepeatWatch reports whether a failed watch request may succeed with the same resourceVersion later. After
+// other errors client-go lists the objects again.
+func canRepeatWatch(err error) bool { return unanswered(err) || apierrors.IsTooManyRequests(err) }
 
 // transform applies InformerOptions.Trim to an API object before the informer stores it.
 func (o *InformerOptions[T]) transform(object any) (any, error) {

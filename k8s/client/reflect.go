@@ -7,7 +7,10 @@ import (
 	"log/slog"
 	"time"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
+	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/klog/v2"
 	"k8s.io/utils/clock"
@@ -17,7 +20,16 @@ import (
 // after errors. Use it instead of an [Informer] when the store must not keep the API objects.
 func Reflect(ctx context.Context, log *slog.Logger, name string, from *cache.ListWatch, example any, to cache.ReflectorStore) {
 	logger := Quiet(log)
-	cache.NewReflectorWithOptions(from, example, to, cache.ReflectorOptions{
+	resuming := *from
+	resuming.WatchFuncWithContext = func(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
+		w, err := from.WatchFuncWithContext(ctx, o)
+		if unanswered(err) {
+			// After this error the Reflector repeats the request. After a timeout it would list all objects again.
+			err = apierrors.NewTooManyRequests(err.Error(), 0)
+		}
+		return w, err
+	}
+	cache.NewReflectorWithOptions(&resuming, example, to, cache.ReflectorOptions{
 		Logger: &logger, Name: name, Clock: interruptible{done: ctx.Done()},
 		// Limit the retry delay and add jitter, so that after an outage of the API server all nodes reconnect
 		// within 20 s, but not at the same moment.

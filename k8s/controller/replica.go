@@ -75,7 +75,7 @@ func New(o Options) (*Replica, error) {
 	}
 	r.publisher = publish.New(publish.Options{Log: o.Log, Event: r.recordEvent})
 	r.elector, err = lease.New(lease.Options{
-		Config: o.Config, Namespace: o.Namespace, Name: active.LeaseName, Identity: r.identity,
+		Client: api, Namespace: o.Namespace, Name: active.LeaseName, Identity: r.identity,
 		Times: lease.TimesOf(o.Election), Log: o.Log,
 		Annotate: func(m *metav1.ObjectMeta, _ bool) { active.StoreFindings(m, r.termFindings()) },
 	})

@@ -17,6 +17,7 @@ import (
 
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/apitest"
+	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/lease"
 )
 
@@ -34,7 +35,9 @@ func (p *process) end() {
 
 func startProcess(t *testing.T, rc *rest.Config, node, instance string, alone bool, now func() time.Time) *process {
 	t.Helper()
-	n, err := lease.NewNode(lease.NodeOptions{Config: rc, Namespace: "picot-nodes", Node: node, Instance: instance,
+	api, err := client.New(rc)
+	testnet.Must(t, err)
+	n, err := lease.NewNode(lease.NodeOptions{Client: api, Namespace: "picot-nodes", Node: node, Instance: instance,
 		Every: 100 * time.Millisecond, Duration: 5 * time.Second, Now: now})
 	testnet.Must(t, err)
 	p := &process{}

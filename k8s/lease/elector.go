@@ -12,7 +12,6 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/rest"
 
 	"picot.dev/picot/internal/retry"
 	"picot.dev/picot/k8s/client"
@@ -20,7 +19,7 @@ import (
 
 // Options configures an [Elector].
 type Options struct {
-	Config    *rest.Config
+	Client    *client.Client
 	Namespace string
 	Name      string // name of the election's Lease
 	Identity  string // names this process as the Lease's holder; no other process may use it
@@ -43,19 +42,15 @@ type Elector struct {
 
 // New returns an Elector that does nothing until Run.
 func New(o Options) (*Elector, error) {
-	if o.Config == nil || o.Namespace == "" || o.Name == "" || o.Identity == "" {
-		return nil, errors.New("election: give a configuration, the Lease's namespace and name, and an identity")
+	if o.Client == nil || o.Namespace == "" || o.Name == "" || o.Identity == "" {
+		return nil, errors.New("election: give a client, the Lease's namespace and name, and an identity")
 	}
 	if err := o.Times.validate(); err != nil {
 		return nil, err
 	}
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
-	api, err := client.New(o.Config)
-	if err != nil {
-		return nil, err
-	}
 	return &Elector{o: o, err: errors.New("the API server has not answered yet"), lock: lock{
-		api: api, namespace: o.Namespace, name: o.Name, id: o.Identity, duration: o.Times.Duration, now: time.Now, annotate: o.Annotate,
+		api: o.Client, namespace: o.Namespace, name: o.Name, id: o.Identity, duration: o.Times.Duration, now: time.Now, annotate: o.Annotate,
 	}}, nil
 }
 

@@ -20,6 +20,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
+	"picot.dev/picot/k8s/client"
+
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/apisim"
 )
@@ -34,8 +36,9 @@ type server struct {
 }
 
 // of returns the configuration of one replica.
-func (s *server) of(replica string) *rest.Config {
-	return &rest.Config{Host: "http://lease", Transport: from{s, replica}, ContentConfig: rest.ContentConfig{ContentType: "application/json"}}
+func (s *server) of(replica string) *client.Client {
+	api, _ := client.New(&rest.Config{Host: "http://lease", Transport: from{s, replica}, ContentConfig: rest.ContentConfig{ContentType: "application/json"}}) // a configuration without TLS cannot fail
+	return api
 }
 
 type from struct {
@@ -96,7 +99,7 @@ func (s *server) run(t *testing.T, count int, lead func(replica string, ctx cont
 	var all sync.WaitGroup
 	for i := range count {
 		replica := fmt.Sprintf("node-%d", i)
-		e, err := New(Options{Config: s.of(replica), Namespace: "n", Name: "l", Identity: replica, Times: DefaultTimes()})
+		e, err := New(Options{Client: s.of(replica), Namespace: "n", Name: "l", Identity: replica, Times: DefaultTimes()})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -152,7 +155,7 @@ func TestNeverTwoLeaders(t *testing.T) {
 func TestNodeGetsItsLeaseFromAServerThatIsSlowerThanItsInterval(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		s := &server{late: func(string) time.Duration { return time.Second }}
-		n, err := NewNode(NodeOptions{Config: s.of("a"), Namespace: "n", Node: "a", Instance: "1", Every: 250 * time.Millisecond, Duration: 3 * time.Second})
+		n, err := NewNode(NodeOptions{Client: s.of("a"), Namespace: "n", Node: "a", Instance: "1", Every: 250 * time.Millisecond, Duration: 3 * time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/rest"
 
 	"picot.dev/picot/internal/retry"
 	"picot.dev/picot/k8s/client"
@@ -22,7 +21,7 @@ const SummaryAnnotation = "picot.dev/status"
 
 // NodeOptions configures a [Node].
 type NodeOptions struct {
-	Config    *rest.Config
+	Client    *client.Client
 	Namespace string
 	Node      string // name of the node and of its Lease
 	Instance  string // identifies this process among the agent processes of the node
@@ -48,8 +47,8 @@ type Node struct {
 
 // NewNode returns a Node that does nothing until Run.
 func NewNode(o NodeOptions) (*Node, error) {
-	if o.Config == nil || o.Namespace == "" || o.Node == "" || o.Instance == "" {
-		return nil, errors.New("node Lease: give a configuration, a namespace, the node's name and this process's")
+	if o.Client == nil || o.Namespace == "" || o.Node == "" || o.Instance == "" {
+		return nil, errors.New("node Lease: give a client, a namespace, the node's name and this process's")
 	}
 	if o.Every <= 0 || o.Duration <= 0 {
 		return nil, fmt.Errorf("node Lease: interval %v and duration %v must be positive", o.Every, o.Duration)
@@ -58,12 +57,8 @@ func NewNode(o NodeOptions) (*Node, error) {
 		o.Now = time.Now
 	}
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
-	api, err := client.New(o.Config)
-	if err != nil {
-		return nil, err
-	}
 	n := &Node{o: o, notes: newNotebook()}
-	n.lock = lock{api: api, namespace: o.Namespace, name: o.Node, id: o.Node + "/" + o.Instance, duration: o.Duration, now: o.Now, annotate: n.annotate}
+	n.lock = lock{api: o.Client, namespace: o.Namespace, name: o.Node, id: o.Node + "/" + o.Instance, duration: o.Duration, now: o.Now, annotate: n.annotate}
 	return n, nil
 }
 

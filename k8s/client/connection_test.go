@@ -1,0 +1,242 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/watch"
+	"k8s.io/client-go/rest"
+	"k8s.io/client-go/tools/cache"
+
+	"picot.dev/picot/internal/lab/testnet"
+)
+
+// counting is an API server with one Node. It counts what its clients cost.
+type counting struct {
+	connections, lists, watches atomic.Int32
+	delay                       atomic.Int64 // how long a write takes
+}
+
+// ServeHTTP implements http.Handler.
+func (s *counting) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Content-Type", "application/json")
+	const object = `{"kind":"Node","apiVersion":"v1","metadata":{"resourceVersion":"7","annotations":{"k8s.io/initial-events-end":"true"}}}`
+	query := r.URL.Query()
+	switch {
+	case r.Method != http.MethodGet:
+		time.Sleep(time.Duration(s.delay.Load()))
+		fmt.Fprint(w, object)
+	case !query.Has("watch"):
+		s.lists.Add(1)
+		fmt.Fprint(w, `{"kind":"NodeList","apiVersion":"v1","metadata":{"resourceVersion":"7"}}`)
+	default:
+		if s.watches.Add(1); query.Has("sendInitialEvents") {
+			s.lists.Add(1)
+		}
+		fmt.Fprintln(w, `{"type":"BOOKMARK","object":`+object+`}`)
+		_ = http.NewResponseController(w).Flush()
+		<-r.Context().Done()
+	}
+}
+
+// start serves TLS on a listener, and returns a client with as many watches as an agent has.
+func (s *counting) start(t *testing.T, l net.Listener, config *rest.Config) *Client {
+	server := &httptest.Server{Listener: l, EnableHTTP2: len(config.NextProtos) == 0, Config: &http.Server{
+		Handler: s, ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelError),
+		ConnContext: func(ctx context.Context, _ net.Conn) context.Context { s.connections.Add(1); return ctx },
+	}}
+	server.StartTLS()
+	t.Cleanup(func() { _ = server.Config.Close() })
+	config.Host, config.Insecure = server.URL, true
+	c, err := New(config)
+	testnet.Must(t, err)
+	for range watchers / 2 {
+		go NewInformer(c.Core().Nodes(), InformerOptions[*corev1.Node]{}).Run(t.Context())
+		go Reflect(t.Context(), slog.New(slog.DiscardHandler), "nodes", &cache.ListWatch{
+			ListWithContextFunc: func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
+				return c.Core().Nodes().List(ctx, o)
+			},
+			WatchFuncWithContext: func(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
+				return c.Stream(ctx, Resource{Name: "nodes"}, o, func(watch.EventType, []byte) (runtime.Object, error) {
+					return &corev1.Node{ObjectMeta: metav1.ObjectMeta{ResourceVersion: "7", Annotations: map[string]string{metav1.InitialEventsAnnotationKey: "true"}}}, nil
+				})
+			},
+		}, &corev1.Node{}, cache.NewStore(cache.MetaNamespaceKeyFunc))
+	}
+	return c
+}
+
+const watchers = 8
+
+func write(ctx context.Context, c *Client) error {
+	_, err := c.Core().Nodes().Create(ctx, &corev1.Node{}, metav1.CreateOptions{})
+	return err
+}
+
+// wires is a listener whose connections are in memory, and can fall silent.
+type wires struct {
+	ctx      context.Context
+	accepted chan net.Conn
+
+	mu sync.Mutex
+	// The first "silent" connections discard their data, and all others hold it until "paused".
+	dialed, silent int
+	paused         time.Time
+}
+
+func (w *wires) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 443} }
+func (w *wires) Close() error   { return nil }
+
+func (w *wires) Accept() (net.Conn, error) {
+	select {
+	case c := <-w.accepted:
+		return c, nil
+	case <-w.ctx.Done():
+		return nil, net.ErrClosed
+	}
+}
+
+func (w *wires) dial(context.Context, string, string) (net.Conn, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.dialed++
+	client, near := net.Pipe()
+	far, server := net.Pipe()
+	w.carry(w.dialed, near, far)
+	w.carry(w.dialed, far, near)
+	w.accepted <- server
+	return client, nil
+}
+
+func (w *wires) carry(number int, from, to net.Conn) {
+	context.AfterFunc(w.ctx, func() { _ = from.Close() })
+	queue := make(chan []byte, 1000)
+	go func() {
+		defer close(queue)
+		for {
+			b := make([]byte, 4096)
+			n, err := from.Read(b)
+			if err != nil {
+				return
+			}
+			queue <- b[:n]
+		}
+	}()
+	go func() {
+		for b := range queue {
+			w.mu.Lock()
+			silent, until := number <= w.silent, w.paused
+			w.mu.Unlock()
+			if time.Sleep(time.Until(until)); !silent {
+				_, _ = to.Write(b)
+			}
+		}
+	}()
+}
+
+func TestSilentConnectionIsReplaced(t *testing.T) {
+	for _, x := range []struct {
+		name        string
+		silent      int           // connections that fall silent, including new ones
+		pause, slow time.Duration // how long the server is stopped, and how long it takes for a write
+		within      time.Duration // until a write has succeeded and all watches work
+		connections int32         // the most that may be opened
+	}{
+		{name: "the server dies", silent: 1, within: 6 * time.Second, connections: 1},
+		{name: "the load balancer chooses it twice more", silent: 3, within: 8 * time.Second, connections: 3},
+		{name: "slow answers", slow: 20 * time.Second, within: 20 * time.Second},
+		{name: "a short pause", pause: 3900 * time.Millisecond, within: 4 * time.Second},
+		{name: "a longer pause", pause: 8 * time.Second, within: 8 * time.Second, connections: 3},
+		{name: "a pause that outlasts the handshakes", pause: 30 * time.Second, within: 35 * time.Second, connections: 25},
+	} {
+		t.Run(x.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var s counting
+				w := &wires{ctx: t.Context(), accepted: make(chan net.Conn, 100)}
+				c := s.start(t, w, &rest.Config{Dial: w.dial})
+				t.Cleanup(func() { time.Sleep(time.Minute) }) // lets client-go's retries end
+				time.Sleep(time.Minute + time.Millisecond)
+				if connections, watches := s.connections.Swap(0), s.watches.Swap(0); connections != 1 || watches != watchers {
+					t.Fatalf("an idle client has opened %d connections and %d watches", connections, watches)
+				}
+				s.lists.Store(0)
+				s.delay.Store(int64(x.slow))
+				began := time.Now()
+				w.mu.Lock()
+				w.silent, w.paused = x.silent, began.Add(x.pause)
+				w.mu.Unlock()
+				for write(t.Context(), c) != nil {
+					time.Sleep(time.Millisecond)
+				}
+				if took := time.Since(began); took > x.within {
+					t.Fatalf("a write succeeded after %v, want %v", took, x.within)
+				}
+				time.Sleep(time.Until(began.Add(x.within)))
+				synctest.Wait()
+				if watches := s.watches.Load(); watches < min(x.connections, 1)*watchers {
+					t.Errorf("%d watches have resumed", watches)
+				}
+				time.Sleep(time.Minute)
+				if connections, lists := s.connections.Load(), s.lists.Load(); connections > x.connections || lists > 0 {
+					t.Errorf("%d new connections and %d lists, want at most %d and none", connections, lists, x.connections)
+				}
+			})
+		})
+	}
+}
+
+// HTTP/1.1 has no ping, so the kernel must notice that the server acknowledges nothing. Without picot's settings it
+// needs minutes for a watch, and the write times out after 30 s.
+func TestSilentConnectionIsReplacedWithoutHTTP2(t *testing.T) {
+	testnet.RequireRoot(t)
+	t.Parallel()
+	ns := testnet.New(t, "api")
+	ns.IP(t, "link set lo up")
+	var l net.Listener
+	testnet.Must(t, ns.Do(func() (err error) { l, err = net.Listen("tcp", "127.0.0.1:0"); return err }))
+	var ports sync.Map
+	var s counting
+	c := s.start(t, l, &rest.Config{TLSClientConfig: rest.TLSClientConfig{NextProtos: []string{"http/1.1"}},
+		Dial: func(ctx context.Context, network, address string) (conn net.Conn, err error) {
+			if err = ns.Do(func() (err error) { conn, err = dialer().DialContext(ctx, network, address); return err }); err == nil {
+				ports.Store(conn.LocalAddr().(*net.TCPAddr).Port, nil)
+			}
+			return conn, err
+		}})
+	testnet.Until(t, "all watches", func() bool { return s.watches.Load() == watchers })
+	testnet.Must(t, write(t.Context(), c))
+	// The rules come before the table local, and drop the server's packets.
+	ns.IP(t, "rule add pref 2 table local")
+	ns.IP(t, "rule del pref 0")
+	for port := range ports.Range {
+		ns.IP(t, fmt.Sprintf("rule add pref 1 ipproto tcp dport %d blackhole", port))
+	}
+	ns.IP(t, "route flush cache")
+	testnet.Eventually(t, 25*time.Second, "a write and all watches to work again", func() error {
+		ctx, cancel := context.WithTimeout(t.Context(), 26*time.Second)
+		defer cancel()
+		if err := write(ctx, c); ctx.Err() != nil {
+			t.Fatal(err)
+		} else if err != nil || s.watches.Load() < 2*watchers {
+			return fmt.Errorf("%d watches: %v", s.watches.Load(), err)
+		}
+		return nil
+	})
+	if lists := s.lists.Load(); lists != watchers {
+		t.Errorf("%d lists, want only the first %d", lists, watchers)
+	}
+}
