@@ -7,13 +7,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"golang.org/x/time/rate"
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/retry"
@@ -82,10 +85,10 @@ type cleaner struct {
 }
 
 // The method "node" deletes the objects that one dead node left behind. v.Delete selects which of them may be
-// deleted. To avoid needless requests, the method acts only if v.Delete has changed or the node's periodic
-// cleanup is due.
+// deleted. To avoid needless requests, the method acts only if v.Delete has changed, an endpoint of the node
+// was deleted, or the node's periodic cleanup is due.
 func (c *cleaner) node(ctx context.Context, v reclaim.Verdict) {
-	if c.lastScope[v.Node] == v.Delete && time.Now().Before(c.nextCleanup[v.Node]) {
+	if _, deleted := c.endpointDeleted.LoadAndDelete(v.Node); !deleted && c.lastScope[v.Node] == v.Delete && time.Now().Before(c.nextCleanup[v.Node]) {
 		return
 	}
 	deleted, err := c.clear(ctx, v)
@@ -112,16 +115,20 @@ func (c *cleaner) node(ctx context.Context, v reclaim.Verdict) {
 // finalizers of deleted endpoints, and then the SRv6Node and the Lease.
 //
 // An endpoint that is being deleted and whose Pod is gone loses its bindings and finalizer, even if the node
-// may come back. Otherwise it would block a new endpoint with the same name. All other existing endpoints
-// keep their static bindings.
+// may come back. Otherwise it would block a new endpoint with the same name. The endpoint of a Pod that
+// Kubernetes has replaced loses only its bindings. All other existing endpoints keep their static bindings.
 func (c *cleaner) clear(ctx context.Context, v reclaim.Verdict) (deleted int, err error) {
+	replaced, err := c.replacedPods(ctx, v.Node)
+	if err != nil {
+		return 0, err
+	}
 	var released []*v1alpha1.NetworkEndpoint
 	// The map deleting has the UID of each endpoint of the dead node. The value is true if that endpoint's
-	// bindings and finalizer must be removed.
+	// bindings must be removed.
 	deleting := map[string]bool{}
 	onNode := metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("spec.nodeName", v.Node).String()}
 	err = client.Each(ctx, c.client.Endpoints(""), onNode, func(e *v1alpha1.NetworkEndpoint) error {
-		deleting[string(e.UID)] = false
+		deleting[string(e.UID)] = isOfPod(e) && slices.ContainsFunc(e.OwnerReferences, func(o metav1.OwnerReference) bool { return replaced[o.UID] })
 		if e.DeletionTimestamp == nil || !slices.Contains(e.Finalizers, v1alpha1.EndpointFinalizer) {
 			return nil
 		}
@@ -131,7 +138,7 @@ func (c *cleaner) clear(ctx context.Context, v reclaim.Verdict) (deleted int, er
 		}
 		return err
 	})
-	if err != nil || v.Delete == reclaim.Nothing && len(released) == 0 {
+	if err != nil || v.Delete == reclaim.Nothing && !slices.Contains(slices.Collect(maps.Values(deleting)), true) {
 		return 0, err
 	}
 	fdb, err := c.bindings(ctx, v, v1alpha1.ResourceFDBEntries, deleting)
@@ -149,6 +156,27 @@ func (c *cleaner) clear(ctx context.Context, v reclaim.Verdict) (deleted int, er
 		return deleted, err
 	}
 	return deleted, c.deleteLease(ctx, v)
+}
+
+// replacedPods returns the UIDs of the deleted Pods of a node that is down, if their owner starts another one without
+// waiting for their end. Such a Pod stays until its kubelet returns, and its successor may need its address.
+func (c *cleaner) replacedPods(ctx context.Context, node string) (map[types.UID]bool, error) {
+	if !c.isDown(node) {
+		return nil, nil
+	}
+	replaced := map[types.UID]bool{}
+	// The API server's cache may answer, because the deletion of a Pod is never undone.
+	onNode := metav1.ListOptions{ResourceVersion: "0", FieldSelector: fields.OneTermEqualSelector("spec.nodeName", node).String()}
+	err := client.Each(ctx, c.client.Core().Pods(""), onNode, func(p *corev1.Pod) error {
+		if owner := metav1.GetControllerOf(p); owner != nil && p.DeletionTimestamp != nil {
+			replaced[p.UID] = slices.Contains([]string{"ReplicaSet", "ReplicationController", "Job"}, owner.Kind)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list the node's Pods: %w", err)
+	}
+	return replaced, nil
 }
 
 // usedByPod reports whether the CNI plugin created the endpoint for a Pod that has not terminated. Such a pod

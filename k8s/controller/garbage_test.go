@@ -50,11 +50,17 @@ func garbageCandidates() []apisim.Object {
 				OwnerReferences: []metav1.OwnerReference{{Kind: "Pod", Name: "pod", UID: pod}}},
 			Spec: v1alpha1.NetworkEndpointSpec{Network: "red", NodeName: "n1", Addresses: []v1alpha1.IPAddress{"10.0.0.1"}}}
 	}
+	evicted := func(owner string) *corev1.Pod {
+		return &corev1.Pod{Spec: corev1.PodSpec{NodeName: "n1"}, ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: owner, UID: types.UID(owner),
+			DeletionTimestamp: new(metav1.Now()), OwnerReferences: []metav1.OwnerReference{{Kind: owner, Controller: new(true)}}}}
+	}
 	ofVM := neighbor("of-vm", "red", "n1", static, of("missing"))
 	ofVM.Status.Reservation = "vm"
 	outside := v1alpha1.EndpointReference{Namespace: model.ExternalEndpoint("red").Namespace, Name: "red"}
 	return []apisim.Object{
 		&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "pod", UID: "running"}},
+		evicted("ReplicaSet"), endpoint("replica", nil, "ReplicaSet"), neighbor("of-replica", "red", "n1", static, of("replica")),
+		evicted("StatefulSet"), endpoint("member", nil, "StatefulSet"), neighbor("of-member", "red", "n1", static, of("member")),
 		endpoint("live", nil, "running"), endpoint("in-use", new(metav1.Now()), "running"), endpoint("ended", new(metav1.Now()), "replaced"),
 		neighbor("of-live", "red", "n1", static, of("live")), neighbor("of-in-use", "red", "n1", static, of("in-use")),
 		neighbor("of-ended", "red", "n1", static, of("ended")), neighbor("of-missing", "red", "n1", static, of("missing")), ofVM,
@@ -81,6 +87,18 @@ func TestOnlyUnchangedGarbageIsCollected(t *testing.T) {
 			return nil
 		}
 	}
+	silentNode := func(ctx context.Context, c *cleaner) error {
+		c.down, c.stored["n1"] = map[string]bool{"n1": true}, srv6Node{parsed: &model.Node{Dead: true}}
+		return deadNode("n1", reclaim.Nothing, reclaim.Nothing)(ctx, c)
+	}
+	// The periodic cleanup is not due yet.
+	soonAfter := func(deletedOn string) cleanup {
+		return func(ctx context.Context, c *cleaner) error {
+			c.nextCleanup["n1"] = time.Now().Add(time.Minute)
+			c.endpointDeleted.Store(deletedOn, nil)
+			return deadNode("n1", reclaim.Nothing, reclaim.Nothing)(ctx, c)
+		}
+	}
 	unclaimed := func(after time.Duration) cleanup {
 		return func(ctx context.Context, c *cleaner) error {
 			r := &reservations{client: c.client, users: newUsers(c.client, c.log, func(string) {}, func() {}), after: after, log: c.log}
@@ -92,6 +110,9 @@ func TestOnlyUnchangedGarbageIsCollected(t *testing.T) {
 		want string
 	}{
 		"dead node":              {deadNode("n1", reclaim.Nothing, reclaim.Nothing), "DELETE of-ended, PATCH ended"},
+		"dead and silent node":   {silentNode, "DELETE of-ended, DELETE of-replica, PATCH ended"},
+		"deletion on the node":   {soonAfter("n1"), "DELETE of-ended, PATCH ended"},
+		"deletion elsewhere":     {soonAfter("n2"), ""},
 		"forgotten node":         {deadNode("n1", reclaim.Learned, reclaim.Learned), "DELETE learned, DELETE of-ended, PATCH ended"},
 		"deleted node":           {deadNode("n1", reclaim.All, reclaim.All), "DELETE learned, DELETE of-ended, DELETE of-missing, PATCH ended, PATCH of-vm"},
 		"node that is back":      {deadNode("n1", reclaim.All, reclaim.Nothing), ""},

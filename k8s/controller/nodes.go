@@ -48,6 +48,8 @@ type nodes struct {
 	mtus     *mtus             // receives the summary of the nodes' MTUs after each check
 	agents   *client.Informer[*corev1.Pod]
 	elected  time.Time // when this replica's term began
+	// endpointDeleted has the names of the nodes on which an endpoint was deleted since their last cleanup.
+	endpointDeleted sync.Map
 
 	mu             sync.Mutex
 	watching       [numWatches]bool  // for Nodes, Leases and SRv6Nodes, whether the watch worked at the latest check
@@ -300,6 +302,7 @@ func (n *nodes) observe(name string, now int64) {
 	lease := n.lease[name]
 	if !has && lease == "" && !n.found[name] {
 		n.detector.Forget(name)
+		n.endpointDeleted.Delete(name)
 		return
 	}
 	out, exists := n.exists[name]

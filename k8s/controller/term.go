@@ -48,6 +48,7 @@ func newTerm(o Options, api *client.Client) (*term, error) {
 	}})
 	n.pools = newPools(n.view.Object)
 	n.users = newUsers(api, o.Log, func(name string) { t.writer.Enqueue(name, writer.Static) }, enqueueAll)
+	n.users.deletedOn = func(node string) { nodes.endpointDeleted.Store(node, nil) }
 	n.ranges = &clusterRanges{nodes: map[string][]clusterRange{}, changed: func(list []netip.Prefix) { t.enqueue(n.view.Overlapping(list)) }}
 	n.mtus = &mtus{changed: enqueueAll}
 	n.external = &externalPorts{leases: external.New(external.Options{Client: api, Namespace: o.Namespace, Log: o.Log}), isDown: nodes.isDown}

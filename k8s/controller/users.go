@@ -28,6 +28,8 @@ type users struct {
 	recheck chan struct{}
 	// suspects are the endpoints that may be orphans.
 	suspects suspects[*v1alpha1.NetworkEndpoint]
+	// deletedOn, if set, is called with the node of an endpoint that is deleted and waits for its finalizer.
+	deletedOn func(node string)
 }
 
 // newUsers returns a tracker of the endpoints in each network. It takes two callbacks, which must not block:
@@ -40,6 +42,9 @@ func newUsers(c *client.Client, log *slog.Logger, changed func(network string), 
 		Trim: trimEndpoint, Index: network, Synced: func() { listed(); u.signal() }, Log: log,
 		Changed: func(e *v1alpha1.NetworkEndpoint, deleted bool) {
 			u.suspects.set(e.Namespace+"/"+e.Name, e, !deleted && mayBeOrphan(e))
+			if !deleted && e.DeletionTimestamp != nil && u.deletedOn != nil {
+				u.deletedOn(e.Spec.NodeName)
+			}
 			if changed(network(e)); deleted {
 				u.noteDeleted(e)
 			} else if e.IsHint() {

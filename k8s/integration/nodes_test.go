@@ -71,8 +71,8 @@ func startFleet(t *testing.T, s *apitest.Server, prefix string, count int, withN
 	return f
 }
 
-// disband takes the nodes out of the cluster, so that their silence is no outage to
-// the next fleet.
+// disband takes the nodes out of the cluster, so that the next fleet does not fall
+// silent together with them.
 func (f *fleet) disband() {
 	for _, name := range f.names {
 		testnet.Must(f.t, f.c.Delete(ctx(), client.Resource{Name: v1alpha1.ResourceSRv6Nodes}, name, "", ""))
@@ -276,9 +276,10 @@ func TestNodes(t *testing.T) {
 		})
 		t.Run("half of all silent", func(t *testing.T) {
 			f.silence(f.names[1], f.names[2], f.names[3])
-			f.still(b[1], "lnshfL", metav1.ConditionTrue)
-			f.still(b[3], "lnshfL", metav1.ConditionTrue)
+			f.alive(metav1.ConditionFalse, f.names[1:4]...)
+			f.still(b[3], "lnshfL", metav1.ConditionFalse)
 			f.silence()
+			f.alive(metav1.ConditionTrue, f.names...)
 		})
 		t.Run("out of service", func(t *testing.T) {
 			f.taint(f.names[2], `[{"key":"node.kubernetes.io/out-of-service","effect":"NoExecute"}]`)

@@ -12,10 +12,10 @@
 //	stale, no Node object            false      deleted           deleted after the last endpoint
 //	never existed, no Node object    unchanged  deleted           deleted after the last endpoint
 //	never existed                    unchanged  kept              kept
-//	stale on too many nodes at once  unchanged  kept              kept
 //
-// A deleted Lease counts as not renewed. Static bindings are kept as long as their endpoints exist, so that
-// no address is allocated twice.
+// Nodes that fall silent together may be one side of a partition, and still forward to each other. So
+// Options.Forget does not apply to them. A deleted Lease counts as not renewed. Static bindings are kept as
+// long as their endpoints exist, so that no address is allocated twice.
 //
 // All timeouts are measured with the local monotonic clock, and only while the watches work. Timestamps from
 // other nodes are never used.
@@ -29,39 +29,30 @@ import (
 	"time"
 )
 
-// Options are the timeouts and limits of a Detector. Start from [DefaultOptions].
+// Options are the timeouts of a Detector. Start from [DefaultOptions].
 type Options struct {
 	Stale  time.Duration // a node's Lease counts as stale if it was not renewed for this long
 	Forget time.Duration // a node's learned bindings are deleted once its Lease is stale for this long
-	// MaxStaleShare is the largest fraction of all nodes that may stop renewing their Leases at once. If more
-	// nodes stop, the Detector assumes an outage of the API server and declares no further node dead.
-	MaxStaleShare float64
-	// MinStaleNodes is an exception to MaxStaleShare for small clusters. This many nodes may always be
-	// declared dead at once, even if they are a large part of the cluster.
-	MinStaleNodes int
 	// MayForward reports whether a node with a stale Lease may still be forwarding; see [Witnesses].
 	// If it is nil, only the Lease decides.
 	MayForward func(node string) bool
 }
 
-// DefaultOptions returns the default timeouts and limits.
+// DefaultOptions returns the default timeouts.
 func DefaultOptions() Options {
-	return Options{Stale: 40 * time.Second, Forget: time.Hour, MaxStaleShare: 0.2, MinStaleNodes: 1}
+	return Options{Stale: 40 * time.Second, Forget: time.Hour}
 }
 
 // ErrOptions is wrapped by every error of [Options.Validate].
 var ErrOptions = errors.New("reclaim options")
 
-// Validate returns an error if a timeout or limit is out of range.
+// Validate returns an error if a timeout is out of range.
 func (o Options) Validate() error {
 	if o.Stale <= 0 {
 		return fmt.Errorf("%w: a Lease is stale after %v: must be positive", ErrOptions, o.Stale)
 	}
 	if o.Forget < o.Stale {
 		return fmt.Errorf("%w: a Lease is stale after %v and its node's bindings go after %v: the second must be longer", ErrOptions, o.Stale, o.Forget)
-	}
-	if o.MaxStaleShare < 0 || o.MaxStaleShare > 1 || o.MinStaleNodes < 0 {
-		return fmt.Errorf("%w: a share of %v, at least %d: use a share in 0..1", ErrOptions, o.MaxStaleShare, o.MinStaleNodes)
 	}
 	return nil
 }
@@ -156,35 +147,16 @@ func (d *Detector) Forget(name string) { delete(d.nodes, name) }
 // Verdicts decides for each node whether it is dead and which of its objects to delete. The results are
 // sorted by node name. It returns nil while a watch on the API server is broken.
 //
-// If too many Leases are late at once, the API server is probably down, so no further node is declared dead.
-// A Lease counts as late after only half of Options.Stale, because in an outage the Leases do not all become
-// stale at the same moment.
-//
-// A node that has neither a Node object nor a renewed Lease is cleaned up even during an outage. A node that
-// never had a Lease runs no agent, and is never declared dead.
+// A node that never had a Lease runs no agent, and is never declared dead.
 func (d *Detector) Verdicts(mono int64) []Verdict {
 	if d.watchingSince < 0 {
 		return nil
 	}
-	all := make([]*tracked, 0, len(d.nodes))
-	exist, late := 0, 0
+	out := make([]Verdict, 0, len(d.nodes))
 	for _, n := range d.nodes {
-		all = append(all, n)
-		// Count the nodes whose Lease renewal is late. If there are too many, the cause is probably an outage
-		// of the API server. Ignore nodes that have no Node object or never had a Lease.
-		if n.Exists && n.HadLease {
-			exist++
-			if d.silence(n, mono) > d.opt.Stale/2 {
-				late++
-			}
-		}
+		out = append(out, d.verdict(n, mono))
 	}
-	slices.SortFunc(all, func(a, b *tracked) int { return cmp.Compare(a.Name, b.Name) })
-	outage := late > max(d.opt.MinStaleNodes, int(d.opt.MaxStaleShare*float64(exist)))
-	out := make([]Verdict, len(all))
-	for i, n := range all {
-		out[i] = d.verdict(n, outage, mono)
-	}
+	slices.SortFunc(out, func(a, b Verdict) int { return cmp.Compare(a.Node, b.Node) })
 	return out
 }
 
@@ -192,7 +164,18 @@ func (d *Detector) silence(n *tracked, mono int64) time.Duration {
 	return time.Duration(mono - max(n.changed, d.watchingSince))
 }
 
-func (d *Detector) verdict(n *tracked, outage bool, mono int64) Verdict {
+// leftTogether reports whether another node stopped renewing its Lease at about the same time as n, and may still run.
+func (d *Detector) leftTogether(n *tracked, mono int64) bool {
+	for _, other := range d.nodes {
+		stale := other.HadLease && d.silence(other, mono) > d.opt.Stale
+		if other != n && stale && !other.OutOfService && time.Duration(other.changed-n.changed).Abs() <= d.opt.Stale {
+			return true
+		}
+	}
+	return false
+}
+
+func (d *Detector) verdict(n *tracked, mono int64) Verdict {
 	v := Verdict{Node: n.Name, Why: "its Lease is renewed"}
 	if n.dead {
 		v.Why = "its Lease was stale and has not been renewed"
@@ -207,11 +190,9 @@ func (d *Detector) verdict(n *tracked, outage bool, mono int64) Verdict {
 		n.dead, v.Delete, v.Why = true, All, "its Node or its agent is gone and its Lease is stale"
 	case !n.Exists:
 		v.Why = "its Node or its agent is gone, but its Lease is renewed"
-	case silence > d.opt.Stale && outage:
-		v.Why = "its Lease is stale, but so are too many others at once"
 	case silence > d.opt.Stale:
 		n.dead, v.Why = true, "its Lease is stale"
-		if silence > d.opt.Forget {
+		if silence > d.opt.Forget && !d.leftTogether(n, mono) {
 			v.Delete, v.Why = Learned, "its Lease has been stale for longer than --lease-forget"
 		}
 	}

@@ -120,22 +120,25 @@ func TestGoneAndOutOfService(t *testing.T) {
 	}
 }
 
-// Half of all Leases stale is an outage of the API.
-func TestNothingGoesWhileTooManyAreStale(t *testing.T) {
+// Nodes that fall silent together are dead like any other. But they may be one side of a partition, so time alone
+// deletes none of their bindings.
+func TestNothingGoesOfNodesThatMayReachEachOther(t *testing.T) {
 	w := newWard(t, 10)
-	for i := range 5 {
+	w.silent["n09"] = true
+	w.pass(10 * time.Minute)
+	for i := range 3 {
 		w.silent[fmt.Sprintf("n%02d", i)] = true
+		w.pass(10 * time.Second)
 	}
 	w.pass(3 * time.Hour)
-	for i := range 5 {
-		w.want(fmt.Sprintf("n%02d", i), true, Nothing)
+	for i := range 3 {
+		w.want(fmt.Sprintf("n%02d", i), false, Nothing)
 	}
-	// A Node that is gone is a fact, no matter what the Leases say.
-	w.set("n00", func(s *Node) { s.Exists = false })
-	w.want("n00", false, All)
-	w.want("n01", true, Nothing)
-	// 2 of 9 are few enough only when another two come back.
-	w.silent["n03"], w.silent["n04"], w.silent["n02"] = false, false, false
+	w.want("n09", false, Learned)
+	w.set("n00", func(s *Node) { s.OutOfService = true })
+	w.want("n00", false, Learned)
+	w.want("n01", false, Nothing)
+	w.silent["n02"] = false
 	w.pass(10 * time.Second)
 	w.want("n01", false, Learned)
 }
@@ -171,33 +174,14 @@ func TestStalledWatch(t *testing.T) {
 }
 
 func TestOptions(t *testing.T) {
-	for _, o := range []Options{{Stale: time.Hour, Forget: time.Minute}, {MaxStaleShare: 2}, {MaxStaleShare: -1}, {MinStaleNodes: -1}, {Stale: -1}} {
+	for _, o := range []Options{{Stale: time.Hour, Forget: time.Minute}, {Stale: -1}} {
 		if _, err := New(optiontest.Override(DefaultOptions(), o)); !errors.Is(err, ErrOptions) {
 			t.Errorf("%+v: %v", o, err)
 		}
 	}
 }
 
-// Many fall silent, each at its own moment: the first is not found dead before the
-// others show what it is.
-func TestOutageDoesNotBeginAllAtOnce(t *testing.T) {
-	w := newWard(t, 10)
-	for i := range 5 {
-		w.silent[fmt.Sprintf("n%02d", i)] = true
-		if i%2 == 1 {
-			w.pass(10 * time.Second) // two at a time
-		}
-	}
-	for range 60 {
-		w.pass(10 * time.Second)
-		for i := range 5 {
-			w.want(fmt.Sprintf("n%02d", i), true, Nothing)
-		}
-	}
-}
-
-// A node without a Lease, such as a router that is no agent's, is never dead, and
-// does not count among the silent.
+// A node without a Lease, such as a router that is no agent's, is never dead.
 func TestNodesWithoutLeases(t *testing.T) {
 	w := newWard(t, 5)
 	for i := range 8 {
@@ -212,19 +196,15 @@ func TestNodesWithoutLeases(t *testing.T) {
 	}
 }
 
-// A fifth of the nodes may die at once, and one in any case.
-func TestHowManyMayBeDead(t *testing.T) {
-	for nodes, most := range map[int]int{3: 1, 9: 1, 10: 2, 14: 2, 50: 10} {
-		for silent := most; silent <= most+1; silent++ {
+func TestAnyNumberOfNodesMayBeDead(t *testing.T) {
+	for _, nodes := range []int{2, 3, 10, 50} {
+		for silent := 1; silent < nodes; silent++ {
 			w := newWard(t, nodes)
 			for i := range silent {
 				w.silent[fmt.Sprintf("n%02d", i)] = true
 			}
-			w.pass(time.Minute)
-			w.want("n00", silent > most, Nothing)
-			if why := w.r.Verdicts(w.now)[0].Why; strings.Contains(why, "too many") != (silent > most) {
-				t.Errorf("%d of %d: %s", silent, nodes, why)
-			}
+			w.pass(50 * time.Second)
+			w.want("n00", false, Nothing)
 		}
 	}
 }
@@ -254,7 +234,7 @@ func TestVerdictAtTheLimits(t *testing.T) {
 		// Deleting the Lease of a dead node does not keep it alive.
 		{Node{Exists: true, HadLease: true}, true, false, stale + 1, Nothing, "is stale"},
 	} {
-		d, _ := New(optiontest.Override(DefaultOptions(), Options{MaxStaleShare: 1}))
+		d, _ := New(DefaultOptions())
 		if d.Set(c.node, c.stored, 0); d.Verdicts(0) != nil {
 			t.Error("a verdict before the watch")
 		}
