@@ -5,6 +5,7 @@ package agent
 import (
 	"fmt"
 	"net/netip"
+	"strings"
 	"testing"
 	"time"
 
@@ -68,14 +69,18 @@ func TestNodeWithAStaleLeaseIsAnsweredForWhileItForwards(t *testing.T) {
 			t.Errorf("a node that is down is answered for: %+v", s)
 		}
 		for where, texts := range w.told() {
-			if len(texts) > 0 {
-				t.Errorf("%s: a node that is down is no problem of this one: %q", where, texts)
+			if len(texts) != 1 || !strings.Contains(texts[0], "Node node2: it is down") {
+				t.Errorf("%s: got %q, want that node2 is down", where, texts)
 			}
 		}
+		w.probes("a node is down", good200, good200)
 
 		w.loseProbes(noProbe) // it started again, from its checkpoint
 		w.pass(6 * time.Second)
 		w.keepsAnswering(time.Minute)
+		if texts := w.told()["status"]; len(texts) > 0 {
+			t.Errorf("the node is back: %q", texts)
+		}
 	})
 }
 
@@ -135,4 +140,31 @@ func TestNodeWithAStaleLeaseIsProbedFirst(t *testing.T) {
 			t.Error("a node that is down is answered for")
 		}
 	})
+}
+
+// A node that is switched off answers no Neighbor Solicitation, and a routing protocol withdraws its routes. Its
+// Lease is stale only later, and without a controller never.
+func TestDeadPeerMakesNoNodeUnready(t *testing.T) {
+	for name, hops := range map[string][]routes.Hop{
+		"it is its own next hop": {{Link: uplinkIndex, Gateway: netip.MustParseAddr("fe80::2"), Weight: 1}},
+		"its route is withdrawn": nil,
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.started()
+				w.toNode2(hops...)
+				want := func(text string) {
+					t.Helper()
+					w.pass(time.Minute)
+					w.probes(text, good200, good200)
+					if texts := w.told()["status"]; len(texts) != 1 || !strings.Contains(texts[0], text) {
+						t.Errorf("got %q, want %q", texts, text)
+					}
+				}
+				want("Node node2: it is unreachable")
+				w.say(model.Diff(good(), changed(leaseIsStale)))
+				want("Node node2: it is down")
+			})
+		})
+	}
 }

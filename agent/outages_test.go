@@ -93,7 +93,7 @@ func (w *world) told() map[string][]string {
 
 // Traffic that is dead although everything is programmed is a problem with a remedy,
 // the same one wherever the agent is asked, and gone when the traffic flows. Only
-// what cuts the whole node off makes it not ready.
+// a fault of the node itself that cuts it off makes it not ready.
 func TestDeadTrafficIsNamedEverywhere(t *testing.T) {
 	gateway := routes.Hop{Link: uplinkIndex, Gateway: netip.MustParseAddr("fd00::fe"), Weight: 1}
 	node3 := model.Node{Name: "node3", Locator: netip.MustParsePrefix("2001:db8:0:3::/64")}
@@ -109,7 +109,7 @@ func TestDeadTrafficIsNamedEverywhere(t *testing.T) {
 		{"uplink without a carrier", "Device up0: the uplink has no carrier: check its cable", false,
 			func(w *world) { w.link(uplinkName, func(l *linkmon.Link) { l.Carrier = false }) },
 			func(w *world) { w.link(uplinkName, func(l *linkmon.Link) { l.Carrier = true }) }},
-		{"no way to any node", "Node node2: it is unreachable: ", false,
+		{"no way to any node", "Node node2: it is unreachable: ", true,
 			func(w *world) { w.toNode2() }, func(w *world) { w.toNode2(gateway) }},
 		{"no way to one of two nodes", "Node node3: it is unreachable: ", true,
 			func(w *world) {

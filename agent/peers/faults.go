@@ -41,11 +41,18 @@ func (m *Manager) PathProblems() map[string]string {
 	return all
 }
 
-// collectFindings returns the faults of the living nodes. If no node answers by a transport and a fault of this
-// node explains that, it returns that one fault in their place.
+// collectFindings returns the nodes that are down, and the faults of the others. If no node answers by a transport
+// and a fault of this node explains that, it returns that one fault in their place.
 func (m *Manager) collectFindings() (list finding.List) {
 	faults, works := map[model.Transport]finding.List{}, map[model.Transport]bool{}
 	for name, s := range m.sessions {
+		if s.liveness == down {
+			list = append(list, finding.Finding{
+				Code: finding.NodeDown, Object: finding.Node(name), Severity: finding.Problem,
+				Cause:  "it is down: its agent neither renews its Lease nor answers probes, so its workloads are unreachable",
+				Remedy: "start the node and its agent, or delete its Node and SRv6Node if it is gone for good",
+			})
+		}
 		if s.probes == nil || !m.tables.Alive(name) {
 			continue
 		}

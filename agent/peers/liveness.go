@@ -86,10 +86,7 @@ func (m *Manager) updateLiveness(s *session) {
 	if m.config.NodeAnswers != nil && (before == forwarding || s.liveness == forwarding) {
 		m.config.NodeAnswers(s.name, s.liveness == forwarding)
 	}
-	switch s.liveness {
-	case forwarding:
+	if s.liveness == forwarding {
 		m.config.Log.Warn("a node does not renew its Lease but answers probes: its workloads stay reachable; check its connection to the API server", "node", s.name)
-	case down:
-		m.config.Log.Warn("a node is down: it neither renews its Lease nor answers probes", "node", s.name)
 	}
 }

@@ -16,7 +16,8 @@ import (
 )
 
 // This file collects the package's findings. A fault of this node hides the faults of the paths that follow from
-// it. A broken path makes the agent unready only if it leaves the node without any other node.
+// it. A broken path makes the agent unready only if it leaves the node without any other node, and if the
+// death of the other node cannot be its cause.
 
 func srv6Node(name string) model.Ref { return model.Ref{Kind: "SRv6Node", Name: name} }
 
@@ -33,13 +34,14 @@ type remoteNodes struct {
 	nodes          []table.NodeView // the list from which the other fields are computed
 	alive, reached int              // the number of living nodes, and of those among them that have a next hop
 	unknown        []string         // the nodes that FDB entries refer to but that have no SRv6Node
+	everReached    bool             // true if any node has had a next hop
 }
 
 func (r *remoteNodes) update(self string, nodes []table.NodeView) {
 	if len(r.nodes) == len(nodes) && (len(nodes) == 0 || &r.nodes[0] == &nodes[0]) {
 		return
 	}
-	*r = remoteNodes{nodes: nodes}
+	*r = remoteNodes{nodes: nodes, everReached: r.everReached}
 	for i := range nodes {
 		switch n := &nodes[i]; {
 		case n.Name == "" || n.Name == self:
@@ -50,6 +52,7 @@ func (r *remoteNodes) update(self string, nodes []table.NodeView) {
 			r.reached += one(len(n.NextHops) > 0)
 		}
 	}
+	r.everReached = r.everReached || r.reached > 0
 }
 
 // Findings implements [manager.Manager].
@@ -206,7 +209,9 @@ func (m *Manager) pathFindings(noNextHop finding.Severity) (list finding.List) {
 	for name, f := range m.nodes.faults {
 		// In a cluster, a node without a key has an older agent, which is upgraded only after this one is ready.
 		awaitsRollout := f.Code == finding.NodeKeyMissing && m.config.Learns
-		if len(m.nodes.paths[name].NextHops) == 0 && !awaitsRollout {
+		// A node that is off answers no Neighbor Solicitation, and a routing protocol withdraws its route.
+		mayBeOff := f.Code == finding.UnderlayNextHopSilent || f.Code == finding.NoRouteToNode && m.remote.everReached
+		if len(m.nodes.paths[name].NextHops) == 0 && !awaitsRollout && !mayBeOff {
 			f.Severity = noNextHop
 		}
 		if m.tables.Alive(name) {

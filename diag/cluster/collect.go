@@ -66,7 +66,7 @@ func (c *collected) sorted() []reported {
 	all := []reported{}
 	for object, list := range c.byObject {
 		for _, x := range list {
-			silent := x.Code == finding.NodeSilent || x.Code == finding.AgentNeverSeen
+			silent := x.Code == finding.NodeSilent || x.Code == finding.NodeDown || x.Code == finding.AgentNeverSeen
 			if !silent || !c.lacksAgent(object) && len(c.about(object).WithCode(finding.NoAgent)) == 0 {
 				all = append(all, x)
 			}

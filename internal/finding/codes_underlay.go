@@ -66,6 +66,8 @@ const (
 const (
 	// NodeSilent means that another node does not answer probes, and that no router has reported a cause.
 	NodeSilent Code = "NodeSilent"
+	// NodeDown means that another node neither renews its Lease nor answers probes, so its workloads are unreachable.
+	NodeDown Code = "NodeDown"
 	// PathOneWay means that the packets of another node arrive, but those to it are lost.
 	PathOneWay Code = "PathOneWay"
 	// PathFiltered means that a firewall drops native SRv6 on the path to another node.

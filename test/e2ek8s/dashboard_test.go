@@ -95,8 +95,9 @@ func TestDashboardAndAlerts(t *testing.T) {
 	const incident = `ALERTS{alertstate="firing", alertname=~"PicotNodeUnreachable|PicotHasProblems"}`
 	await("count(" + ever(incident) + ") == 1") // one fault raises one alert
 	await(ever(`ALERTS{alertstate="firing", alertname="PicotNodeUnreachable"}`))
+	await(`ALERTS{alertstate="firing", alertname="PicotNodeDown", severity="critical"}`)
 	testnet.Must(t, c.n2.Start(t.Context()))
-	await("picot_ready == 1 unless on () " + incident)
+	await(`picot_ready == 1 unless on () ALERTS{alertstate="firing", alertname=~"PicotNode.*|PicotHasProblems"}`)
 }
 
 // quickRules returns the alerts as a rule file of Prometheus, with seconds instead of minutes.

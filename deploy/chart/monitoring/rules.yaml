@@ -5,9 +5,28 @@ spec:
   groups:
   - name: picot
     rules:
-    # These three alerts only filter findings (docs/findings.md). The others watch rates and trends.
+    # An alert is critical if the workloads of a whole node or Network have lost their traffic, or are about to.
+    - alert: PicotAgentDown
+      # A dead agent reports nothing. A node may have two pods, which share the port.
+      expr: >-
+        max by (instance) (up{container="agent", job=~".*picot.*"}) == 0
+        or absent(picot_ready)
+      for: 5m
+      labels: {severity: critical}
+      annotations:
+        summary: picot's agent on {{ or $labels.instance "any node" }} serves no metrics.
+        description: If it does not run, the ports of its node drop all frames. "kubectl picot status" has the cause and the remedy.
+    # The next five alerts only filter findings (docs/findings.md). The others watch rates and trends.
+    - alert: PicotNodeDown
+      # The other nodes report this, so it also fires if the node has no agent's pod to scrape.
+      expr: max(picot_findings{severity="problem", code="NodeDown"}) > 0
+      for: 5m
+      labels: {severity: critical}
+      annotations:
+        summary: "{{ $value }} nodes neither renew their Leases nor answer probes."
+        description: Their workloads are unreachable. "kubectl picot status" names the nodes.
     - alert: PicotNotReady
-      expr: sum by (instance) (picot_findings{severity="unready"}) > 0
+      expr: sum by (instance) (picot_findings{severity="unready", code!~"SettingsFallback|LeftoversNotRemoved|ControllerWithoutLease|ControllerWatchFailed"}) > 0
       for: 5m
       labels: {severity: critical}
       annotations:
@@ -20,9 +39,18 @@ spec:
       annotations:
         summary: "{{ $labels.instance }} does not reach {{ $value }} other nodes."
         description: Frames to those nodes are lost. "kubectl picot status" has the cause and the remedy.
+    - alert: PicotTrafficLost
+      expr: count by (code) (picot_findings{severity="problem", code=~"NoNextHop|NoExternalHolder|ExternalHolderSilent|UplinkStalled"})
+      for: 5m
+      labels: {severity: critical}
+      annotations:
+        summary: "{{ $value }} instances of picot report {{ $labels.code }}."
+        description: A route, an external port or an uplink carries no traffic. "kubectl picot status" has the cause and the remedy.
     - alert: PicotHasProblems
       # Many nodes may report the same object, so the instance is left out.
-      expr: count by (code) (picot_findings{severity="problem", code!~"NodeSilent|PathOneWay|PathFiltered|PathUnrouted|PathLoops|NoRouteToNode|RouteAvoidsUplink|UnderlayNextHopSilent|NodeAddressUnusable|NodeKeyMissing|NodeKeyWrong"})
+      expr: >-
+        count by (code) (picot_findings{severity="problem", code!~"NodeSilent|PathOneWay|PathFiltered|PathUnrouted|PathLoops|NoRouteToNode|RouteAvoidsUplink|UnderlayNextHopSilent|NodeAddressUnusable|NodeKeyMissing|NodeKeyWrong|NodeDown|NoNextHop|NoExternalHolder|ExternalHolderSilent|UplinkStalled"}
+        or picot_findings{severity="unready", code=~"SettingsFallback|LeftoversNotRemoved|ControllerWithoutLease|ControllerWatchFailed"})
       for: 5m
       labels: {severity: warning}
       annotations:

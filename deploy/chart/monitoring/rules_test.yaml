@@ -5,6 +5,7 @@ tests:
 - interval: 1m
   input_series:
   - &controller {series: picot_controller_active, values: 1x300}
+  - &agent {series: 'picot_ready{instance="node1"}', values: 1x300}
   - {series: 'picot_findings{instance="node1", code="UplinkDown", severity="unready"}', values: _x6 1x10 stale}
   - {series: 'picot_findings{instance="node2", code="NodeSilent", severity="problem"}', values: _x6 1x10 stale}
   - {series: 'picot_findings{instance="node1", code="ObjectInvalid", severity="problem"}', values: _x6 1x10 stale}
@@ -24,6 +25,7 @@ tests:
 - interval: 1m
   input_series:
   - *controller
+  - *agent
   - {series: 'picot_drops_total{instance="node1", network="red", device="v-a", reason="spoofed_ip"}', values: 0+12000x30 360000x30}
   - {series: 'picot_drops_total{instance="node1", network="red", device="v-a", reason="not_flooded_mdns"}', values: 0+12000x60}
   - {series: 'picot_socket_losses_total{instance="node1", network="red", device="v-a", cause="fill_empty"}', values: 0+12000x30 360000x30}
@@ -37,6 +39,7 @@ tests:
 - interval: 1m
   input_series:
   - *controller
+  - *agent
   - {series: 'go_build_info{path="picot.dev/picot", version="v1", instance="node1"}', values: 1x200}
   - {series: 'go_build_info{path="picot.dev/picot", version="v2", instance="node2"}', values: 1x180}
   promql_expr_test:
@@ -45,6 +48,7 @@ tests:
 - interval: 1m
   input_series:
   - *controller
+  - *agent
   - {series: 'picot_node_probes_total{node="node2", instance="node1", result="answered"}', values: 0+6x20 120x20 120+6x20}
   - {series: 'picot_node_probes_total{node="node2", instance="node1", result="lost"}', values: 0x20 0+6x20 120x20}
   - {series: 'picot_node_probes_total{node="node3", instance="node1", result="answered"}', values: 0+9x140}
@@ -72,6 +76,7 @@ tests:
 - interval: 1m
   input_series:
   - *controller
+  - *agent
   - {series: 'picot_pool_addresses{instance="node1", network="red", family="IPv4", state="free"}', values: 54x9 0x2 stale}
   - {series: 'picot_pool_addresses{instance="node1", network="red", family="IPv4", state="allocated"}', values: 200x9 254x2 stale}
   - {series: 'picot_pool_addresses{instance="node2", network="red", family="IPv4", state="free"}', values: _x13 0x11 13x10}
@@ -83,6 +88,7 @@ tests:
 - interval: 1m
   input_series:
   - *controller
+  - *agent
   - {series: 'picot_port_fill_chunks{instance="node1", device="v-a"}', values: 513x5 10x20 513x10}
   - {series: 'picot_api_queued{instance="node1", class="learned"}', values: 0x5 500x20 0x10}
   promql_expr_test:
@@ -92,7 +98,60 @@ tests:
 - interval: 1m
   input_series:
   - *controller
+  - *agent
   - {series: 'up{job="picot-system/picot-agent", container="gateway", instance="node1"}', values: 1x10 0x20 1x20}
   promql_expr_test:
   - {expr: 'count(ALERTS{alertname="PicotGatewayDown", alertstate="firing"})', eval_time: 25m, exp_samples: [{labels: '{}', value: 1}]}
   - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 40m}
+# The agent of node2 is dead from minute 10 to 30, and that of node3 restarts. node4 has a second pod that does not run.
+- interval: 1m
+  input_series:
+  - *controller
+  - *agent
+  - {series: 'up{job="picot-system/picot-agent", container="agent", instance="node2"}', values: 1x9 0x20 1x10}
+  - {series: 'up{job="picot-system/picot-agent", container="agent", instance="node3"}', values: 1x9 0x2 1x30}
+  - {series: 'up{job="picot-system/picot-agent", container="agent", instance="node4", pod="old"}', values: 1x40}
+  - {series: 'up{job="picot-system/picot-agent", container="agent", instance="node4", pod="new"}', values: 0x40}
+  - {series: 'picot_findings{instance="node1", code="NodeDown", severity="problem"}', values: _x11 1x19 stale}
+  - {series: 'picot_findings{instance="node3", code="NodeDown", severity="problem"}', values: _x13 1x17 stale}
+  promql_expr_test:
+  - {expr: 'count(ALERTS)', eval_time: 9m}
+  - expr: count by (alertname, severity, instance) (ALERTS{alertstate="firing"})
+    eval_time: 17m
+    exp_samples:
+    - {labels: '{alertname="PicotAgentDown", severity="critical", instance="node2"}', value: 1}
+    - {labels: '{alertname="PicotNodeDown", severity="critical"}', value: 1}
+  - {expr: 'count(ALERTS)', eval_time: 35m}
+# All agents and their pods are gone from minute 10 to 30.
+- interval: 1m
+  input_series:
+  - *controller
+  - {series: 'picot_ready{instance="node1"}', values: 1x9 stale _x19 1x10}
+  alert_rule_test:
+  - eval_time: 16m
+    alertname: PicotAgentDown
+    exp_alerts:
+    - exp_labels: {severity: critical}
+      exp_annotations:
+        summary: picot's agent on any node serves no metrics.
+        description: If it does not run, the ports of its node drop all frames. "kubectl picot status" has the cause and the remedy.
+  - {eval_time: 32m, alertname: PicotAgentDown}
+# Lost traffic is critical, and an unready program that forwards is not. Each finding raises one alert.
+- interval: 1m
+  input_series:
+  - *controller
+  - *agent
+  - {series: 'picot_findings{instance="node1", code="NoNextHop", severity="problem"}', values: 1x10}
+  - {series: 'picot_findings{instance="node2", code="NoExternalHolder", severity="problem"}', values: 1x10}
+  - {series: 'picot_findings{instance="node1", code="SettingsFallback", severity="unready"}', values: 1x10}
+  - {series: 'picot_findings{instance="node2", code="ControllerWithoutLease", severity="unready"}', values: 1x10}
+  - {series: 'picot_findings{instance="node1", code="TaskFailed", severity="problem"}', values: 1x10}
+  promql_expr_test:
+  - expr: count by (severity, code) (ALERTS{alertstate="firing"})
+    eval_time: 6m
+    exp_samples:
+    - {labels: '{severity="critical", code="NoNextHop"}', value: 1}
+    - {labels: '{severity="critical", code="NoExternalHolder"}', value: 1}
+    - {labels: '{severity="warning", code="SettingsFallback"}', value: 1}
+    - {labels: '{severity="warning", code="ControllerWithoutLease"}', value: 1}
+    - {labels: '{severity="warning", code="TaskFailed"}', value: 1}
