@@ -68,6 +68,7 @@ type Agent struct {
 	trial *trial
 	// ready is true if the agent was ready at its last health report.
 	ready bool
+	pulse health.Pulse
 
 	// Any goroutine may read the next three fields.
 	reported finding.Latest // the event loop's findings at its last health report
@@ -174,7 +175,7 @@ type platform struct {
 func assemble(base platform, c Config, queues []int, owner *upgrade.Owner) (*Agent, error) {
 	a := &Agent{
 		config: c, log: c.Log, base: base, owner: owner, queues: queues, timings: metrics.NewTimings(),
-		incoming: model.NewState(), checkpoint: checkpoint.New(c.RunDir, c.NodeName),
+		pulse: health.Pulse{Send: c.Pulse}, incoming: model.NewState(), checkpoint: checkpoint.New(c.RunDir, c.NodeName),
 		links: make(chan []linkmon.Event, 16), desired: make(chan update, 16),
 		touched: make(chan int, 256), nftables: make(chan struct{}, 1),
 		routes: make(chan struct{}, 1), unpinned: make(chan string, 16), rewatch: make(chan struct{}, 1), requests: make(chan request), failed: make(chan error, 4),

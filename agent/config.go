@@ -96,6 +96,9 @@ type Config struct {
 	InSync func()
 	// Ready, if set, is called once, from another goroutine, when the agent first becomes ready.
 	Ready func()
+	// Pulse, if set, gets a new number every few seconds while the event loop and all workers make progress. It
+	// gets 0 before they stop for a good reason.
+	Pulse func(count uint64)
 	// Findings, if set, returns the findings about the settings, which the agent reports as its own. Any
 	// goroutine may call it.
 	Findings func() finding.List

@@ -23,10 +23,14 @@ import (
 
 // alive records that the event loop is making progress. The loop calls it between steps, so that a slow apply
 // does not count as hung.
-func (a *Agent) alive() { a.steps.Add(1) }
+func (a *Agent) alive() {
+	a.steps.Add(1)
+	a.pulse.Beat()
+}
 
 // watchWorkers adds a liveness check for each worker. Call it after the workers have started.
 func (a *Agent) watchWorkers() {
+	a.pulse.Workers = a.engine.Beats
 	for i := range a.engine.Beats() {
 		a.watchdog.Watch(fmt.Sprintf("worker %d", i), func() uint64 { return a.engine.Beats()[i] })
 	}

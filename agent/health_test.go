@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"reflect"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -155,5 +156,48 @@ func TestBriefStatusGivesTheSameSummary(t *testing.T) {
 				t.Errorf("got %+v, want %+v", got, want)
 			}
 		})
+	})
+}
+
+// The supervisor gets beats while the loop and the workers run, and none while one of them is stuck. A takeover, in
+// which the loop waits for the new agent, and the end of the loop are no hang.
+func TestPulseStopsWithTheLoopOrAWorker(t *testing.T) {
+	inWorld(t, func(w *world) {
+		var count, worker atomic.Uint64
+		w.config.Pulse = count.Store
+		w.started()
+		w.ask(func() {
+			w.agent.pulse.Workers = func() []uint64 { return []uint64{uint64(time.Now().Unix()), worker.Load()} }
+		})
+		want := func(what string, workerRuns bool, state string) {
+			t.Helper()
+			w.pass(2 * time.Second)
+			before := count.Load()
+			if workerRuns {
+				worker.Add(1)
+			}
+			w.pass(2 * time.Second)
+			got := "beats"
+			if now := count.Load(); now == 0 {
+				got = "suspended"
+			} else if now == before {
+				got = "stands"
+			}
+			if got != state {
+				t.Errorf("%s: the pulse %s, want %s", what, got, state)
+			}
+		}
+		want("idle", true, "beats")
+		want("stuck worker", false, "stands")
+		release := make(chan struct{})
+		go func() { _ = w.agent.ask(t.Context(), func() { <-release }) }()
+		want("stuck loop", true, "stands")
+		release <- struct{}{}
+		go func() { _ = w.agent.askForSuccessor(t.Context(), func() { <-release }) }()
+		want("takeover", true, "suspended")
+		release <- struct{}{}
+		want("failed takeover", true, "beats")
+		w.cancel()
+		want("ended", true, "suspended")
 	})
 }

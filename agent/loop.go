@@ -33,6 +33,8 @@ const (
 
 func (a *Agent) loop(ctx context.Context) error {
 	a.watchdog.Watch("the event loop", a.steps.Load)
+	a.pulse.Resume()
+	defer a.pulse.Suspend()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	// result is the result of the previous pass, and last is when the last pass ended that changed anything.

@@ -105,7 +105,17 @@ func (a *Agent) followUntil(ctx context.Context, oldEnded, done func() bool) err
 var errHandedOver = errors.New("handed over")
 
 func (a *Agent) serveTakeover(ctx context.Context) (stop func(), err error) {
-	return (&upgrade.Server{Owner: a.owner, Engine: a.engine, Node: a.node, InLoop: a.ask}).Serve(ctx)
+	return (&upgrade.Server{Owner: a.owner, Engine: a.engine, Node: a.node, InLoop: a.askForSuccessor}).Serve(ctx)
+}
+
+// askForSuccessor is like ask, for a function that waits for a new agent and has its own timeouts. The supervisor
+// must not kill this agent because the new one is slow.
+func (a *Agent) askForSuccessor(ctx context.Context, f func()) error {
+	return a.ask(ctx, func() {
+		a.pulse.Suspend()
+		defer a.pulse.Resume()
+		f()
+	})
 }
 
 func (a *Agent) startLearning(ctx context.Context) (stop func(), err error) {

@@ -2,8 +2,8 @@
 
 // Package health finds the parts of a process that hang.
 //
-// Each part has a counter that changes while the part makes progress. All methods are safe for concurrent use,
-// and a hung part blocks none of them.
+// Each part has a counter that changes while the part makes progress. A [Watchdog] reports a hung part
+// to the probes, and a [Pulse] to the supervisor.
 package health
 
 import (
@@ -19,7 +19,8 @@ import (
 // count each of its steps.
 const HungAfter = 30 * time.Second
 
-// Watchdog watches the parts of a process. The zero value watches none.
+// Watchdog watches the parts of a process. The zero value watches none. It is safe for concurrent use, and a
+// hung part blocks none of its methods.
 type Watchdog struct {
 	mu    sync.Mutex
 	parts []*part

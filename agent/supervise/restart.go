@@ -35,8 +35,8 @@ var ErrPrinted = errors.New("see the line above")
 func IsChild() bool { return os.Getenv(childKey) != "" }
 
 // Run starts this program again as a child process with the same arguments, forwards signals to the child,
-// and restarts the child after a crash. It returns when the child exits normally, when the child keeps
-// crashing, or when ctx ends.
+// and restarts the child after a crash or when it hangs. It returns when the child exits normally, when the
+// child keeps crashing, or when ctx ends.
 func Run(ctx context.Context, log *slog.Logger) error {
 	caught := make(chan os.Signal, 1)
 	signal.Notify(caught, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGQUIT)
@@ -50,9 +50,15 @@ func runChild(ctx context.Context, args []string, caught <-chan os.Signal) error
 	// (Pdeathsig) as soon as the thread that started it exits.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
+	pulse, err := newPulseFile()
+	if err != nil {
+		return err
+	}
+	defer pulse.Close()
 	child := exec.CommandContext(ctx, "/proc/self/exe", args...)
 	child.Args[0] = os.Args[0]
-	child.Env = append(os.Environ(), childKey+"=1")
+	child.Env = append(os.Environ(), childKey+"=1", pulseKey+"=3")
+	child.ExtraFiles = []*os.File{pulse}
 	child.Stdout, child.Stderr = os.Stdout, os.Stderr
 	child.Cancel = func() error { return child.Process.Signal(syscall.SIGTERM) }
 	child.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
@@ -60,8 +66,11 @@ func runChild(ctx context.Context, args []string, caught <-chan os.Signal) error
 		return err
 	}
 	began := time.Now()
-	ended := make(chan struct{})
-	defer close(ended)
+	running, ended := context.WithCancel(ctx)
+	hung := make(chan bool, 1)
+	go func() { hung <- killIfHung(running, child.Process, pulse) }()
+	exited := make(chan struct{})
+	defer close(exited)
 	go func() {
 		for {
 			select {
@@ -72,12 +81,16 @@ func runChild(ctx context.Context, args []string, caught <-chan os.Signal) error
 				if time.Since(began) > time.Second {
 					_ = child.Process.Signal(s)
 				}
-			case <-ended:
+			case <-exited:
 				return
 			}
 		}
 	}()
-	switch err := child.Wait(); {
+	err = child.Wait()
+	ended()
+	switch {
+	case <-hung:
+		return errHung
 	case errors.Is(err, ctx.Err()):
 		return nil
 	case child.ProcessState.ExitCode() == 1:

@@ -31,8 +31,8 @@ SIGQUIT prints all stacks and ends it.
 With --in-cluster an agent that a newer one replaced waits for its pod to be deleted:
 if it ended, the kubelet would start the old version again, which would take the
 node back. If the new agent dies meanwhile, the old one starts in its place. An agent
-that crashes is started again in its container, without the kubelet's growing pauses; a
-container whose agent crashes at every start ends.
+that crashes or hangs is started again in its container, without the kubelet's growing
+pauses; a container whose agent crashes at every start ends.
 
 After it ends the XDP programs stay attached and drop all frames of the workload ports
 until an agent runs again. "picot cleanup" removes everything.`,
@@ -65,7 +65,7 @@ until an agent runs again. "picot cleanup" removes everything.`,
 // that a newer agent has replaced it. The other is that it replaced an older agent, but then failed in the
 // trial period that follows an upgrade.
 func runAgent(ctx context.Context, s *settings.Settings) error {
-	s.InSync, s.Ready = agent.ReduceMemory, s.Keep
+	s.InSync, s.Ready, s.Pulse = agent.ReduceMemory, s.Keep, supervise.Pulse()
 	signals := catchSignals()
 	placement := s.PlaceWorkers()
 	if err := cpus.Reserve(placement.Workers, placement.CPUs); err != nil {

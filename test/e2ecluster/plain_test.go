@@ -4,12 +4,9 @@ package e2ecluster
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
-	"syscall"
+	"sync"
 	"testing"
-
-	"picot.dev/picot/internal/lab/testnet"
 )
 
 // Pods that do not use picot start and end while the agent hangs and after picot was deleted, with the current
@@ -29,11 +26,13 @@ func TestPlainPodsNeverDependOnPicot(t *testing.T) {
 	c.on(t, "node1", `rm /etc/cni/net.d/00-picot.conflist; rm /opt/cni/bin/picot
 		timeout 60 sh -c "until [ -e /etc/cni/net.d/00-picot.conflist -a -x /opt/cni/bin/picot ]; do sleep 0.2; done"`)
 
-	agent, err := strconv.Atoi(strings.TrimSpace(c.run(t, `pgrep -n -f "^/picot agent" --nslist net --ns $(cat `+c.dir()+"/node1/pid)")))
-	testnet.Must(t, err)
-	testnet.Pause(t, agent)
+	// The supervisor stops too, because it would replace the agent.
+	agents := ` -f "^/picot agent" --nslist net --ns $(cat ` + c.dir() + "/node1/pid)"
+	c.run(t, "pkill -STOP"+agents)
+	resume := sync.OnceFunc(func() { c.try("pkill -CONT" + agents) }) // the liveness probe may have ended them
+	defer resume()
 	plainPod("hung")
-	_ = syscall.Kill(agent, syscall.SIGCONT) // the liveness probe may have ended it
+	resume()
 
 	if out := c.run(t, "kubectl delete -f deploy/install.yaml"); !strings.Contains(out, "kubectl apply -f uninstall.yaml") {
 		t.Errorf("the deletion does not name the next step:\n%s", out)

@@ -1,0 +1,49 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package supervise
+
+import (
+	"context"
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestOnlyAHungAgentIsReplaced(t *testing.T) {
+	const stopsAt = time.Minute + time.Millisecond
+	idle := func(since time.Duration) uint64 { return 1 + uint64(since/(3*time.Second)) }
+	stuck := func(since time.Duration) uint64 { return 1 + uint64(min(since, stopsAt)/time.Millisecond) }
+	free := func(time.Duration) waits { return waits{} }
+	for _, c := range []struct {
+		name   string
+		count  func(since time.Duration) uint64
+		waits  func(since time.Duration) waits
+		within time.Duration // 0 means never
+	}{
+		{"idle", idle, free, 0},
+		{"slow to start, or replaced", func(time.Duration) uint64 { return 0 }, free, 0},
+		{"steps of 8 s", func(since time.Duration) uint64 { return 1 + uint64(since/(8*time.Second)) }, free, 0},
+		{"steps of a minute with a tenth of a CPU", func(since time.Duration) uint64 { return 1 + uint64(since/time.Minute) },
+			func(since time.Duration) waits { return waits{forCPU: since * 9 / 10} }, 0},
+		{"waits for a lock of the kernel", stuck, func(time.Duration) waits { return waits{inKernel: true} }, 0},
+		{"hangs", stuck, free, 11 * time.Second},
+		{"hangs on a busy node", stuck, func(since time.Duration) waits { return waits{forCPU: since / 4} }, 14 * time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+			defer cancel()
+			began := time.Now()
+			hung := hangs(ctx, func() uint64 { return c.count(time.Since(began)) }, func() waits { return c.waits(time.Since(began)) })
+			if after := time.Since(began) - stopsAt; hung != (c.within > 0) || hung && (after < hungAfter || after > c.within) {
+				t.Errorf("%s: hung %t after %v, want %v", c.name, hung, after, c.within)
+			}
+		})
+	}
+}
+
+func TestWaitsOfAProcessAreRead(t *testing.T) {
+	if _, err := os.Stat("/proc/self/schedstat"); err == nil && waitsOf(os.Getpid()).forCPU == 0 {
+		t.Error("this process has never waited for a CPU")
+	}
+}

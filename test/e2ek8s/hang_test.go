@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+	"k8s.io/client-go/tools/clientcmd"
+
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/netns"
+)
+
+// startInPod runs the agent of a node as its pod does: with --in-cluster, and so under a supervisor. It returns a
+// function that finds the process of the agent.
+func (c *cluster) startInPod(n *lab.Node) (agent func() int) {
+	c.t.Helper()
+	args := n.Args()
+	i := slices.Index(args, "--kubeconfig")
+	config, err := clientcmd.BuildConfigFromFlags("", args[i+1])
+	testnet.Must(c.t, err)
+	const script = `mount -t tmpfs secrets /var/run; dir=/var/run/secrets/kubernetes.io/serviceaccount; mkdir -p $dir
+		printf %s "$TOKEN" >$dir/token; printf %s "$CA" >$dir/ca.crt; echo picot-system >$dir/namespace; exec "$@"`
+	cmd := n.Command(c.t.Context(), "unshare", slices.Concat([]string{"-m", "sh", "-ec", script, "sh", picot}, slices.Replace(args, i, i+2, "--in-cluster"))...)
+	host, port, _ := strings.Cut(strings.TrimPrefix(config.Host, "https://"), ":")
+	cmd.Env = append(os.Environ(), "KUBERNETES_SERVICE_HOST="+host, "KUBERNETES_SERVICE_PORT="+port, "TOKEN="+config.BearerToken, "CA="+string(config.CAData))
+	log, err := os.Create(n.LogFile())
+	testnet.Must(c.t, err)
+	defer log.Close()
+	cmd.Stdout, cmd.Stderr = log, log
+	testnet.Must(c.t, cmd.Start())
+	c.t.Cleanup(func() { _ = cmd.Wait() }) // the error only reports the signal
+	return func() (pid int) {
+		out, _ := netns.Output(n.Command(c.t.Context(), "pgrep", "-P", strconv.Itoa(cmd.Process.Pid)))
+		pid, _ = strconv.Atoi(strings.TrimSpace(out))
+		return pid
+	}
+}
+
+// stopWorker stops only the first worker of an agent, as a debugger does, until the agent ends.
+func stopWorker(t *testing.T, pid int) {
+	t.Helper()
+	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", pid))
+	i := slices.IndexFunc(threads, func(dir string) bool {
+		name, _ := os.ReadFile(dir + "/comm")
+		return string(name) == "picot-work-0\n"
+	})
+	tid, err := strconv.Atoi(filepath.Base(threads[i]))
+	testnet.Must(t, err)
+	attached := make(chan error)
+	go func() {
+		runtime.LockOSThread() // the thread is the tracer, and ends with the goroutine
+		attached <- unix.PtraceAttach(tid)
+		for status := unix.WaitStatus(0x7f); status.Stopped(); {
+			if _, err := unix.Wait4(tid, &status, unix.WALL, nil); err != nil && err != unix.EINTR { //nolint:errorlint // a plain errno
+				return
+			}
+		}
+	}()
+	testnet.Must(t, <-attached)
+}
+
+// No kubelet runs here, so only the supervisor can help. TestOnlyAHungAgentIsReplaced has the exact times.
+func TestHungAgentIsReplaced(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	c.addRed()
+	a, b := c.addPod(c.n1, "a"), c.addPod(c.n2, "b")
+	testnet.Must(t, c.n1.Controller.Launch(t.Context()))
+	first, second := c.startInPod(c.n1), c.startInPod(c.n2)
+	testnet.Until(t, "both agents to be ready", func() bool {
+		x, _ := c.n1.Status(t.Context())
+		y, _ := c.n2.Status(t.Context())
+		return x.Ready && y.Ready
+	})
+	c.reaches(a, b)
+
+	stopped, stuck, began := first(), second(), time.Now()
+	testnet.Must(t, syscall.Kill(stopped, syscall.SIGSTOP))
+	stopWorker(t, stuck)
+	testnet.Until(t, "two new agents", func() bool {
+		x, y := first(), second()
+		return x != 0 && y != 0 && x != stopped && y != stuck
+	})
+	c.reaches(a, b)
+	t.Logf("traffic is back after %v", time.Since(began).Round(100*time.Millisecond))
+	if log := c.n2.Log(); !strings.Contains(log, "made no progress") {
+		t.Errorf("the log does not name the cause:\n%s", lastLines(log, 20))
+	}
+}
