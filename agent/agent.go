@@ -26,6 +26,7 @@ import (
 	"picot.dev/picot/agent/upgrade"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/guard"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/learning/learner"
 	"picot.dev/picot/xsk/xdp"
@@ -173,13 +174,14 @@ type platform struct {
 
 // assemble creates an Agent and its components, except for the data path.
 func assemble(base platform, c Config, queues []int, owner *upgrade.Owner) (*Agent, error) {
+	c.guard = guard.New(c.Log)
 	a := &Agent{
 		config: c, log: c.Log, base: base, owner: owner, queues: queues, timings: metrics.NewTimings(),
 		pulse: health.Pulse{Send: c.Pulse}, incoming: model.NewState(), checkpoint: checkpoint.New(c.RunDir, c.NodeName),
 		links: make(chan []linkmon.Event, 16), desired: make(chan update, 16),
 		touched: make(chan int, 256), nftables: make(chan struct{}, 1),
 		routes: make(chan struct{}, 1), unpinned: make(chan string, 16), rewatch: make(chan struct{}, 1), requests: make(chan request), failed: make(chan error, 4),
-		reload: make(chan struct{}, 1), dhcp: dhcp.New(c.Log),
+		reload: make(chan struct{}, 1), dhcp: dhcp.New(c.Log, c.guard),
 	}
 	var api external.API
 	if !c.fromManifests() {

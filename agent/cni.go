@@ -25,7 +25,7 @@ import (
 // newCNI creates the server that answers the CNI plugin's requests.
 func newCNI(c *Config, k *kube) *cniserver.Server {
 	return cniserver.New(cniserver.Options{
-		Client: k.api, Source: k.source, Node: c.NodeName, Log: c.Log,
+		Client: k.api, Source: k.source, Node: c.NodeName, Log: c.Log, Guard: c.guard,
 		MTU: func() int { return k.source.DefaultMTU() }, Exists: deviceExists,
 		Alias: deviceAlias, Usable: func(name string) error { return deviceUsable(name, c.Uplinks) },
 		Claims: cniapi.ClaimsIn(c.RunDir), Allocator: ipam.New(k.api, c.NodeName),

@@ -18,6 +18,7 @@ import (
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/guard"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/controller"
 	"picot.dev/picot/learning/learner"
@@ -99,6 +100,8 @@ type Config struct {
 	// Pulse, if set, gets a new number every few seconds while the event loop and all workers make progress. It
 	// gets 0 before they stop for a good reason.
 	Pulse func(count uint64)
+	// guard records the panics of side tasks. The agent sets it.
+	guard *guard.Guard
 	// Findings, if set, returns the findings about the settings, which the agent reports as its own. Any
 	// goroutine may call it.
 	Findings func() finding.List

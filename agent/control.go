@@ -50,14 +50,20 @@ func (a *Agent) handler(ctx context.Context) http.Handler {
 	a.handleTrace(mux)
 	a.handleSettings(mux)
 	captures := &captureserver.Server{
-		NodeName: a.config.NodeName, Node: a.node, Engine: a.engine, Log: a.log, InLoop: a.ask, ForRequest: a.runForRequest,
+		NodeName: a.config.NodeName, Node: a.node, Engine: a.engine, Log: a.log, ForRequest: a.runForRequest, Guard: a.config.guard,
+		InLoop: func(ctx context.Context, f func()) error { return a.askAside(ctx, "GET /capture", f) },
 	}
 	captures.Handle(ctx, mux)
 	a.handleCNI(mux)
 	mux.HandleFunc("GET /debug/pprof/", pprof.Index)
 	mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
 	a.health(mux, publish.Readiness)
-	return mux
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, pattern := mux.Handler(r)
+		if !a.config.guard.Run(pattern, func() { mux.ServeHTTP(w, r) }) {
+			http.Error(w, errTaskFailed.Error(), http.StatusInternalServerError)
+		}
+	})
 }
 
 // handleState registers the handlers for the agent's status, FDB, neighbour table and routes.
@@ -85,16 +91,18 @@ func tableHandler[T any](a *Agent, rows func(*table.Snapshot) []T) http.HandlerF
 	}
 }
 
-// runForRequest runs f in the event loop and returns true. If the loop does not respond in time,
-// runForRequest answers the HTTP request with status 503 and returns false.
+// runForRequest runs f in the event loop and returns true. If the loop does not respond in time, or f
+// has a panic, runForRequest answers the HTTP request with an error and returns false.
 func (a *Agent) runForRequest(w http.ResponseWriter, r *http.Request, f func()) bool {
 	ctx, cancel := context.WithTimeout(r.Context(), 5*time.Second)
 	defer cancel()
-	if err := a.ask(ctx, f); err != nil {
+	err := a.askAside(ctx, r.Pattern, f)
+	if errors.Is(err, errTaskFailed) {
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+	} else if err != nil {
 		http.Error(w, "the agent does not respond: "+err.Error(), http.StatusServiceUnavailable)
-		return false
 	}
-	return true
+	return err == nil
 }
 
 func reply(w http.ResponseWriter, code int, v any) {

@@ -91,7 +91,7 @@ func (a *Agent) starting(self model.Ref) finding.List {
 
 // concurrentFindings returns the findings of the parts that run beside the event loop. Any goroutine may call it.
 func (a *Agent) concurrentFindings() finding.List {
-	all := slices.Concat(a.hung(), a.config.placement.Findings, a.podReport().Findings, a.learner.Findings())
+	all := slices.Concat(a.hung(), a.config.guard.Findings(a.config.NodeName), a.config.placement.Findings, a.podReport().Findings, a.learner.Findings())
 	if a.config.Findings != nil {
 		all = append(all, a.config.Findings()...)
 	}

@@ -107,7 +107,7 @@ func (k *kube) connectBindings(c *Config, took metrics.Timings, wall func() time
 	})
 	k.learner, err = learner.New(learner.Options{
 		Node: c.NodeName, Config: c.Learning, Write: k.learned.Write, Feed: feed, Migrated: k.static.Migrated, Announced: k.static.Announced,
-		Event: k.recordMove, Wall: wall, Log: c.Log,
+		Event: k.recordMove, Wall: wall, Log: c.Log, Guard: c.guard,
 	})
 	return err
 }

@@ -4,6 +4,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -238,4 +239,16 @@ func (a *Agent) ask(ctx context.Context, f func()) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+}
+
+// errTaskFailed is the answer to a request that had a panic.
+var errTaskFailed = errors.New("the request has hit a bug in picot: report it with the stack from the agent's log")
+
+// askAside is like ask, for a side task whose panic must not end the event loop.
+func (a *Agent) askAside(ctx context.Context, task string, f func()) error {
+	ok := false
+	if err := a.ask(ctx, func() { ok = a.config.guard.Run(task, f) }); err != nil || ok {
+		return err
+	}
+	return errTaskFailed
 }

@@ -19,7 +19,7 @@ import (
 func (a *Agent) collector() prometheus.Collector {
 	return metrics.NewCollector(func(ctx context.Context) (status.Status, error) {
 		var s status.Status
-		if err := a.ask(ctx, func() { s = a.status() }); err != nil {
+		if err := a.askAside(ctx, "GET /metrics", func() { s = a.status() }); err != nil {
 			return status.Status{}, err
 		}
 		a.completeStatus(ctx, &s)

@@ -50,7 +50,7 @@ func (a *Agent) summarizer(ctx context.Context) func() string {
 		wait, cancel := context.WithTimeout(ctx, min(summaryWithin, a.config.Leases.Interval))
 		defer cancel()
 		answer := make(chan status.Status, 1)
-		go func() { _ = a.ask(wait, func() { answer <- a.briefStatus() }) }()
+		go func() { _ = a.askAside(wait, "the summary of the status", func() { answer <- a.briefStatus() }) }()
 		select {
 		case s = <-answer:
 		case <-wait.Done():

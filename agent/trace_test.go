@@ -143,3 +143,32 @@ func TestTraceOfWhatIsNoPort(t *testing.T) {
 		}
 	})
 }
+
+// A request whose part in the event loop has a panic gets an error, and the agent goes on.
+func TestPanicInATraceOrACaptureClosesNoPort(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.started()
+		node := w.agent.node
+		w.ask(func() { w.agent.node = nil })
+		handler := w.agent.handler(t.Context())
+		for range 2 {
+			for _, path := range []string{"/trace?" + (&trace.Request{In: "v1", Dst: "10.0.0.12"}).Query(), "/capture"} {
+				answer := httptest.NewRecorder()
+				if handler.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, path, nil)); answer.Code != http.StatusInternalServerError {
+					t.Errorf("%s: %d %s", path, answer.Code, answer.Body)
+				}
+			}
+		}
+		w.ask(func() { w.agent.node = node })
+		w.pass(time.Minute)
+		w.want("after the panics")
+		w.probes("after the panics", good200, good200)
+		w.traced(trace.Request{In: "v1", Dst: "10.0.0.12"})
+		if texts := w.told()["status"]; len(texts) != 2 || !strings.Contains(texts[1], "GET /trace has hit a bug") {
+			t.Errorf("got %q, want one finding for each", texts)
+		}
+		if stacks := strings.Count(strings.Join(w.log.text, ""), "stack="); stacks != 2 {
+			t.Errorf("%d stacks in the log, want one for each", stacks)
+		}
+	})
+}

@@ -114,7 +114,18 @@ type Capture struct {
 	// ports come before the uplinks.
 	uplinks int
 	taken   []capSlot // scratch space in which Drain sorts the captured frames by time
+	failed  atomic.Pointer[CapturePanic]
 }
+
+// CapturePanic is a panic that a worker had while it recorded a frame.
+type CapturePanic struct {
+	Value any
+	Stack []byte
+}
+
+// Panic returns nil while the workers record frames. After a panic they only forward them, and the caller should end
+// the capture. Any goroutine may call it.
+func (c *Capture) Panic() *CapturePanic { return c.failed.Load() }
 
 // capSlot is the number of a capture record, starting at 1. Zero means no record.
 type capSlot = uint32

@@ -4,6 +4,7 @@ package fastpath
 
 import (
 	"math/rand/v2"
+	"runtime/debug"
 	"sync/atomic"
 
 	"picot.dev/picot/fastpath/table"
@@ -54,18 +55,33 @@ type pendingRecord struct {
 
 const notStaged = ^xsk.Addr(0)
 
+// try runs f, which must change nothing but the capture. A panic in f ends the recording, and not the worker.
+func (c *workerCapture) try(f func()) {
+	if c.capture.Panic() != nil {
+		return
+	}
+	defer func() {
+		if value := recover(); value != nil {
+			c.capture.failed.Store(&CapturePanic{value, debug.Stack()})
+		}
+	}()
+	f()
+}
+
 // processCaptured does the work of worker.process while a packet capture is running, and also records the
 // frames. It sends the frames at the end of every batch, because a frame's verdict is final only once sending
 // has succeeded or failed.
 func (w *worker) processCaptured(k *sock, frames []walk.Frame) {
 	c := w.capture
-	for i := range frames {
-		c.copyIn(w, k, i, &frames[i])
-	}
+	c.try(func() {
+		for i := range frames {
+			c.copyIn(w, k, i, &frames[i])
+		}
+	})
 	w.decide(k, frames)
 	for i := range frames {
-		f, slot, r := &frames[i], c.slots[i], c.record(i)
-		r.describe(w, k, i, f)
+		f, slot := &frames[i], c.slots[i]
+		c.try(func() { c.record(i).describe(w, k, i, f) })
 		handed := w.handoffCount
 		if slot != 0 {
 			w.recording = c.capture.token | slot
@@ -75,11 +91,14 @@ func (w *worker) processCaptured(k *sock, frames []walk.Frame) {
 		if slot != 0 && w.handoffCount != handed {
 			continue // the frame was passed to another worker, which will complete its capture record
 		}
-		r.Verdict, r.Reason, r.Reply = f.Verdict, f.Reason, f.SendsError()
-		c.pending = append(c.pending, pendingRecord{slot, r, lastStaged(w.egressSocket(k, f))})
+		c.try(func() {
+			r := c.record(i)
+			r.Verdict, r.Reason, r.Reply = f.Verdict, f.Reason, f.SendsError()
+			c.pending = append(c.pending, pendingRecord{slot, r, lastStaged(w.egressSocket(k, f))})
+		})
 	}
 	w.flushAll()
-	c.publish()
+	c.try(c.publish)
 }
 
 // record returns the capture record for frame i of the batch.
@@ -240,24 +259,26 @@ func (w *worker) acceptCaptured(descs []handoffDesc) {
 		// Update the frame's capture record only if the frame has one, and the record belongs to the running
 		// capture rather than an earlier one.
 		if p.record&^tokenSlot == c.capture.token && p.record != 0 {
-			slot := p.record & tokenSlot
-			r := &c.capture.records[slot-1]
-			at := notStaged
-			if w.lastDrop != walk.ReasonNone {
-				r.markDropped(w.lastDrop)
-			} else {
-				at = lastStaged(w.handoffSocket(&p))
-			}
-			c.pending = append(c.pending, pendingRecord{slot, r, at})
+			c.try(func() {
+				slot := p.record & tokenSlot
+				r := &c.capture.records[slot-1]
+				at := notStaged
+				if w.lastDrop != walk.ReasonNone {
+					r.markDropped(w.lastDrop)
+				} else {
+					at = lastStaged(w.handoffSocket(&p))
+				}
+				c.pending = append(c.pending, pendingRecord{slot, r, at})
+			})
 		}
 		if len(c.pending) == batch {
 			w.flushAll()
-			c.publish()
+			c.try(c.publish)
 		}
 		i = j
 	}
 	w.flushAll()
-	c.publish()
+	c.try(c.publish)
 }
 
 // handoffSocket returns the socket on which this worker must send the frame p, which it received from another

@@ -259,7 +259,7 @@ func (w *worker) count(k *sock, from, sent, to int, reason walk.DropReason) {
 	}
 	w.setIngress(current)
 	if w.capture != nil {
-		w.capture.flushed(descs, sent-from, reason)
+		w.capture.try(func() { w.capture.flushed(descs, sent-from, reason) })
 	}
 	k.sent += uint64(sent - from)
 	k.row.add(cellTX, frames)

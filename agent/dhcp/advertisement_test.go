@@ -17,6 +17,7 @@ import (
 	"picot.dev/picot/fastpath/outbox"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
+	"picot.dev/picot/internal/guard"
 	"picot.dev/picot/internal/lab/testnet"
 )
 
@@ -167,5 +168,25 @@ func TestUnsolicitedAdvertisementsFollowThePortAndItsNetwork(t *testing.T) {
 		after(time.Minute)
 		f.network.DHCP.RouterInNetwork = true
 		want("with a router in the network", time.Hour, gone+onLink)
+	})
+}
+
+// A frame that causes a panic, and tables that do, end neither the agent nor the server.
+func TestServerContinuesAfterAPanic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture()
+		f.server.guard = guard.New(f.server.log)
+		p := &path{requests: outbox.NewReader[walk.Punted](), frames: make(chan []byte, 100)}
+		box := outbox.New[walk.Punted](4)
+		p.requests.Add(box)
+		go f.server.Run(t.Context(), p) // its tables are nil
+		box.Put(walk.Punted{Port: f.port.ID})
+		synctest.Wait()
+		p.tables.Store(f.tables(t))
+		time.Sleep(minDelay)
+		synctest.Wait()
+		if found := f.server.guard.Findings("node1"); len(found) != 2 || len(p.frames) != 1 {
+			t.Errorf("got %q and %d advertisements, want two findings and one", found, len(p.frames))
+		}
 	})
 }

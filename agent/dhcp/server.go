@@ -10,6 +10,7 @@ import (
 	"picot.dev/picot/fastpath/outbox"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
+	"picot.dev/picot/internal/guard"
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/internal/retry"
 )
@@ -24,6 +25,7 @@ type DataPath interface {
 // Server is the DHCP server and advertising router of one node.
 type Server struct {
 	log     *slog.Logger
+	guard   *guard.Guard
 	logged  retry.Limiter[logKey]
 	changed chan struct{}
 }
@@ -35,8 +37,8 @@ type logKey struct {
 }
 
 // New returns a Server that does nothing until Run is called.
-func New(log *slog.Logger) *Server {
-	return &Server{log: log, logged: retry.Limiter[logKey]{Interval: 10 * time.Minute}, changed: make(chan struct{}, 1)}
+func New(log *slog.Logger, g *guard.Guard) *Server {
+	return &Server{log: log, guard: g, logged: retry.Limiter[logKey]{Interval: 10 * time.Minute}, changed: make(chan struct{}, 1)}
 }
 
 // TablesChanged makes the Server check whether a port needs a new Router Advertisement. Call it from any
@@ -56,7 +58,9 @@ func (s *Server) Run(ctx context.Context, path DataPath) {
 			_ = path.Reply(port, frame)
 		}
 	}
-	answer := func(r walk.Punted) { send(r.Port, s.answer(path.Published(), r.Port, r.Kind, r.Frame())) }
+	answer := func(r walk.Punted) {
+		s.guard.Run("DHCP", func() { send(r.Port, s.answer(path.Published(), r.Port, r.Kind, r.Frame())) })
+	}
 	v4, v6, solicitations := path.Punts(walk.DHCPv4), path.Punts(walk.DHCPv6), path.Punts(walk.RouterSolicitation)
 	var adverts schedule
 	timer := time.NewTimer(0)
@@ -80,8 +84,12 @@ func (s *Server) Run(ctx context.Context, path DataPath) {
 			}
 		case <-timer.C:
 		}
-		adverts.update(path.Published())
-		timer.Reset(adverts.sendDue(time.Now(), send))
+		wait := minDelay // applies after a panic
+		s.guard.Run("sending Router Advertisements", func() {
+			adverts.update(path.Published())
+			wait = adverts.sendDue(time.Now(), send)
+		})
+		timer.Reset(wait)
 	}
 }
 

@@ -47,7 +47,7 @@ func newFixture(changes ...func(*fixture)) *fixture {
 			Guest:     model.Guest{Hostname: "vm", AutoconfigureIPv6: true},
 		},
 	}
-	f.server = New(slog.New(slog.NewTextHandler(&f.log, nil)))
+	f.server = New(slog.New(slog.NewTextHandler(&f.log, nil)), nil)
 	withNetworkRoutes("0.0.0.0/0", "10.0.0.2", "::/0", "fd00::2")(f)
 	for _, change := range changes {
 		if change != nil {

@@ -9,6 +9,9 @@ const (
 	// Hung means that the event loop or a worker has made no progress for 30 seconds. The liveness probe fails
 	// too.
 	Hung Code = "Hung"
+	// TaskFailed means that a side task, such as DHCP, learning, a capture or a trace, had a panic within the last
+	// hour. The task continues with its next input, and the ports stay open.
+	TaskFailed Code = "TaskFailed"
 	// TakeoverUnconfirmed means that a new agent has replaced the old one, and that none of the nodes which
 	// answered the old agent has answered it yet.
 	TakeoverUnconfirmed Code = "TakeoverUnconfirmed"

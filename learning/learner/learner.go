@@ -35,7 +35,9 @@ import (
 	"picot.dev/picot/fastpath/outbox"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/guard"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/retry"
 	"picot.dev/picot/learning"
 )
 
@@ -56,8 +58,9 @@ type Options struct {
 	// for one whose holder is silent. The argument router is the Router flag of a Neighbor Advertisement.
 	Announced func(e model.EndpointRef, address model.Key, router bool)
 	// Wall returns the wall clock time for the timestamps in bindings.
-	Wall func() time.Time
-	Log  *slog.Logger
+	Wall  func() time.Time
+	Log   *slog.Logger
+	Guard *guard.Guard
 }
 
 // Observations is the source of the workers' observations. The data path implements it.
@@ -195,8 +198,10 @@ func (l *Learner) run(ctx context.Context) {
 	defer timer.Stop()
 	for ctx.Err() == nil {
 		token := l.source.Wait()
-		more := l.step()
-		wait := l.updateFindings()
+		more, wait := true, time.Duration(0)
+		if !l.opts.Guard.Run("learning", func() { more, wait = l.step(), l.updateFindings() }) {
+			retry.Sleep(ctx, time.Second) // the next step may have the same panic
+		}
 		if more {
 			continue
 		}
@@ -236,7 +241,7 @@ func (l *Learner) step() (more bool) {
 	if in.ports != nil {
 		l.setPorts(in.ports)
 	}
-	n := l.source.Drain(drainBatch, l.observe)
+	n := l.source.Drain(drainBatch, func(o observe.Observation) { l.opts.Guard.Run("learning", func() { l.observe(o) }) })
 	if n > 0 {
 		l.requestCounts()
 	}

@@ -15,6 +15,8 @@ import (
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/fastpath/observe"
 	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/guard"
+	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/optiontest"
 	"picot.dev/picot/internal/packet"
@@ -383,4 +385,15 @@ func TestFeedKeepsStatesBehindAnswersAndRestores(t *testing.T) {
 			t.Errorf("%+v between two states: %d messages, want %d", between, got, want)
 		}
 	}
+}
+
+func TestLearningContinuesAfterAPanic(t *testing.T) {
+	b := newLearnBench(t)
+	b.opts.Guard = guard.New(slog.New(slog.DiscardHandler))
+	b.post(func() { b.core.Apply(nil, b.now) })
+	ctx, stop := context.WithCancel(t.Context())
+	defer b.Start(ctx, b.source)()
+	defer stop()
+	testnet.Until(t, "a finding", func() bool { return len(b.opts.Guard.Findings("node1")) == 1 })
+	testnet.Until(t, "the learner to answer", func() bool { return b.Status(ctx) != nil })
 }

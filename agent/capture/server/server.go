@@ -24,6 +24,7 @@ import (
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/guard"
 )
 
 const (
@@ -50,6 +51,7 @@ type Server struct {
 	Node     Node
 	Engine   *fastpath.Engine
 	Log      *slog.Logger
+	Guard    *guard.Guard
 	// InLoop runs f in the agent's event loop and waits for it. It fails if ctx ends first.
 	InLoop func(ctx context.Context, f func()) error
 	// ForRequest is InLoop for a handler. If f cannot run, it answers the request and returns false.
@@ -256,6 +258,10 @@ func (c *capturing) copy(ctx context.Context, file *capture.Writer, out *deadlin
 			if err := errors.Join(file.Flush(), out.flush()); err != nil {
 				return "", err
 			}
+		}
+		if p := c.Panic(); p != nil {
+			c.server.Guard.Record("GET /capture", p.Value, func() []byte { return p.Stack })
+			return "it has hit a bug in picot; see the agent's log", nil
 		}
 		if file.Full() {
 			return "count", nil

@@ -103,7 +103,7 @@ func (s *Server) Run(ctx context.Context) {
 	group.Go(func() { c.pods.Run(ctx) })
 	group.Go(func() { c.recordVMEvents(ctx) })
 	for retry.Sleep(ctx, checkPause) {
-		c.checkAll(ctx)
+		s.o.Guard.Run("checking the pods", func() { c.checkAll(ctx) })
 		select {
 		case <-ctx.Done():
 		case <-s.wake:

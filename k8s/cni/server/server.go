@@ -20,6 +20,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/guard"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
@@ -64,6 +65,7 @@ type Options struct {
 	// Installer returns the findings of install-cni.
 	Installer func() finding.List
 	Log       *slog.Logger
+	Guard     *guard.Guard
 }
 
 // Server serves the requests of the CNI plugin, and checks the interfaces of the node's pods.
