@@ -150,8 +150,6 @@ func TestUpgradeTakesRightsAndLeaseFromTheAgents(t *testing.T) {
 	}
 	testnet.Until(t, "the agent to have its former rights", func() bool { return allowed() == 3 })
 
-	agent, err := client.New(s.AgentConfig(t, "node-a"))
-	testnet.Must(t, err)
 	former, err := lease.New(lease.Options{Client: agent, Namespace: "picot-system", Name: "picot-reclaimer",
 		Identity: "node-a", Times: lease.TimesOf(9 * time.Second)})
 	testnet.Must(t, err)
