@@ -59,6 +59,9 @@ func TestNodeDiesWithTheAPIServerOfTheOthers(t *testing.T) {
 	l.holder(survivor, l.pod.Node)
 	l.reaches(l.pod, l.server)
 	t.Logf("the external port moved after %v", time.Since(began).Round(100*time.Millisecond))
+	if time.Since(began) > 40*time.Second {
+		t.Error("the failover has waited for the silent connections")
+	}
 }
 
 // One of three nodes is off for repair, and a second one dies, with both replicas of the controller between them. The
