@@ -190,10 +190,10 @@ func TestPulseStopsWithTheLoopOrAWorker(t *testing.T) {
 		want("idle", true, "beats")
 		want("stuck worker", false, "stands")
 		release := make(chan struct{})
-		go func() { _ = w.agent.ask(t.Context(), func() { <-release }) }()
+		go func() { _ = w.agent.ask(w.t.Context(), func() { <-release }) }()
 		want("stuck loop", true, "stands")
 		release <- struct{}{}
-		go func() { _ = w.agent.askForSuccessor(t.Context(), func() { <-release }) }()
+		go func() { _ = w.agent.askForSuccessor(w.t.Context(), func() { <-release }) }()
 		want("takeover", true, "suspended")
 		release <- struct{}{}
 		want("failed takeover", true, "beats")

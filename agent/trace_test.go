@@ -150,7 +150,7 @@ func TestPanicInATraceOrACaptureClosesNoPort(t *testing.T) {
 		w.started()
 		node := w.agent.node
 		w.ask(func() { w.agent.node = nil })
-		handler := w.agent.handler(t.Context())
+		handler := w.agent.handler(w.t.Context())
 		for range 2 {
 			for _, path := range []string{"/trace?" + (&trace.Request{In: "v1", Dst: "10.0.0.12"}).Query(), "/capture"} {
 				answer := httptest.NewRecorder()
