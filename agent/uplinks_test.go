@@ -297,8 +297,8 @@ func TestNodeWithoutAttachedUplinkReportsUnreachableNodes(t *testing.T) {
 		s.config.Transport = model.UDP
 		s.boot()
 		s.edit("node2", func(n *model.Node) { n.Addresses = parseAddrs("192.0.2.99") })
-		if waiting := s.waiting(); len(waiting) != 1 || !strings.Contains(waiting[0], "Node node2: it is unreachable") {
-			t.Errorf("the agent waits for %q, want node2", waiting)
+		if got := s.told()["status"]; len(got) != 1 || !strings.Contains(got[0], "Node node2: it is unreachable") {
+			t.Errorf("the agent reports %q, want node2", got)
 		}
 	})
 }

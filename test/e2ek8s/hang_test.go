@@ -93,8 +93,8 @@ func TestHungAgentIsReplaced(t *testing.T) {
 		x, y := first(), second()
 		return x != 0 && y != 0 && x != stopped && y != stuck
 	})
+	t.Logf("both were replaced after %v", time.Since(began).Round(100*time.Millisecond))
 	c.reaches(a, b)
-	t.Logf("traffic is back after %v", time.Since(began).Round(100*time.Millisecond))
 	if log := c.n2.Log(); !strings.Contains(log, "made no progress") {
 		t.Errorf("the log does not name the cause:\n%s", lastLines(log, 20))
 	}

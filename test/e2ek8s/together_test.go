@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
@@ -94,12 +96,13 @@ func TestReplacedPodsStartWhileTwoOfThreeNodesAreDead(t *testing.T) {
 	}
 
 	// These pods are deleted by force, and the test does the work of Kubernetes' garbage collector.
+	pods := c.api.Core().Pods("default")
 	for _, pod := range []string{"launcher", "web-0"} {
-		c.server.Delete(t, podsPath+pod+"?gracePeriodSeconds=0")
+		testnet.Must(t, pods.Delete(t.Context(), pod, *metav1.NewDeleteOptions(0)))
 		c.server.Delete(t, endpointsPath+pod+".net1")
 	}
 	// A ReplicaSet replaces an evicted pod, which then waits for ever for its kubelet.
-	c.server.Delete(t, podsPath+"web-a")
+	testnet.Must(t, pods.Delete(t.Context(), "web-a", *metav1.NewDeleteOptions(30)))
 	c.wantGone("launcher.net1")
 	c.wantIdentity(c.ownedPod(last, "launcher2", c.restartVM("vm")), vm)
 	t.Logf("the VM started %v after the second node died; a Lease is stale after 3 s", time.Since(began).Round(100*time.Millisecond))
