@@ -239,9 +239,12 @@ func (n *nodes) check(watching [numWatches]bool, watchErr error) {
 		n.hasNodeObjects = has
 		n.allDirty()
 	}
-	for name := range n.dirty {
-		delete(n.dirty, name)
-		n.observe(name, now)
+	// Wait for all lists. A Lease that is listed after its SRv6Node would look like a renewal by a dead node.
+	if n.watching == [numWatches]bool{true, true, true} {
+		for name := range n.dirty {
+			delete(n.dirty, name)
+			n.observe(name, now)
+		}
 	}
 	verdicts := n.detector.Verdicts(now)
 	next := make(map[string]reclaim.Verdict, len(verdicts))

@@ -1,0 +1,34 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package controller
+
+import (
+	"testing"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/rest"
+
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/client"
+)
+
+// A new active replica may list the SRv6Nodes before the Leases. The first sight of a Lease is no renewal.
+func TestDeadNodeStaysDeadWhenAnotherReplicaTakesOver(t *testing.T) {
+	api, err := client.New(&rest.Config{Host: "http://unused"})
+	testnet.Must(t, err)
+	n, err := newNodes(testOptions(), api)
+	testnet.Must(t, err)
+	n.mtus = &mtus{changed: func() {}}
+	name := metav1.ObjectMeta{Name: "dead", ResourceVersion: "7"}
+	node := &v1alpha1.SRv6Node{ObjectMeta: name}
+	node.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionAlive, Status: metav1.ConditionFalse}}
+	n.setSRv6Node(node, false)
+	n.check([numWatches]bool{srv6Nodes: true}, nil)
+	n.setLease(&coordinationv1.Lease{ObjectMeta: name}, false)
+	n.check([numWatches]bool{true, true, true}, nil)
+	if v := n.verdict("dead"); v.Node == "" || v.Alive {
+		t.Errorf("got %+v", v)
+	}
+}
