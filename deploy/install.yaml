@@ -455,9 +455,10 @@ spec:
           periodSeconds: 2
           timeoutSeconds: 15
           failureThreshold: 20
+        # The container replaces a hung agent by itself. This probe is for the cases in which it cannot.
         livenessProbe:
           exec: {command: [/picot-probe, live]}
-          periodSeconds: 30
+          periodSeconds: 60
           timeoutSeconds: 15
           failureThreshold: 2
         readinessProbe:
