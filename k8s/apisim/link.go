@@ -19,6 +19,7 @@ import (
 	"syscall"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -219,6 +220,8 @@ func selector(namespace string, query url.Values) (func(*stored) bool, error) {
 
 func nodeOf(o Object) string {
 	switch o := o.(type) {
+	case *corev1.Pod:
+		return o.Spec.NodeName
 	case *v1alpha1.NetworkEndpoint:
 		return o.Spec.NodeName
 	case *v1alpha1.FDBEntry:
