@@ -88,8 +88,12 @@ func hangs(ctx context.Context, count func() uint64, read func() waits) bool {
 				return false
 			}
 			now := read()
-			if !now.inKernel {
+			switch {
+			case now.inKernel:
+			case now.runnable:
 				stalled += time.Second - min(max(now.forCPU-before.forCPU, 0), time.Second)
+			default: // an agent that lacks CPU time always has a runnable thread
+				stalled += time.Second
 			}
 			before = now
 		}
@@ -100,6 +104,7 @@ func hangs(ctx context.Context, count func() uint64, read func() waits) bool {
 // waits describes how the threads of a process are held up by their machine.
 type waits struct {
 	forCPU   time.Duration // how long they have waited for a CPU so far
+	runnable bool          // true if one runs or waits for a CPU
 	inKernel bool          // true if one waits in the kernel, as for a disk or a lock, where no signal ends it
 }
 
@@ -112,6 +117,7 @@ func waitsOf(pid int) (w waits) {
 		_, _ = fmt.Sscan(string(text), &ran, &waited)
 		w.forCPU += time.Duration(waited)
 		text, _ = os.ReadFile(dir + "/stat")
+		w.runnable = w.runnable || bytes.Contains(text, []byte(") R "))
 		w.inKernel = w.inKernel || bytes.Contains(text, []byte(") D "))
 	}
 	return w

@@ -25,10 +25,11 @@ func TestOnlyAHungAgentIsReplaced(t *testing.T) {
 		{"slow to start, or replaced", func(time.Duration) uint64 { return 0 }, free, 0},
 		{"steps of 8 s", func(since time.Duration) uint64 { return 1 + uint64(since/(8*time.Second)) }, free, 0},
 		{"steps of a minute with a tenth of a CPU", func(since time.Duration) uint64 { return 1 + uint64(since/time.Minute) },
-			func(since time.Duration) waits { return waits{forCPU: since * 9 / 10} }, 0},
+			func(since time.Duration) waits { return waits{forCPU: since * 9 / 10, runnable: true} }, 0},
 		{"waits for a lock of the kernel", stuck, func(time.Duration) waits { return waits{inKernel: true} }, 0},
 		{"hangs", stuck, free, 11 * time.Second},
-		{"hangs on a busy node", stuck, func(since time.Duration) waits { return waits{forCPU: since / 4} }, 14 * time.Second},
+		{"sleeps on a busy node", stuck, func(since time.Duration) waits { return waits{forCPU: since} }, 11 * time.Second},
+		{"spins on a busy node", stuck, func(since time.Duration) waits { return waits{forCPU: since / 4, runnable: true} }, 14 * time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
@@ -43,7 +44,10 @@ func TestOnlyAHungAgentIsReplaced(t *testing.T) {
 }
 
 func TestWaitsOfAProcessAreRead(t *testing.T) {
-	if _, err := os.Stat("/proc/self/schedstat"); err == nil && waitsOf(os.Getpid()).forCPU == 0 {
-		t.Error("this process has never waited for a CPU")
+	if _, err := os.Stat("/proc/self/schedstat"); err != nil {
+		return
+	}
+	if w := waitsOf(os.Getpid()); w.forCPU == 0 || !w.runnable {
+		t.Errorf("this process has never waited for a CPU, or does not run: %+v", w)
 	}
 }

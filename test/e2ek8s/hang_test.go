@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -87,7 +86,7 @@ func TestHungAgentIsReplaced(t *testing.T) {
 	c.reaches(a, b)
 
 	stopped, stuck, began := first(), second(), time.Now()
-	testnet.Must(t, syscall.Kill(stopped, syscall.SIGSTOP))
+	testnet.Pause(t, stopped)
 	stopWorker(t, stuck)
 	testnet.Until(t, "two new agents", func() bool {
 		x, y := first(), second()
