@@ -52,7 +52,7 @@ func garbageCandidates() []apisim.Object {
 	}
 	evicted := func(owner string) *corev1.Pod {
 		return &corev1.Pod{Spec: corev1.PodSpec{NodeName: "n1"}, ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: owner, UID: types.UID(owner),
-			DeletionTimestamp: new(metav1.Now()), OwnerReferences: []metav1.OwnerReference{{Kind: owner, Controller: new(true)}}}}
+			DeletionTimestamp: new(metav1.Now()), Finalizers: []string{"kept"}, OwnerReferences: []metav1.OwnerReference{{Kind: owner, Controller: new(true)}}}}
 	}
 	ofVM := neighbor("of-vm", "red", "n1", static, of("missing"))
 	ofVM.Status.Reservation = "vm"
