@@ -70,7 +70,7 @@ func (c *Core) addClaimant(e *entry, p *port) *claimant {
 	return q.claimantAt(p.ID)
 }
 
-// onSender processes a Claim, Check or Answer from a local port. e is the entry of its address, and may be nil.
+// onSender processes a Claim, Check, Lease or Answer from a local port. e is the entry of its address, and may be nil.
 func (c *Core) onSender(e *entry, n *model.Network, s *observe.Signal) {
 	p := c.ports[s.Port]
 	if p == nil || !p.Up || c.endpoints[p.Endpoint] == nil {
@@ -93,6 +93,8 @@ func (c *Core) onSender(e *entry, n *model.Network, s *observe.Signal) {
 		c.give(e, p, s)
 	case s.Kind == observe.Check:
 		c.claim(e, n, p, s, c.opt.ProbeQuiet.Nanoseconds())
+	case s.Kind == observe.Lease:
+		c.claim(e, n, p, s, leaseQuiet)
 	default:
 		c.claim(e, n, p, s, 0)
 	}
@@ -127,10 +129,10 @@ func (c *Core) contest(e *entry, n *model.Network, p *port, o *observe.Observati
 }
 
 // claim records that a host on port p uses e, and doubts the owner. If the host only checks whether e is free, quiet
-// is how long that may take.
+// is how long that may take. Such a host need not be a candidate, because a probe could also disturb the owner.
 func (c *Core) claim(e *entry, n *model.Network, p *port, s *observe.Signal, quiet int64) {
 	candidate := c.isCandidate(e, n, p, s.MAC)
-	if !candidate && s.Kind != observe.Check || !p.takeProbe(c.now.Mono) {
+	if !candidate && quiet == 0 || !p.takeProbe(c.now.Mono) {
 		return
 	}
 	x := c.addClaimant(e, p)

@@ -235,7 +235,9 @@ func (c *Core) probeOwner(e *entry, n *model.Network, p *port) (sent bool) {
 	}
 	x := q.claimantAt(p.ID)
 	quiet := x != nil && c.now.Mono < x.earliestProbe(n)
-	if p.Endpoint.IsExternal() && q.probes == ownerProbes-1 && !quiet {
+	if quiet {
+		q.pause = 0 // this round cannot ask every host, so the next one follows soon
+	} else if p.Endpoint.IsExternal() && q.probes == ownerProbes-1 {
 		to = packet.MAC{}
 	}
 	return (!quiet || x.mac != to) && c.tryProbe(p, e.key.IP, to, c.tagsOf(n.Name, e.b.MAC))

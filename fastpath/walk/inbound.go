@@ -79,6 +79,7 @@ func (w *Walk) fromOutside(s *table.Snapshot, p *table.Port, f *Frame, in *ingre
 	}
 	switch {
 	case b[0]&1 != 0:
+		w.signalLease(s, p, b)
 		w.relayLease(s, p, f, in)
 	case !isInside(target):
 		f.Drop(ReasonExternalForeign)
