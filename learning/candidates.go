@@ -114,7 +114,8 @@ func (c *Core) isCandidate(e *entry, n *model.Network, p *port, mac packet.MAC) 
 		return false
 	case e.b.Virtual:
 		return ep.Shares(e.key, e.b) && mac == ep.MAC
-	case ep.PortSecurity == model.SecurityMACIP, ep.IsExternal() && e.b.Endpoint.IsExternal():
+	case ep.PortSecurity == model.SecurityMACIP, ep.IsExternal() && e.b.Endpoint.IsExternal(),
+		changesSides(e, n, ep, mac) && !c.mayCross(e, n, ep):
 		return false
 	}
 	return learns(n, ep, e.key.IP) && (!e.key.IsNeighbor() || c.learnable(n, ep, e.key.IP))

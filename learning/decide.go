@@ -97,7 +97,7 @@ func (c *Core) checkWant(e *entry) {
 		c.local(e).router = w.router
 	case e.have && w.class == arpnd.Weak:
 		c.stats.Weak++
-	case c.isolated(e, n, ep, w.mac), changesSides(e, n, ep, w.mac) && !c.silent(e):
+	case c.isolated(e, n, ep, w.mac), c.keepsSide(e, n, ep, w.mac):
 		c.stats.Isolated++
 	case e.have && c.now.Mono < c.frozen(e):
 		c.stats.Frozen++

@@ -51,8 +51,25 @@ func (c *Core) outsideIsFull(p *port, n *model.Network) bool {
 	return p.Endpoint.IsExternal() && p.allAddresses >= addressesPerOutsideHost*c.macLimit(p, n)
 }
 
+// keepsSide reports whether the external port keeps the binding of e from the host with the given MAC behind ep.
+// A binding crosses the port only from a silent owner (inquiry.go).
+func (c *Core) keepsSide(e *entry, n *model.Network, ep *model.Endpoint, mac packet.MAC) bool {
+	return changesSides(e, n, ep, mac) && (!c.silent(e) || !c.mayCross(e, n, ep))
+}
+
+// mayCross reports whether e may cross the external port to ep if its owner is silent. An owner whose node is down
+// was never asked. The MAC of a next hop would take its routes out of service.
+func (c *Core) mayCross(e *entry, n *model.Network, ep *model.Endpoint) bool {
+	for ip := range c.bound[e.key] {
+		if foreignNextHop(n, ep, ip) {
+			return false
+		}
+	}
+	return !c.ownerDown(e)
+}
+
 // changesSides reports whether a host with the given MAC behind the endpoint ep would move the binding of e from
-// the outside to the inside, or back. That needs a silent owner (inquiry.go), unless an address follows its MAC.
+// the outside to the inside, or back. An address that follows its MAC does not count.
 func changesSides(e *entry, n *model.Network, ep *model.Endpoint, mac packet.MAC) bool {
 	return n.External.Enabled() && e != nil && e.have && e.b.Endpoint.IsExternal() != ep.IsExternal() &&
 		!(e.key.IsNeighbor() && e.b.MAC == mac)

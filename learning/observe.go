@@ -83,7 +83,7 @@ func (c *Core) observeMAC(p *port, ep *model.Endpoint, n *model.Network, o *obse
 		c.stats.Weak++
 		return false
 	}
-	if c.isolated(e, n, ep, o.MAC) || changesSides(e, n, ep, o.MAC) && !c.silent(e) {
+	if c.isolated(e, n, ep, o.MAC) || c.keepsSide(e, n, ep, o.MAC) {
 		c.stats.Isolated++
 		return false
 	}
@@ -218,7 +218,7 @@ func (c *Core) observeIP(p *port, ep *model.Endpoint, n *model.Network, o *obser
 		c.stats.Frozen++
 		return
 	case class == arpnd.Packet && e != nil && (!e.wantedBy(p, o.MAC) || e.have && e.b.MAC != o.MAC && !c.ownerDown(e)),
-		changesSides(e, n, ep, o.MAC) && !c.silent(e):
+		c.keepsSide(e, n, ep, o.MAC):
 		c.stats.Contested++
 		c.contest(e, n, p, o, 0)
 		return
