@@ -20,6 +20,7 @@ import (
 // snooper is a switch that counts the MLD reports of a node.
 type snooper struct {
 	queries [][]byte
+	others  [][]byte       // ARP and ND between other hosts
 	v1, v2  map[string]int // the number of reports of each group
 	frames  int
 }
@@ -30,6 +31,9 @@ func (s *snooper) Close() error { return nil }
 func (s *snooper) Receive(kind xsk.Heard, b []byte) (n int) {
 	if kind == xsk.HeardMLDQuery && len(s.queries) > 0 {
 		n, s.queries = copy(b, s.queries[0]), s.queries[1:]
+	}
+	if kind == xsk.HeardOthers && len(s.others) > 0 {
+		n, s.others = copy(b, s.others[0]), s.others[1:]
 	}
 	return n
 }

@@ -96,7 +96,9 @@ func (m *Manager) linkFacts(x *port, network *model.Network) election.LinkFacts 
 		}
 	})
 	x.listener.read(xsk.HeardOthers, func(msg *arpnd.Message, ip packet.IP) {
-		if f.Probing = f.Probing || msg.Probe && msg.Op == arpnd.ARPRequest; f.Outside(ip) {
+		// Without a gateway, the holder's own requests look like ARP probes.
+		f.Probing = f.Probing || msg.Probe && msg.Op == arpnd.ARPRequest && msg.EtherSrc != network.ServerMAC()
+		if f.Outside(ip) {
 			f.Overheard = ip
 		}
 	})
