@@ -12,8 +12,8 @@ import (
 type Check struct {
 	Target packet.IP
 	To     packet.MAC // the host's MAC, or zero to ask all hosts
-	// Probe makes an ARP request come from 0.0.0.0 instead of a link-local address, which some routers ignore. A
-	// host that is checking its own address at that moment sees a conflict (RFC 5227 section 2.1.1).
+	// Probe makes an ARP request come from 0.0.0.0, because some routers ignore one from a link-local address.
+	// A host that is checking its own address at that moment sees a conflict (RFC 5227 section 2.1.1).
 	Probe bool
 }
 

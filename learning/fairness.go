@@ -105,10 +105,10 @@ func (c *Core) mayChange(p *port, n *model.Network) bool {
 	return true
 }
 
-// pace is a rate limit. Each action costs some time, and pace is the time until which the actions so far have paid.
+// pace is a rate limit. It is a monotonic time, which each action advances by its cost.
 type pace int64
 
-// take reports whether an action is allowed, which it is unless earlier ones have used up burst.
+// take reports whether an action is allowed, which it is while p is less than burst ahead of now.
 func (p *pace) take(now, cost, burst int64) bool {
 	if int64(*p)-now >= burst {
 		return false

@@ -28,8 +28,8 @@ const (
 	ownerProbes = 3
 	probeGap    = second * 35 / 100
 
-	// doubtPause is the minimum time between two rounds for one address. It is checkPause for duplicate address
-	// detection, and between two notices to the owner's node.
+	// doubtPause is the minimum time between two rounds for one address. checkPause replaces it for duplicate
+	// address detection, and is also the minimum time between two notices to the owner's node.
 	doubtPause, checkPause = second, second / 4
 	// Until the owner answers, rounds are repeated for repeatFor after the last doubt, at intervals that double up to
 	// maxPause. A client that got the old MAC asks again within that time (RFC 4861 section 6.3.2).
@@ -223,7 +223,7 @@ func (q *inquiry) endRound(now int64) {
 const maxOwnerAddresses = 8
 
 // probeOwner probes the owner of e on its port p, and reports whether it could. The last probe for an outside address
-// goes to all outside hosts, so that they come before the workloads.
+// goes to all outside hosts, so that one of them can take the address before a workload does.
 func (c *Core) probeOwner(e *entry, n *model.Network, p *port) (sent bool) {
 	q, to := e.inquiry, e.mac()
 	if !e.key.IsNeighbor() {

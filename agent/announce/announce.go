@@ -3,8 +3,8 @@
 // Package announce updates the neighbour caches of local workloads when an address gets a new MAC. It sends a
 // gratuitous ARP or an unsolicited NA to every local port of the network except the owner's port. No
 // announcement leaves the node, because every node announces to its own ports. The holder of an external port also
-// announces each new or changed inside address there, because the outside may know it with an earlier MAC. So it
-// does for an address that has moved to the outside, for which it may just have answered with the old MAC.
+// announces each new or changed inside address there, because the outside may know it with an earlier MAC. It also
+// announces an address that has moved to the outside, because it may just have answered for it with the old MAC.
 //
 // Only the agent's event loop may call a [Manager].
 package announce
@@ -148,8 +148,8 @@ func (m *Manager) sync(now time.Time) (next time.Time) {
 	return next
 }
 
-// send sends the announcement of nb on one port. On the external port, that of an outside host comes from picot's MAC,
-// because the switch would otherwise look for the host on this node.
+// send sends the announcement of nb on one port. On the external port, an outside host is announced from
+// picot's MAC, because the switch would otherwise look for the host on this node.
 func (m *Manager) send(port int, network string, nb *model.Binding, frame []byte) error {
 	if outside, _ := m.externalPort(network, nb); nb.Endpoint.IsExternal() && port == outside {
 		n := m.tables.State().Networks[network]

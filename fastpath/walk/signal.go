@@ -65,8 +65,8 @@ func (w *Walk) signalOnce(s *table.Snapshot, p *table.Port, b []byte, v observe.
 	}
 }
 
-// mayDoubt reports whether port p may make picot ask the owner of the neighbour n. The outside hosts cannot for each
-// other, and the isolation rules apply.
+// mayDoubt reports whether port p may make picot ask the owner of the neighbour n. The isolation rules apply, and an
+// outside host cannot make picot ask another outside host.
 func (w *Walk) mayDoubt(s *table.Snapshot, p *table.Port, n table.Neighbor) bool {
 	owner := s.FDB(p.Net, n.MAC48())
 	return owner == 0 || !(p.External && owner.External()) && w.ingress.network.Allows(p.Segment, owner.Segment())

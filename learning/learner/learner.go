@@ -200,7 +200,7 @@ func (l *Learner) run(ctx context.Context) {
 		token := l.source.Wait()
 		more, wait := true, time.Duration(0)
 		if !l.opts.Guard.Run("learning", func() { more, wait = l.step(), l.updateFindings() }) {
-			retry.Sleep(ctx, time.Second) // the next step may have the same panic
+			retry.Sleep(ctx, time.Second) // the next step may panic again
 		}
 		if more {
 			continue
