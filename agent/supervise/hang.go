@@ -59,7 +59,7 @@ func killIfHung(ctx context.Context, child *os.Process, pulse *os.File) bool {
 		_, _ = pulse.ReadAt(b[:], 0) // the file is empty until the first count
 		return binary.NativeEndian.Uint64(b[:])
 	}
-	if !hangs(ctx, count, func() waits { return waitsOf(child.Pid) }) {
+	if !hangs(ctx, count, func() waits { return waitsOf(child.Pid, unix.Stderr) }) {
 		return false
 	}
 	// Signals fail only if the child has ended.
@@ -89,7 +89,7 @@ func hangs(ctx context.Context, count func() uint64, read func() waits) bool {
 			}
 			now := read()
 			switch {
-			case now.inKernel:
+			case now.inKernel, now.forLog:
 			case now.runnable:
 				stalled += time.Second - min(max(now.forCPU-before.forCPU, 0), time.Second)
 			default: // an agent that lacks CPU time always has a runnable thread
@@ -106,10 +106,14 @@ type waits struct {
 	forCPU   time.Duration // how long they have waited for a CPU so far
 	runnable bool          // true if one runs or waits for a CPU
 	inKernel bool          // true if one waits in the kernel, as for a disk or a lock, where no signal ends it
+	forLog   bool          // true if the pipe of the log is full, as it gets while the container runtime is down
 }
 
-// waitsOf reads the waits of a process. It skips what it cannot read, such as a thread that has ended.
-func waitsOf(pid int) (w waits) {
+// waitsOf reads the waits of a process that logs to the given descriptor. It skips what it cannot read, such as a
+// thread that has ended.
+func waitsOf(pid, log int) (w waits) {
+	writable, err := unix.Poll([]unix.PollFd{{Fd: int32(log), Events: unix.POLLOUT}}, 0)
+	w.forLog = err == nil && writable == 0
 	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", pid))
 	for _, dir := range threads {
 		var ran, waited int64

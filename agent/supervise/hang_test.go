@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 func TestOnlyAHungAgentIsReplaced(t *testing.T) {
@@ -27,6 +29,7 @@ func TestOnlyAHungAgentIsReplaced(t *testing.T) {
 		{"steps of a minute with a tenth of a CPU", func(since time.Duration) uint64 { return 1 + uint64(since/time.Minute) },
 			func(since time.Duration) waits { return waits{forCPU: since * 9 / 10, runnable: true} }, 0},
 		{"waits for a lock of the kernel", stuck, func(time.Duration) waits { return waits{inKernel: true} }, 0},
+		{"waits for the reader of its log", stuck, func(time.Duration) waits { return waits{forLog: true} }, 0},
 		{"hangs", stuck, free, 11 * time.Second},
 		{"sleeps on a busy node", stuck, func(since time.Duration) waits { return waits{forCPU: since} }, 11 * time.Second},
 		{"spins on a busy node", stuck, func(since time.Duration) waits { return waits{forCPU: since / 4, runnable: true} }, 14 * time.Second},
@@ -47,7 +50,25 @@ func TestWaitsOfAProcessAreRead(t *testing.T) {
 	if _, err := os.Stat("/proc/self/schedstat"); err != nil {
 		return
 	}
-	if w := waitsOf(os.Getpid()); w.forCPU == 0 || !w.runnable {
+	if w := waitsOf(os.Getpid(), unix.Stderr); w.forCPU == 0 || !w.runnable {
 		t.Errorf("this process has never waited for a CPU, or does not run: %+v", w)
+	}
+}
+
+func TestFullPipeOfTheLogIsAWait(t *testing.T) {
+	var pipe [2]int
+	if err := unix.Pipe2(pipe[:], unix.O_NONBLOCK|unix.O_CLOEXEC); err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Close(pipe[0])
+	defer unix.Close(pipe[1])
+	if waitsOf(os.Getpid(), pipe[1]).forLog {
+		t.Error("an empty pipe counts as full")
+	}
+	for err := error(nil); err == nil; {
+		_, err = unix.Write(pipe[1], make([]byte, 100))
+	}
+	if !waitsOf(os.Getpid(), pipe[1]).forLog {
+		t.Error("a full pipe is not noticed")
 	}
 }
