@@ -199,7 +199,7 @@ func (l *Learner) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		token := l.source.Wait()
 		more, wait := true, time.Duration(0)
-		if !l.opts.Guard.Run("learning", func() { more, wait = l.step(), l.updateFindings() }) {
+		if !l.guarded(func() { more, wait = l.step(), l.updateFindings() }) {
 			retry.Sleep(ctx, time.Second) // the next step may panic again
 		}
 		if more {
@@ -220,8 +220,11 @@ func (l *Learner) run(ctx context.Context) {
 	}
 }
 
+// guarded calls f, and reports whether it has returned without a panic.
+func (l *Learner) guarded(f func()) bool { return l.opts.Guard.Run("learning", f) }
+
 // step processes the queued messages and one batch of observations. It reports whether more work may be
-// waiting.
+// waiting. Each input has its own guard, because no input is sent twice and a panic must not lose the others.
 func (l *Learner) step() (more bool) {
 	l.tick()
 	// Read the inbox before the Feed, but process the Feed's messages first. The inbox may announce that a
@@ -230,22 +233,22 @@ func (l *Learner) step() (more bool) {
 	in := l.inbox.take()
 	feedback := l.opts.Feed.take()
 	for _, f := range feedback {
-		l.core.Apply(f, l.now)
+		l.guarded(func() { l.core.Apply(f, l.now) })
 	}
 	for _, f := range in.calls {
-		f()
+		l.guarded(f)
 	}
 	if in.desired != nil {
-		l.setDesired(in.desired)
+		l.guarded(func() { l.setDesired(in.desired) })
 	}
 	if in.ports != nil {
-		l.setPorts(in.ports)
+		l.guarded(func() { l.setPorts(in.ports) })
 	}
-	n := l.source.Drain(drainBatch, func(o observe.Observation) { l.opts.Guard.Run("learning", func() { l.observe(o) }) })
+	n := l.source.Drain(drainBatch, func(o observe.Observation) { l.guarded(func() { l.observe(o) }) })
 	if n > 0 {
 		l.requestCounts()
 	}
-	l.source.Signals().Drain(drainBatch, func(s observe.Signal) { l.core.Signal(s, l.now) })
+	l.source.Signals().Drain(drainBatch, func(s observe.Signal) { l.guarded(func() { l.core.Signal(s, l.now) }) })
 	l.core.Tick(l.now)
 	l.dispatch(l.core.Take())
 	return n == drainBatch || len(feedback) > 0 || len(in.calls) > 0 || in.desired != nil || in.ports != nil
@@ -302,7 +305,7 @@ func (l *Learner) replay() {
 	for _, o := range l.early {
 		switch {
 		case l.portKnown(o.Port):
-			l.deliver(o)
+			l.guarded(func() { l.deliver(o) })
 		case l.now.Mono-o.Time < earlyFor:
 			rest = append(rest, o)
 		}

@@ -397,3 +397,19 @@ func TestLearningContinuesAfterAPanic(t *testing.T) {
 	testnet.Until(t, "a finding", func() bool { return len(b.opts.Guard.Findings("node1")) == 1 })
 	testnet.Until(t, "the learner to answer", func() bool { return b.Status(ctx) != nil })
 }
+
+// A message is queued only once, so one that the learner skipped would be missing until the agent restarts.
+func TestPanicCostsOnlyItsOwnInput(t *testing.T) {
+	learnInBoth(t, func(t *testing.T, bench func() *learnBench) {
+		b := bench()
+		b.opts.Guard = guard.New(slog.New(slog.DiscardHandler))
+		b.post(func() { b.core.Apply(nil, b.now) })
+		b.red(true)
+		b.endpoint()
+		b.port(benchPort, true)
+		b.MayWrite(true)
+		b.guarded(b.all)
+		b.frame(7)
+		b.want("after the panic", b.both("create", 7)...)
+	})
+}
