@@ -45,7 +45,7 @@ const (
 	hopNotThere
 	hopAbsent
 	hopRefused
-	hopElsewhere // only an answer: the next hop's node answers this one
+	hopElsewhere // occurs only in answers: the next hop is on another node, which the sender reaches
 )
 
 // undecided reports whether the checks of a next hop have neither passed nor failed yet.

@@ -303,21 +303,9 @@ func TestAllNodesAgreeAfterRandomFaults(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			s, r := newStandbySite(t, 0, 1, 2, 3), rand.New(rand.NewPCG(seed, 0))
 			for range 8 {
-				i := r.IntN(len(s.nodes))
-				n := s.nodes[i]
-				[]func(){
-					func() { s.restart(i) }, func() { n.stopped = !n.stopped }, func() { n.frozen = !n.frozen }, func() { n.plug(r.IntN(2) == 0) },
-					func() { s.side[i] = !s.side[i] }, func() { s.broken = [2]int{i, r.IntN(len(s.nodes))} }, func() { s.noAPI = !s.noAPI },
-					func() { _ = os.Remove(QueuePath(n.config.RunDir)); s.restart(i) },
-				}[r.IntN(8)]()
-				s.pass(time.Duration(r.IntN(1<<r.IntN(8))) * peers.QueryEvery)
+				s.disturb(r, r.IntN(len(s.nodes)))
 			}
-			s.side, s.broken = [4]bool{}, [2]int{}
-			for _, n := range s.nodes {
-				n.stopped, n.frozen = false, false
-				n.plug(false)
-			}
-			s.pass(3 * time.Second)
+			s.heal()
 			if host := s.used("192.0.2.1"); host == "" {
 				t.Fatalf("no host is used: %+v", s.nodes[0].rows())
 			} else {
