@@ -22,7 +22,7 @@ TAG = $(if $(VERSION),v$(VERSION),dev)
 # Archives, packages and man pages carry the time of the commit, so that a second build gives the same bytes.
 EPOCH = $(or $(shell git log -1 --format=%ct 2>/dev/null),0)
 
-.PHONY: build build-release build-amd64 build-arm64 image packages man chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos planted simulate soak fuzz demo demo-k8s lint generate check-generated check-reproducible check-vulnerabilities bench bench-check bench-gateway bench-k8s cover clean apiserver ovn
+.PHONY: build build-release build-amd64 build-arm64 image packages man chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos chaos-bridge planted simulate soak fuzz demo demo-k8s lint generate check-generated check-reproducible check-vulnerabilities bench bench-check bench-gateway bench-k8s cover clean apiserver ovn
 .PHONY: cluster-stock test-stock kubernetes downloads test-cluster-short test-srv6 check-format check-workflows release test-release manifests plugins
 
 build:
@@ -192,6 +192,12 @@ SEED ?= 0
 SCHEDULES ?= 500
 chaos: needs-demo apiserver
 	$(GO) test ./test/e2ek8s -count=1 -v -timeout 4h -run TestCampaign -seed $(SEED) -schedules $(SCHEDULES)
+
+# Compares picot with a Linux bridge. Each schedule has a lab of its own, and mostly waits.
+LABS ?= 6
+chaos-bridge: SCHEDULES = 50
+chaos-bridge: needs-test-rest apiserver
+	$(GO) test ./test/e2ek8s -count=1 -v -timeout 4h -parallel $(LABS) -run TestHealsLikeABridge -seed $(SEED) -bridge-schedules $(SCHEDULES)
 
 # Shows that the tests catch each bug in test/planted.
 planted: needs-test needs-test-rest apiserver

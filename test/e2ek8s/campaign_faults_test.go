@@ -32,6 +32,15 @@ type fault struct {
 	do   func() (undo func())
 }
 
+// prepareFaults gives the router and the first two nodes the rules, routes and settings that the faults change.
+func (c *campaign) prepareFaults() {
+	c.sh(c.Underlay(), "nft 'table ip6 faults { set blocked { type inet_proto; }; chain forward { type filter hook forward priority 0; meta l4proto @blocked counter drop; }; }'")
+	for _, n := range []*lab.Node{c.n1, c.n2} {
+		c.sh(c.Underlay(), "ip address add "+visitorHop(n)+"/64 nodad dev "+n.RouterIf)
+		c.sh(n, c.routesOf(n), "sysctl -w net.ipv6.conf.up0.keep_addr_on_down=1")
+	}
+}
+
 // shell is a fault of commands on a node or on the router.
 func (c *campaign) shell(n testnet.Commander, do, undo string) func() func() {
 	return func() func() {
@@ -43,6 +52,17 @@ func (c *campaign) shell(n testnet.Commander, do, undo string) func() func() {
 // afterwards returns an undo function that calls f only when all other faults are over.
 func (c *campaign) afterwards(f func()) (undo func()) {
 	return func() { c.pending = append(c.pending, f) }
+}
+
+// endFaults completes the faults that have been undone.
+func (c *campaign) endFaults() {
+	for _, done := range c.upgrades {
+		testnet.Must(c.t, <-done)
+	}
+	for _, f := range c.pending {
+		f()
+	}
+	c.upgrades, c.pending = nil, nil
 }
 
 // wantDriver waits until the ports of a network have the driver for this value of spec.offloads.

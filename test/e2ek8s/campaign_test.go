@@ -22,7 +22,7 @@ import (
 )
 
 var (
-	firstSeed = flag.Int("seed", 0, "seed of the first schedule of TestCampaign")
+	firstSeed = flag.Int("seed", 0, "seed of the first schedule of TestCampaign and TestHealsLikeABridge")
 	schedules = flag.Int("schedules", 5, "number of schedules of TestCampaign")
 	soakFor   = flag.Duration("soak", 5*time.Second, "duration of TestSoak")
 )
@@ -58,14 +58,10 @@ func newCampaign(t *testing.T) *campaign {
 	testnet.Must(t, c.RemoveManifest("node-"+c.visitor.Name))
 	c.ledger.absent, c.ledger.refused = c.visitor, drops{}
 	c.addWitnesses()
-	c.sh(c.Underlay(), "nft 'table ip6 faults { set blocked { type inet_proto; }; chain forward { type filter hook forward priority 0; meta l4proto @blocked counter drop; }; }'")
-	for _, n := range c.members() {
-		c.sh(c.Underlay(), "ip address add "+visitorHop(n)+"/64 nodad dev "+n.RouterIf)
-		c.sh(n, c.routesOf(n))
-	}
+	c.prepareFaults()
 	for _, n := range c.Nodes() {
 		// Without segmentation offload, a packet that the kernel counts as dropped is one frame.
-		c.sh(n, "sysctl -w net.ipv6.conf.up0.keep_addr_on_down=1; ip link set up0 gso_max_segs 1")
+		c.sh(n, "ip link set up0 gso_max_segs 1")
 		c.pristine[n] = c.kernelOf(n)
 	}
 	testnet.Must(t, c.n1.Start(t.Context()), c.n2.Start(t.Context()))
@@ -163,13 +159,7 @@ func (c *campaign) schedule(seed int, first, choices func(*witness) []fault, vis
 		undos[i]()
 		pause()
 	}
-	for _, done := range c.upgrades {
-		testnet.Must(c.t, <-done)
-	}
-	for _, f := range c.pending {
-		f()
-	}
-	c.upgrades, c.pending = nil, nil
+	c.endFaults()
 	c.wantObjects()
 	for _, n := range []*lab.Node{c.n1, c.n2} {
 		c.eventually(20*time.Second, "the kernel of "+n.Name, func() error { return c.checkKernel(n) })

@@ -1,0 +1,251 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
+)
+
+// A change to the random choices in this file changes the schedule of each seed. Then run scripts/planted for the
+// patches that name a seed.
+
+// step is a part of a schedule. Its time does not count how long the earlier steps took, so the seed alone decides
+// on the order.
+type step struct {
+	at time.Duration
+	do func()
+}
+
+// after adds a step that follows the current one by so many milliseconds.
+func (o *oracle) after(ms int, do func()) {
+	o.steps = append(o.steps, step{o.now + time.Duration(ms)*time.Millisecond, do})
+	slices.SortStableFunc(o.steps, func(a, b step) int { return int(a.at - b.at) })
+}
+
+func (o *oracle) runSteps() {
+	for len(o.steps) > 0 {
+		s := o.steps[0]
+		time.Sleep(s.at - o.now)
+		o.steps, o.now = o.steps[1:], s.at
+		s.do()
+		o.updateFlows()
+	}
+}
+
+func (o *oracle) logf(format string, args ...any) {
+	o.t.Helper()
+	o.t.Logf("seed %d, %4.1f s: "+format, append([]any{o.seed, time.Since(o.began).Seconds()}, args...)...)
+}
+
+func pick[T any](o *oracle, from ...T) T { return from[o.random.IntN(len(from))] }
+
+// schedule runs four events of hosts, and mostly also two faults that overlap. Some schedules lose a router or a
+// node for good.
+func (o *oracle) schedule() {
+	const window = 4000 // all events and faults begin within so many milliseconds
+	o.began = time.Now()
+	faulty := []*lab.Node{o.n1, o.n2}
+	switch i := o.random.IntN(2); o.random.IntN(8) {
+	case 0, 1:
+		o.replaceRouter(o.routers[i])
+	case 2:
+		o.after(o.random.IntN(window), func() {
+			o.logf("%s is terminated", o.routers[i].name)
+			o.routers[i].ended = true
+			testnet.Must(o.t, o.routers[i].process.Process.Signal(unix.SIGTERM))
+		})
+	case 3:
+		o.after(o.random.IntN(window), func() { o.crashRouter(o.routers[i]) })
+	case 4, 5:
+		o.doomed, faulty = faulty[i], []*lab.Node{faulty[1-i]}
+		o.after(o.random.IntN(window), o.losePower)
+	}
+	for range 4 {
+		o.after(o.random.IntN(window), o.hostEvent)
+	}
+	if o.random.IntN(5) > 0 {
+		first, lasts := o.random.IntN(window), 1000+o.random.IntN(3000)
+		o.after(first, func() { o.startFault(pick(o, faulty...), lasts) })
+		o.after(first+o.random.IntN(lasts), func() { o.startFault(pick(o, faulty...), 1000+o.random.IntN(3000)) })
+	}
+	o.runSteps()
+	o.endFaults()
+	o.logf("the faults have ended")
+}
+
+// leases returns the numbers that the mobile hosts take. There are more of them than hosts.
+func leases() []number { return []number{101, 102, 103, 104, 105, 106, 107, 108} }
+
+// hostEvent changes one or two hosts, on picot and on the bridge.
+func (o *oracle) hostEvent() {
+	if p := pick(o, o.pairs...); !p.busy && o.random.IntN(3) == 0 {
+		o.vrrpEvent(p)
+		return
+	}
+	a := pick(o, slices.DeleteFunc(slices.Clone(o.mobile), func(h *twin) bool { return h.dead || h.number == 0 })...)
+	b := pick(o, slices.DeleteFunc(slices.Clone(o.mobile), func(h *twin) bool { return h.dead || h == a })...)
+	how := func() manner { return pick(o, announces, announces, checks, talks, talks, silent) }
+	switch kind := o.random.IntN(8); {
+	case kind == 0:
+		o.logf("%s is switched off", a.name)
+		o.replace(a, o.newMAC())
+	case kind == 1:
+		o.logf("a new host comes in the place of %s", b.name)
+		free := slices.DeleteFunc(leases(), func(n number) bool { return o.ownerOf(n) != nil })
+		o.replace(b, o.newMAC())
+		o.take(b, pick(o, free...), how())
+	case kind == 2:
+		o.logf("%s is replaced", a.name)
+		o.take(a, o.replace(a, o.newMAC()), how())
+	case kind == 3:
+		o.logf("%s moves with its MAC to the place of %s", a.name, b.name)
+		o.replace(b, a.mac)
+		o.take(b, o.replace(a, o.newMAC()), announces)
+	case kind <= 5 && b.number != 0:
+		o.logf("%s and %s swap their addresses", a.name, b.name)
+		ofA, ofB := o.release(a), o.release(b)
+		o.take(a, ofB, how())
+		o.take(b, ofA, how())
+	default:
+		o.logf("%s gets the addresses that %s releases", b.name, a.name)
+		o.take(b, o.release(a), how())
+	}
+}
+
+// ownerOf returns the living mobile host that has a number, or nil.
+func (o *oracle) ownerOf(n number) *twin {
+	if i := slices.IndexFunc(o.mobile, func(h *twin) bool { return h.number == n && !h.dead }); i >= 0 {
+		return o.mobile[i]
+	}
+	return nil
+}
+
+func (o *oracle) vrrpEvent(p *vrrpPair) {
+	p.busy = true
+	sometimesLater := func(what string, do func()) {
+		if pick(o, true, false) {
+			o.after(3000, func() {
+				if !p.master.dead {
+					o.logf("%s %s", p.master.name, what)
+					do()
+				}
+			})
+		}
+	}
+	switch kind := o.random.IntN(5); kind {
+	case 0:
+		o.logf("%s stops keepalived", p.master.name)
+		p.stopMaster()
+		sometimesLater("starts keepalived", func() { o.startKeepalived(p, p.master) })
+	case 1:
+		o.logf("%s loses its link", p.master.name)
+		o.both(p.master, (*hostCopy).down)
+		sometimesLater("has its link again", func() { o.both(p.master, (*hostCopy).up) })
+	default:
+		// A backup that hears its master again steps back in silence. A master that hears its backup announces.
+		o.logf("split brain: %s and %s do not hear each other", p.master.name, p.backup.name)
+		o.unannounced[p.number] = true
+		order := []*twin{p.backup, p.master}
+		if kind == 2 {
+			slices.Reverse(order)
+		}
+		for i, h := range order {
+			undo := o.dropVRRP(h)
+			o.after(3500+i*1200, func() { o.logf("%s hears its peer again", h.name); undo() })
+		}
+	}
+}
+
+// replaceRouter deletes a router's pod and starts another one. Connections begin before, between and after.
+func (o *oracle) replaceRouter(r *natRouter) {
+	o.logf("%s is deleted", r.name)
+	r.ended = true
+	testnet.Must(o.t, r.process.Process.Kill())
+	o.stopPod(r.member)
+	o.after(2000, func() { o.logf("%s has started on %s", o.addRouter(r.node).name, r.node.Name) })
+	o.runSteps()
+}
+
+func (o *oracle) crashRouter(r *natRouter) {
+	o.logf("the container of %s crashes", r.name)
+	testnet.Must(o.t, r.process.Process.Kill())
+	_ = r.process.Wait() // the error only reports the signal
+	o.after(2000, func() { r.process = startRouter(o.t, r.sandbox) })
+}
+
+// losePower ends a node for good, and with it its hosts on the bridge. Its port on the physical switch keeps its
+// carrier. The node may also have run the API server to which the others are connected.
+func (o *oracle) losePower() {
+	n := o.doomed
+	o.logf("%s loses power", n.Name)
+	o.lossy = true
+	testnet.Must(o.t, n.Kill(), n.Controller.Kill())
+	o.cutOff(n)
+	for _, h := range o.hosts {
+		if h.node == n {
+			h.dead = true
+			o.both(h, (*hostCopy).down)
+		}
+	}
+	for _, r := range o.routers {
+		r.ended = r.ended || r.node == n
+	}
+	if pick(o, true, false) {
+		o.logf("%s", silentServer)
+		o.silenceServer()
+	}
+}
+
+const silentServer = "the open connections to the API server fall silent"
+
+func (o *oracle) silenceServer() {
+	for _, way := range o.way[1:] {
+		way.Silence()
+	}
+}
+
+// startFault begins one of the fault campaign's faults, or one of two others, and ends it after so many milliseconds.
+// It leaves out those that replace a host's device, or that need much CPU time.
+func (o *oracle) startFault(n *lab.Node, ms int) {
+	guest := o.mobile[slices.Index(o.Nodes(), n)]
+	all := append(o.faults(&witness{Pod: guest.pod, network: "red"}),
+		fault{silentServer, "API server", harm{}, func() func() { o.silenceServer(); return func() {} }},
+		fault{"cable to the switch pulled", "cable of " + n.Name, atNode(n), func() func() {
+			testnet.Must(o.t, o.lan.Unplug(n.Name))
+			return func() { testnet.Must(o.t, o.lan.Plug(n.Name)) }
+		}})
+	blocked := map[model.Transport]string{model.Native: "next header 143 blocked", model.UDP: "UDP blocked"}[o.Transport()]
+	for {
+		name := pick(o, pick(o,
+			[]string{"agent killed", "agent ended", "agent stopped", "agent upgraded", "agent upgraded", "no file descriptors"},
+			[]string{silentServer, silentServer, "API server unreachable", "API server stopped", "API server slow", "API server answers 410",
+				"API server answers 429", "API server answers 500", "both controllers killed"},
+			[]string{blocked, "uplink down", "MAC of the uplink changed", "route deleted", "cable to the switch pulled",
+				"cable to the switch pulled", "endpoint deleted", "device renamed"})...)
+		f := all[slices.IndexFunc(all, func(f fault) bool { return f.name == name })]
+		if o.broken[f.of] || f.of == "controller" && o.doomed != nil {
+			continue
+		}
+		o.logf("fault: %s (%s, %s)", name, n.Name, guest.name)
+		o.broken[f.of] = true
+		if f.harm.hits != nil || name == "agent stopped" { // which lasts longer here than in the fault campaign
+			o.lossy = true
+			o.deaf[n] = o.deaf[n] || strings.HasPrefix(f.of, "agent") || name == "endpoint deleted" || name == "device renamed"
+		}
+		// A node that is cut off for long has really failed, but one without its agent or the API server has not.
+		if pick(o, true, false, false) && (f.of == "API server" || strings.HasPrefix(f.of, "agent")) {
+			ms *= 2
+		}
+		undo := f.do()
+		o.after(ms, func() { undo(); o.logf("over: %s", name) })
+		return
+	}
+}

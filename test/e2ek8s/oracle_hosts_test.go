@@ -1,0 +1,265 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/netns"
+)
+
+// Each host exists twice. These are the indexes of its copies.
+const (
+	onPicot  = iota // in the Network, or behind its external port
+	onBridge        // on one Linux bridge with all other hosts
+)
+
+// A number stands for one address of each family, such as 10.0.0.101 and fd00:10::101.
+type number int
+
+const (
+	gatewayNumber number = 1
+	serverNumber  number = -1 // the server behind the NAT routers
+)
+
+func (n number) addresses() []netip.Addr {
+	if n == serverNumber {
+		return []netip.Addr{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("2001:db8::1")}
+	}
+	return []netip.Addr{netip.MustParseAddr(fmt.Sprint("10.0.0.", int(n))), netip.MustParseAddr(fmt.Sprint("fd00:10::", int(n)))}
+}
+
+func (n number) strings() []string {
+	return []string{n.addresses()[0].String(), n.addresses()[1].String()}
+}
+
+// twin is a host with its two copies.
+type twin struct {
+	name   string
+	node   *lab.Node // nil for a host outside
+	pod    *lab.Pod  // nil for a host outside, and for a pod of the CNI plugin
+	copies [2]*hostCopy
+	mac    net.HardwareAddr
+	number number // 0 while the host has no address
+	manner manner // how the host took that number
+	dead   bool   // its node has lost power
+}
+
+type hostCopy struct {
+	*netns.Namespace
+	link   netlink.Link
+	socket *net.UDPConn
+}
+
+func (o *oracle) newMAC() net.HardwareAddr {
+	o.macs++
+	return net.HardwareAddr{2, 0, 0, 2, 0, o.macs}
+}
+
+// addTwin adds a host to a node, or without a node to the physical switch. A listed host has its MAC and addresses
+// in its endpoint.
+func (o *oracle) addTwin(name string, node *lab.Node, n number, listed bool) *twin {
+	h := &twin{name: name, node: node, mac: o.newMAC(), number: n}
+	var p *lab.Pod
+	var err error
+	if node == nil {
+		p, err = o.lan.AddHost(name, h.mac.String(), n.strings()...)
+	} else {
+		options := lab.PodOptions{Name: name, Node: node, Network: "red", Addresses: n.strings()}
+		if listed {
+			options.MAC = h.mac.String()
+		}
+		p, err = o.AddPod(options)
+		h.pod = p
+	}
+	testnet.Must(o.t, err)
+	h.mac = o.deviceMAC(p)
+	return o.addCopies(h, p.Netns(), lab.PodDevice)
+}
+
+// addCopies opens the host's copy on picot, and creates the one on the bridge.
+func (o *oracle) addCopies(h *twin, path, device string) *twin {
+	p, err := o.bridge.AddHost(h.name, h.mac.String(), h.number.strings()...)
+	testnet.Must(o.t, err)
+	h.copies = [2]*hostCopy{o.openCopy(path, device), o.openCopy(p.Netns(), lab.PodDevice)}
+	o.hosts = append(o.hosts, h)
+	o.probes.listen(o.t, h)
+	return h
+}
+
+func (o *oracle) openCopy(path, device string) *hostCopy {
+	ns, err := netns.Open(path)
+	testnet.Must(o.t, err)
+	o.t.Cleanup(func() { ns.Close() })
+	link, err := ns.Netlink().LinkByName(device)
+	// Linux trusts a neighbour entry for a random time of 15 to 45 s, which would differ between the two copies.
+	// So that time never ends by itself, and expireWrongEntries ends it.
+	testnet.Must(o.t, err, ns.Sysctl("net.ipv4.neigh."+device+".base_reachable_time_ms=3600000",
+		"net.ipv6.neigh."+device+".base_reachable_time_ms=3600000", "net.ipv6.conf."+device+".keep_addr_on_down=1"))
+	return &hostCopy{Namespace: ns, link: link}
+}
+
+// both changes the two copies of a host.
+func (o *oracle) both(h *twin, change func(c *hostCopy) error) {
+	o.t.Helper()
+	testnet.Must(o.t, change(h.copies[onPicot]), change(h.copies[onBridge]))
+}
+
+func (c *hostCopy) up() error   { return c.Netlink().LinkSetUp(c.link) }
+func (c *hostCopy) down() error { return c.Netlink().LinkSetDown(c.link) }
+
+func onLink(a netip.Addr, flags int) *netlink.Addr {
+	return &netlink.Addr{IPNet: &net.IPNet{IP: a.AsSlice(), Mask: net.CIDRMask(min(a.BitLen()-8, 64), a.BitLen())}, Flags: flags}
+}
+
+// release removes the addresses of a host, and returns their number.
+func (o *oracle) release(h *twin) (n number) {
+	if n, h.number = h.number, 0; n != 0 {
+		for _, a := range n.addresses() {
+			o.both(h, func(c *hostCopy) error { return c.Netlink().AddrDel(c.link, onLink(a, 0)) })
+		}
+	}
+	return n
+}
+
+// replace switches a host off, and puts one with another MAC in its place. It returns the number of the old host.
+func (o *oracle) replace(h *twin, mac net.HardwareAddr) number {
+	n := o.release(h)
+	h.mac = mac
+	o.both(h, func(c *hostCopy) error { return errors.Join(c.down(), c.Netlink().LinkSetHardwareAddr(c.link, mac)) })
+	return n
+}
+
+// manner is what a host sends when it takes a number.
+type manner string
+
+const (
+	announces manner = "announces it"                  // by gratuitous ARP and an unsolicited advertisement
+	checks    manner = "checks it for duplicates"      // by the kernel's DAD; for IPv4 it announces
+	talks     manner = "sends from it"                 // it becomes a client
+	silent    manner = "sends nothing but its answers" // picot cannot find such a host inside
+)
+
+// take gives a host a number in place of its own, and switches it on.
+func (o *oracle) take(h *twin, n number, m manner) {
+	o.release(h)
+	h.number, h.manner = n, m
+	o.logf("    %s (%s) has %v, and %s", h.name, h.mac, n.addresses(), m)
+	flags := unix.IFA_F_NODAD
+	if m == checks {
+		flags = 0
+	}
+	o.both(h, func(c *hostCopy) error {
+		return errors.Join(c.up(), c.Sysctl("net.ipv6.conf.eth0.accept_dad=1"),
+			c.Netlink().AddrAdd(c.link, onLink(n.addresses()[0], 0)), c.Netlink().AddrAdd(c.link, onLink(n.addresses()[1], flags)))
+	})
+	o.unannounced[n] = o.unannounced[n] || m != announces
+	if m == announces || m == checks {
+		mac := h.mac
+		announce := func() {
+			if h.number == n && h.mac.String() == mac.String() {
+				o.announce(h, n, m == announces)
+			}
+		}
+		announce()
+		o.after(300, announce) // the first one can precede the link's carrier
+	}
+}
+
+func (o *oracle) announce(h *twin, n number, withIPv6 bool) {
+	sender := host{h.mac, n.addresses()[0], n.addresses()[1]}
+	frames := [][]byte{sender.garp(o.t)}
+	if withIPv6 {
+		frames = append(frames, sender.na(o.t, 0x20))
+	}
+	o.both(h, func(c *hostCopy) error {
+		return c.Do(func() error {
+			fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
+			if err != nil {
+				return err
+			}
+			for _, frame := range frames {
+				_ = unix.Sendto(fd, frame, 0, &unix.SockaddrLinklayer{Ifindex: c.link.Attrs().Index}) // fails without a carrier
+			}
+			return unix.Close(fd)
+		})
+	})
+}
+
+// vrrpPair is two hosts that share a number by keepalived. The master has the higher priority, and preempts.
+type vrrpPair struct {
+	master, backup *twin
+	number         number
+	listed         bool // the endpoints list the number as their virtual addresses
+	busy           bool // the pair has had its event
+	stopMaster     func()
+}
+
+// vrrpUnicast configures one address. keepalived repeats its announcements once, and by default not later.
+const vrrpUnicast = `vrrp_instance i%[1]d {
+  interface %[2]s
+  virtual_router_id %[1]d
+  version 3
+  advert_int 0.5
+  garp_master_delay 1
+  priority %[3]d
+  unicast_src_ip %[4]s
+  unicast_peer {
+    %[5]s
+  }
+  virtual_ipaddress {
+    %[6]s
+  }
+}
+`
+
+// startKeepalived starts it in both copies of one host of a pair.
+func (o *oracle) startKeepalived(p *vrrpPair, h *twin) (stop func()) {
+	priority, peer := 200, p.backup
+	if h == p.backup {
+		priority, peer = 100, p.master
+	}
+	var running []*exec.Cmd
+	o.both(h, func(c *hostCopy) error {
+		var text string
+		for i, a := range p.number.addresses() {
+			text += fmt.Sprintf(vrrpUnicast, i+1, c.link.Attrs().Name, priority, h.number.addresses()[i], peer.number.addresses()[i], a)
+		}
+		file := filepath.Join(o.t.TempDir(), "keepalived")
+		cmd := c.Command(context.Background(), "keepalived", "--dont-fork", "--no-syslog", "--vrrp", "-f", file, "-p", file+".pid", "-r", file+"-vrrp.pid")
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // it has a child
+		if err := errors.Join(os.WriteFile(file, []byte(text), 0o600), cmd.Start()); err != nil {
+			return err
+		}
+		o.t.Cleanup(func() { _ = unix.Kill(-cmd.Process.Pid, unix.SIGKILL); _ = cmd.Wait() }) // it may have ended
+		running = append(running, cmd)
+		return nil
+	})
+	return func() {
+		for _, cmd := range running {
+			testnet.Must(o.t, cmd.Process.Signal(unix.SIGTERM))
+		}
+	}
+}
+
+// dropVRRP makes a host deaf to its peer's advertisements.
+func (o *oracle) dropVRRP(h *twin) (undo func()) {
+	nft := func(command string) {
+		o.both(h, func(c *hostCopy) error { _, err := netns.Output(c.Command(o.t.Context(), "nft", command)); return err })
+	}
+	nft("table inet split { chain input { type filter hook input priority 0; meta l4proto 112 drop; }; }")
+	return func() { nft("delete table inet split") }
+}

@@ -1,0 +1,328 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/netip"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+)
+
+const (
+	probeEvery = 500 * time.Millisecond
+	probeGap   = 3 // a flow is interrupted after more rounds than this without an answer
+	echoPort   = 7
+)
+
+// probeFlow is the datagrams from one address of a host to another address, and their echoes.
+type probeFlow struct {
+	sender   string
+	from, to netip.Addr
+}
+
+func (f probeFlow) String() string { return fmt.Sprintf("%s: %s to %s", f.sender, f.from, f.to) }
+
+// delivery is the last uninterrupted run of a flow's echoes from one host.
+type delivery struct {
+	by    string
+	since time.Time
+	round int // of the last echo
+}
+
+// probes sends the same datagrams on picot and on the bridge, through the hosts' own network stacks.
+type probes struct {
+	sync.Mutex
+	flows map[probeFlow]*twin // with their senders
+	round int
+	seen  map[probeFlow][2]delivery
+}
+
+// listen makes both copies of a host echo the datagrams of others, and record the echoes of their own.
+func (p *probes) listen(t *testing.T, h *twin) {
+	for side, c := range h.copies {
+		testnet.Must(t, c.Do(func() (err error) { c.socket, err = net.ListenUDP("udp", &net.UDPAddr{Port: echoPort}); return err }))
+		t.Cleanup(func() { c.socket.Close() })
+		go func() {
+			for b := make([]byte, 256); ; {
+				n, peer, err := c.socket.ReadFromUDPAddrPort(b)
+				if err != nil {
+					return
+				}
+				words := strings.Fields(string(b[:n]))
+				f := probeFlow{words[0], netip.MustParseAddr(words[1]), netip.MustParseAddr(words[2])}
+				if len(words) == 3 {
+					c.send(string(b[:n])+" "+h.name, f.to, peer)
+				} else {
+					p.record(f, side, words[3])
+				}
+			}
+		}()
+	}
+}
+
+// send sends a datagram if the host has the source address and a link.
+func (c *hostCopy) send(text string, from netip.Addr, to netip.AddrPort) {
+	_, _, _ = c.socket.WriteMsgUDPAddrPort([]byte(text), unix.PktInfo6(&unix.Inet6Pktinfo{Addr: from.As16()}), to)
+}
+
+func (p *probes) record(f probeFlow, side int, by string) {
+	p.Lock()
+	defer p.Unlock()
+	both := p.seen[f]
+	if d := both[side]; d.by != by || d.round < p.round-probeGap {
+		both[side] = delivery{by: by, since: time.Now()}
+	}
+	both[side].round = p.round
+	p.seen[f] = both
+}
+
+func (p *probes) sendRound() {
+	p.Lock()
+	p.round++
+	flows := p.flows
+	p.Unlock()
+	for side := range 2 {
+		for f, h := range flows {
+			h.copies[side].send(fmt.Sprint(f.sender, " ", f.from, " ", f.to), f.from, netip.AddrPortFrom(f.to, echoPort))
+		}
+	}
+}
+
+// current returns the deliveries of all flows. That of an interrupted flow is zero.
+func (p *probes) current() map[probeFlow][2]delivery {
+	p.Lock()
+	defer p.Unlock()
+	all := map[probeFlow][2]delivery{}
+	for f := range p.flows {
+		var both [2]delivery
+		for side, d := range p.seen[f] {
+			if d.round >= p.round-probeGap {
+				both[side] = d
+			}
+		}
+		all[f] = both
+	}
+	return all
+}
+
+// updateFlows lets each host that talks send to all numbers. Most hosts only answer, because a host's own traffic
+// shows picot where it is.
+func (o *oracle) updateFlows() {
+	flows := map[probeFlow]*twin{}
+	add := func(h *twin, from number, targets []number) {
+		for _, to := range targets {
+			for i, a := range to.addresses() {
+				if from != 0 && from != to && !h.dead {
+					flows[probeFlow{h.name, from.addresses()[i], a}] = h
+				}
+			}
+		}
+	}
+	var clients []number
+	for _, h := range o.clients {
+		clients = append(clients, h.number)
+	}
+	for _, h := range o.clients {
+		add(h, h.number, slices.Concat(clients, leases(), []number{o.pairs[0].number, o.pairs[1].number}))
+		if h.node != nil {
+			add(h, h.number, []number{serverNumber})
+		}
+	}
+	// A fault can destroy the only frame that an unlisted host has sent. So such a host keeps sending.
+	for _, h := range o.mobile {
+		if h.manner == talks || h.manner != silent && o.deaf[h.node] {
+			add(h, h.number, clients)
+		}
+	}
+	for _, p := range o.pairs {
+		for _, h := range []*twin{p.master, p.backup} {
+			if !p.listed && o.deaf[h.node] {
+				add(h, p.number, clients)
+			}
+		}
+	}
+	o.probes.Lock()
+	defer o.probes.Unlock()
+	o.probes.flows = flows
+}
+
+// cached is a neighbour entry of a host.
+type cached struct {
+	host *hostCopy
+	ip   netip.Addr
+	mac  string
+}
+
+// expireWrongEntries ends the time for which a host trusts a wrong neighbour entry, but only once for each entry: if
+// picot then gives the same wrong answer, a real host would keep it for at least 15 s more. It leaves an entry
+// alone if every move of its address was announced and no fault can have destroyed the announcement.
+func (o *oracle) expireWrongEntries() {
+	for side := range 2 {
+		right := map[cached]bool{}
+		for _, h := range o.hosts {
+			all, err := h.copies[side].Netlink().AddrList(h.copies[side].link, netlink.FAMILY_ALL)
+			if !errors.Is(err, netlink.ErrDumpInterrupted) {
+				testnet.Must(o.t, err)
+			}
+			for _, a := range all {
+				ip, _ := netip.AddrFromSlice(a.IP)
+				right[cached{nil, ip.Unmap(), h.mac.String()}] = !h.dead
+			}
+		}
+		for _, h := range o.hosts {
+			c := h.copies[side]
+			entries, _ := c.Netlink().NeighList(c.link.Attrs().Index, netlink.FAMILY_ALL) // the next call repeats an interrupted dump
+			for _, e := range entries {
+				ip, _ := netip.AddrFromSlice(e.IP)
+				entry := cached{c, ip.Unmap(), e.HardwareAddr.String()}
+				n, moves := o.movable[entry.ip]
+				if !moves || entry.mac == "" || right[cached{nil, entry.ip, entry.mac}] || o.expired[entry] || !o.lossy && !o.unannounced[n] {
+					continue
+				}
+				o.expired[entry] = true
+				// Both calls fail if the kernel has changed the entry meanwhile.
+				if e.State = netlink.NUD_PROBE; o.probesFirst {
+					_ = c.Netlink().NeighSet(&e)
+				} else {
+					_ = c.Netlink().NeighDel(&e)
+				}
+			}
+		}
+	}
+}
+
+// natRouter is a pod that runs picot router.
+type natRouter struct {
+	*member
+	process *exec.Cmd
+	sources []string // its addresses as the server sees them
+	ended   bool
+}
+
+// addRouter starts a router with addresses in the cluster that no earlier one had.
+func (o *oracle) addRouter(n *lab.Node) *natRouter {
+	i, runtime := len(o.routers)+1, o.runtime(n)
+	r := &natRouter{sources: []string{fmt.Sprintf("10.88.%d.2", i), fmt.Sprintf("fd88:%d::2", i)}, member: &member{
+		cri: runtime, list: runtime.list("1.1.0", `"network": "red"`),
+		sandbox: runtime.sandbox(fmt.Sprint("router", i), `picot.dev/router: "true", picot.dev/next-hop-for: "0.0.0.0/0,::/0"`),
+	}}
+	connectCluster(o.t, r.sandbox, o.internet, i)
+	o.attachAll([]*member{r.member})
+	r.process = startRouter(o.t, r.sandbox)
+	o.routers = append(o.routers, r)
+	return r
+}
+
+// addServer adds the server behind the routers. On the bridge it has the gateway's addresses itself. It sends each
+// TCP client the source address that it sees, and then echoes.
+func (o *oracle) addServer() {
+	o.internet = testnet.New(o.t, "internet")
+	p, err := o.bridge.AddHost("server", o.newMAC().String(), gatewayNumber.strings()...)
+	testnet.Must(o.t, err)
+	h := &twin{name: "server", copies: [2]*hostCopy{o.openCopy(o.internet.Path(), "lo"), o.openCopy(p.Netns(), "lo")}}
+	for _, a := range serverNumber.addresses() {
+		o.both(h, func(c *hostCopy) error {
+			return c.Netlink().AddrAdd(c.link, &netlink.Addr{IPNet: netlink.NewIPNet(a.AsSlice())})
+		})
+	}
+	o.probes.listen(o.t, h)
+	var l net.Listener
+	testnet.Must(o.t, o.internet.Do(func() (err error) { l, err = net.Listen("tcp", fmt.Sprint(":", echoPort)); return err }))
+	o.t.Cleanup(func() { l.Close() })
+	go func() {
+		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+			context.AfterFunc(o.t.Context(), func() { conn.Close() })
+			go func() {
+				fmt.Fprintln(conn, stream{server: conn}.source())
+				_, _ = io.Copy(struct{ io.Writer }{conn}, struct{ io.Reader }{conn}) // the client reports an error
+			}()
+		}
+	}()
+}
+
+// natConnection is an open TCP connection through a router.
+type natConnection struct {
+	client       *twin
+	name, source string
+	opened       time.Time
+}
+
+// connectionState is the time of a connection's last echo, or of its error.
+type connectionState struct {
+	at  time.Time
+	err error
+}
+
+type connections struct {
+	sync.Mutex
+	state map[natConnection]connectionState
+}
+
+func (all *connections) current() map[natConnection]connectionState {
+	all.Lock()
+	defer all.Unlock()
+	return maps.Clone(all.state)
+}
+
+// keep opens a connection, and sends a byte in each round until it breaks. One that does not open is not recorded.
+func (all *connections) keep(ctx context.Context, client *twin, server netip.Addr) {
+	var conn net.Conn
+	if client.copies[onPicot].Do(func() (err error) {
+		conn, err = (&net.Dialer{Timeout: 2 * time.Second}).DialContext(ctx, "tcp", netip.AddrPortFrom(server, echoPort).String())
+		return err
+	}) != nil {
+		return
+	}
+	context.AfterFunc(ctx, func() { conn.Close() })
+	source, err := bufio.NewReader(conn).ReadString('\n')
+	c := natConnection{client, conn.LocalAddr().String(), strings.TrimSpace(source), time.Now()}
+	for err == nil {
+		_, err = hopOf(conn, time.Minute)
+		all.Lock()
+		all.state[c] = connectionState{time.Now(), err}
+		all.Unlock()
+		select {
+		case <-ctx.Done():
+		case <-time.After(probeEvery):
+		}
+	}
+}
+
+// startTraffic sends the probes until the test ends. In each round it also opens a connection, until stopOpening is
+// called.
+func (o *oracle) startTraffic() (stopOpening func()) {
+	ctx := o.t.Context()
+	opening, stopOpening := context.WithCancel(ctx)
+	var group sync.WaitGroup
+	o.t.Cleanup(group.Wait)
+	o.updateFlows()
+	group.Go(func() {
+		for i, tick := 0, time.Tick(probeEvery); ctx.Err() == nil; i++ {
+			o.probes.sendRound()
+			for _, server := range serverNumber.addresses() {
+				if opening.Err() == nil {
+					group.Go(func() { o.connections.keep(ctx, o.clients[i%len(o.Nodes())], server) })
+				}
+			}
+			<-tick
+		}
+	})
+	return stopOpening
+}
