@@ -55,6 +55,7 @@ type twin struct {
 	mac    net.HardwareAddr
 	number number // 0 while the host has no address
 	manner manner // how the host took that number
+	mute   bool   // it has not sent a frame from any address, except to answer
 	dead   bool   // its node has lost power
 }
 
@@ -138,7 +139,7 @@ func (o *oracle) release(h *twin) (n number) {
 // replace switches a host off, and puts one with another MAC in its place. It returns the number of the old host.
 func (o *oracle) replace(h *twin, mac net.HardwareAddr) number {
 	n := o.release(h)
-	h.mac = mac
+	h.mac, h.mute = mac, true
 	o.both(h, func(c *hostCopy) error { return errors.Join(c.down(), c.Netlink().LinkSetHardwareAddr(c.link, mac)) })
 	return n
 }
@@ -147,16 +148,16 @@ func (o *oracle) replace(h *twin, mac net.HardwareAddr) number {
 type manner string
 
 const (
-	announces manner = "announces it"                  // by gratuitous ARP and an unsolicited advertisement
-	checks    manner = "checks it for duplicates"      // by the kernel's DAD; for IPv4 it announces
-	talks     manner = "sends from it"                 // it becomes a client
-	silent    manner = "sends nothing but its answers" // picot cannot find such a host inside
+	announces manner = "announces it"             // by gratuitous ARP and an unsolicited advertisement
+	checks    manner = "checks it for duplicates" // by the kernel's DAD; for IPv4 it announces
+	talks     manner = "sends from it"            // it becomes a client
+	silent    manner = "sends nothing but its answers"
 )
 
 // take gives a host a number in place of its own, and switches it on.
 func (o *oracle) take(h *twin, n number, m manner) {
 	o.release(h)
-	h.number, h.manner = n, m
+	h.number, h.manner, h.mute = n, m, h.mute && m == silent
 	o.logf("    %s (%s) has %v, and %s", h.name, h.mac, n.addresses(), m)
 	flags := unix.IFA_F_NODAD
 	if m == checks {

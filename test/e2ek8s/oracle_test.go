@@ -229,7 +229,7 @@ func (o *oracle) checkFlows(end time.Time) (sum tally) {
 		switch h := o.ownerOf(o.movable[f.to]); {
 		case frozen[f.from] || frozen[f.to]:
 			sum.Frozen++
-		case o.movable[f.to] != 0 && h != nil && h.node != nil && h.manner == silent:
+		case o.movable[f.to] != 0 && h != nil && h.node != nil && h.mute:
 			sum.Silent++
 		default:
 			failed = append(failed, text)

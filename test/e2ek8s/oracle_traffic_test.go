@@ -147,7 +147,7 @@ func (o *oracle) updateFlows() {
 	}
 	// A fault can destroy the only frame that an unlisted host has sent. So such a host keeps sending.
 	for _, h := range o.mobile {
-		if h.manner == talks || h.manner != silent && o.deaf[h.node] {
+		if h.manner == talks || !h.mute && o.deaf[h.node] {
 			add(h, h.number, clients)
 		}
 	}
