@@ -222,7 +222,7 @@ func (o *oracle) startFault(n *lab.Node, ms int) {
 			testnet.Must(o.t, o.lan.Unplug(n.Name))
 			return func() { testnet.Must(o.t, o.lan.Plug(n.Name)) }
 		}})
-	blocked := map[model.Transport]string{model.Native: "next header 143 blocked", model.UDP: "UDP blocked"}[o.Transport()]
+	blocked := map[model.Transport]string{model.Native: "next header 143 blocked", model.UDP: "UDP blocked"}[o.transport]
 	for {
 		name := pick(o, pick(o,
 			[]string{"agent killed", "agent ended", "agent stopped", "agent upgraded", "agent upgraded", "no file descriptors"},
@@ -244,8 +244,18 @@ func (o *oracle) startFault(n *lab.Node, ms int) {
 		if pick(o, true, false, false) && (f.of == "API server" || strings.HasPrefix(f.of, "agent")) {
 			ms *= 2
 		}
+		x := outage{node: n, underlay: name == blocked || strings.HasPrefix(f.of, "uplink"), from: time.Now()}
+		if name == blocked {
+			x.node = nil
+		}
 		undo := f.do()
-		o.after(ms, func() { undo(); o.logf("over: %s", name) })
+		o.after(ms, func() {
+			undo()
+			o.logf("over: %s", name)
+			if x.to = time.Now(); x.underlay || strings.HasPrefix(f.of, "agent") && name != "agent upgraded" {
+				o.outages = append(o.outages, x)
+			}
+		})
 		return
 	}
 }

@@ -15,11 +15,13 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/netns"
+	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apitest"
 )
 
@@ -53,6 +55,7 @@ type oracle struct {
 	lossy       bool               // a fault may have destroyed frames
 	deaf        map[*lab.Node]bool // a fault may have destroyed frames of this node's guests before its agent saw them
 	unannounced map[number]bool    // it has moved without an announcement
+	outages     []outage
 	expired     map[cached]bool
 	probesFirst bool // a host asks the old MAC three times before it asks everybody
 }
@@ -65,13 +68,16 @@ func newOracle(t *testing.T, seed int) *oracle {
 		deaf: map[*lab.Node]bool{}, unannounced: map[number]bool{}, expired: map[cached]bool{}}
 	o.probes.seen, o.connections.state = map[probeFlow][2]delivery{}, map[natConnection]connectionState{}
 	o.probesFirst = pick(o, true, false)
-	underlay := lab.Options{Transport: pick(o, model.Native, model.UDP), ExtraMTU: lab.RoomForUDP}
-	o.campaign = &campaign{cluster: newClusterOn(t, underlay, apitest.Options{}, "--max-ports=8")}
+	underlay := lab.Options{Transport: model.UDP, ExtraMTU: lab.RoomForUDP} // the nodes then publish their addresses
+	o.campaign = &campaign{transport: pick(o, model.Native, model.UDP), cluster: newClusterOn(t, underlay, apitest.Options{}, "--max-ports=8")}
 	var err error
 	o.lan, err = o.AddSwitch()
 	testnet.Must(t, err)
 	o.visitor = o.addNode(lab.NodeOptions{Args: []string{"--max-ports=8"}})
 	testnet.Must(t, o.lan.Connect(o.visitor), o.lan.Unplug(o.visitor.Name))
+	for _, n := range o.Nodes() {
+		testnet.Must(t, n.SetTransport(o.transport))
+	}
 	o.prepareFaults()
 	plain, err := lab.New(context.Background(), lab.Options{})
 	testnet.Must(t, err)
@@ -84,7 +90,7 @@ external: {device: `+lab.ExternalDevice+`}
 grants: [{namespaces: [default], roles: [router], chooseAddress: any}]
 routes: [{to: 0.0.0.0/0, via: [10.0.0.2, 10.0.0.3]}, {to: "::/0", via: ["fd00:10::2", "fd00:10::3"]}]`)))
 	o.addHosts()
-	t.Logf("seed %d: %s, offloads %t; keepalived on %s and %s, and on %s and %s", seed, underlay.Transport, offloads,
+	t.Logf("seed %d: %s, offloads %t; keepalived on %s and %s, and on %s and %s", seed, o.transport, offloads,
 		o.pairs[0].master.name, o.pairs[0].backup.name, o.pairs[1].master.name, o.pairs[1].backup.name)
 	return o
 }
@@ -168,20 +174,22 @@ func (o *oracle) wantAllFlows() {
 
 // tally counts the flows and connections of schedules.
 type tally struct {
-	Flows, Healed   int           // flows that both deliver, and those of them that the schedule had interrupted or moved
-	Slowest         time.Duration // the longest time by which picot followed the bridge
-	Frozen, Silent  int           // exempt flows
-	Survived, Ended int           // connections; those of a router or client that has ended are exempt
+	flows, healed            int           // flows that both deliver, and those of them that had moved or stopped
+	slowest                  time.Duration // the longest time by which picot followed the bridge
+	frozen, mute, onDeadNode int           // exempt flows
+	survived                 int           // connections
+	ended, cutOff            int           // exempt connections
 }
 
 func (s *tally) add(o tally) {
-	*s = tally{s.Flows + o.Flows, s.Healed + o.Healed, max(s.Slowest, o.Slowest), s.Frozen + o.Frozen, s.Silent + o.Silent,
-		s.Survived + o.Survived, s.Ended + o.Ended}
+	*s = tally{s.flows + o.flows, s.healed + o.healed, max(s.slowest, o.slowest), s.frozen + o.frozen, s.mute + o.mute,
+		s.onDeadNode + o.onDeadNode, s.survived + o.survived, s.ended + o.ended, s.cutOff + o.cutOff}
 }
 
 func (s tally) String() string {
-	return fmt.Sprintf("%d flows checked (%d had moved or stopped), at most %.1f s after the bridge; exempt: %d frozen, %d to silent guests; "+
-		"%d connections survived, %d ended with their router or node", s.Flows, s.Healed, s.Slowest.Seconds(), s.Frozen, s.Silent, s.Survived, s.Ended)
+	return fmt.Sprintf("%d flows checked (%d had moved or stopped), at most %.1f s after the bridge; exempt: %d frozen, %d to mute guests, "+
+		"%d bound to the dead node. %d connections survived; exempt: %d whose router or client ended, %d whose router was cut off",
+		s.flows, s.healed, s.slowest.Seconds(), s.frozen, s.mute, s.onDeadNode, s.survived, s.ended, s.cutOff)
 }
 
 // compare sorts the flows that the bridge delivers. It returns false while one of them still has time.
@@ -196,9 +204,9 @@ func (o *oracle) compare(end time.Time) (sum tally, late map[probeFlow]string, d
 		switch lag := got.since.Sub(from); {
 		case bridge.by == "":
 		case got.by == bridge.by && lag <= healWithin:
-			sum.Flows, sum.Slowest = sum.Flows+1, max(sum.Slowest, lag)
+			sum.flows, sum.slowest = sum.flows+1, max(sum.slowest, lag)
 			if got.since.After(o.began) {
-				sum.Healed++
+				sum.healed++
 			}
 		case time.Since(from) <= healWithin:
 			return sum, nil, false
@@ -223,14 +231,16 @@ func (o *oracle) checkFlows(end time.Time) (sum tally) {
 		o.expireWrongEntries()
 		time.Sleep(probeEvery)
 	}
-	frozen := o.frozenAddresses()
+	frozen, onDeadNode := o.heldAddresses()
 	var failed []string
 	for f, text := range late {
 		switch h := o.ownerOf(o.movable[f.to]); {
 		case frozen[f.from] || frozen[f.to]:
-			sum.Frozen++
+			sum.frozen++
 		case o.movable[f.to] != 0 && h != nil && h.node != nil && h.mute:
-			sum.Silent++
+			sum.mute++
+		case onDeadNode[f.from] || onDeadNode[f.to]:
+			sum.onDeadNode++
 		default:
 			failed = append(failed, text)
 		}
@@ -241,21 +251,42 @@ func (o *oracle) checkFlows(end time.Time) (sum tally) {
 	return sum
 }
 
-// frozenAddresses returns the addresses whose Neighbor is frozen, or the FDBEntry of their host.
-func (o *oracle) frozenAddresses() map[netip.Addr]bool {
-	frozen := map[netip.Addr]bool{}
+// heldAddresses returns the addresses that picot may not move now. They, or the MACs of their hosts, are frozen or
+// belong to the dead node. That fault has not ended, and until the node counts as down only an announcement from
+// inside takes its bindings (docs/learning.md).
+func (o *oracle) heldAddresses() (frozen, onDeadNode map[netip.Addr]bool) {
+	frozen, onDeadNode = map[netip.Addr]bool{}, map[netip.Addr]bool{}
+	note := func(a netip.Addr, until *metav1.MicroTime, node string, e *v1alpha1.EndpointReference) {
+		frozen[a] = frozen[a] || until != nil
+		n := o.movable[a]
+		h := o.ownerOf(n)
+		for _, p := range o.pairs {
+			if p.number == n && p.master.dead {
+				h = p.backup
+			} else if p.number == n {
+				h = p.master
+			}
+		}
+		if o.doomed != nil && node == o.doomed.Name && h != nil && e != nil && e.Namespace == lab.EndpointNamespace {
+			onDeadNode[a] = onDeadNode[a] || h.node == nil || o.unannounced[n] || o.deaf[h.node]
+		}
+	}
 	_, fdb, neighbors := o.lists()
 	for _, n := range neighbors {
-		frozen[netip.MustParseAddr(string(n.Spec.IP))] = n.Status != nil && n.Status.FrozenUntil != nil
+		if s := n.Status; s != nil {
+			note(netip.MustParseAddr(string(n.Spec.IP)), s.FrozenUntil, s.ManagingNode, s.Endpoint)
+		}
 	}
 	for _, e := range fdb {
 		for _, h := range o.mobile {
-			if e.Status != nil && e.Status.FrozenUntil != nil && string(e.Spec.MAC) == h.mac.String() {
-				frozen[h.number.addresses()[0]], frozen[h.number.addresses()[1]] = true, true
+			for _, a := range h.number.addresses() {
+				if s := e.Status; s != nil && string(e.Spec.MAC) == h.mac.String() {
+					note(a, s.FrozenUntil, s.ManagingNode, s.Endpoint)
+				}
 			}
 		}
 	}
-	return frozen
+	return frozen, onDeadNode
 }
 
 // checkConnections wants an echo after the faults on each connection whose client and router still exist. With one
@@ -268,14 +299,16 @@ func (o *oracle) checkConnections(end time.Time) (sum tally) {
 			r := o.routers[slices.IndexFunc(o.routers, func(r *natRouter) bool { return slices.Contains(r.sources, c.source) })]
 			switch {
 			case r.ended || c.client.dead:
-				sum.Ended++
+				sum.ended++
+			case state.err != nil && o.looksDead(r.node):
+				sum.cutOff++
 			case state.err != nil:
 				broken = append(broken, fmt.Sprintf("%s through %s, open from %.1f s to %.1f s: %v", c.client.name, r.name,
 					c.opened.Sub(o.began).Seconds(), state.at.Sub(o.began).Seconds(), state.err))
 			case state.at.Before(end):
 				return fmt.Errorf("%s waits", c.name)
 			default:
-				sum.Survived++
+				sum.survived++
 			}
 		}
 		return nil
@@ -284,6 +317,27 @@ func (o *oracle) checkConnections(end time.Time) (sum tally) {
 		o.t.Errorf("seed %d: %d connections broke that one router would have kept:\n%s", o.seed, len(broken), strings.Join(broken, "\n"))
 	}
 	return sum
+}
+
+// outage is the time in which a fault kept a node's agent from answering the other nodes.
+type outage struct {
+	node     *lab.Node // nil for all nodes
+	underlay bool      // the node's kernel did not answer either
+	from, to time.Time
+}
+
+// looksDead reports whether the underlay has cut a node off for so long that no other node can tell it from a dead
+// one. Its router is then replaced after 5 s (docs/routing.md). The paths need about a second to return.
+func (o *oracle) looksDead(n *lab.Node) bool {
+	all := slices.DeleteFunc(slices.Clone(o.outages), func(x outage) bool { return x.node != nil && x.node != n })
+	for _, first := range all {
+		for _, last := range all {
+			if (first.underlay || last.underlay) && last.to.Sub(first.from) > 4*time.Second {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // logTables prints the tables of the agents, of the physical switch and of the clients.
@@ -323,7 +377,7 @@ func TestHealsLikeABridge(t *testing.T) {
 			time.AfterFunc(5*time.Second, stopOpening)
 			sum := o.checkFlows(end)
 			sum.add(o.checkConnections(end))
-			if o.logf("%v", sum); sum.Flows == 0 || sum.Survived+sum.Ended == 0 {
+			if o.logf("%v", sum); sum.flows == 0 || sum.survived+sum.ended == 0 {
 				t.Errorf("seed %d has checked nothing", seed)
 			}
 			mu.Lock()
