@@ -92,7 +92,8 @@ type port struct {
 	// These limit the port's changes of bindings, the claims and probes of its inquiries, and the searches for its
 	// silent hosts.
 	changes, probes, searches pace
-	// lastHost is the latest MAC on the port that has had or claimed a learned address, or zero.
+	// lastHost is the latest MAC on the port that has had or claimed a learned address, or zero. A new
+	// agent does not know that, and begins with any learned MAC of the port.
 	lastHost packet.MAC
 	// tentatives counts the IP addresses for which a host on this port has run duplicate address detection.
 	// An address counts until picot has probed whether the host really uses it.

@@ -345,6 +345,9 @@ func (c *Core) updateCounts(e *entry) {
 	case e.have && !e.b.Static && e.b.Node == c.node:
 		if p := c.portOf[e.b.Endpoint.EndpointKey]; p != nil {
 			id, mac = p.ID, e.b.MAC
+			if e.charged != id && p.lastHost.IsZero() && !e.key.IsNeighbor() {
+				p.lastHost = e.key.MAC // an earlier agent has learned it
+			}
 		}
 	}
 	if id == e.charged && mac == e.chargedMAC {
