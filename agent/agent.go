@@ -243,7 +243,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		if a.kube == nil {
 			a.log.Info("learning is off: bindings come from manifests")
 		} else {
-			a.kube.mayWrite <- a.owner.Cold()
+			a.kube.mayWrite <- a.owner.Alone()
 		}
 		err = a.loop(ctx)
 		a.releaseExternalPorts(ctx)

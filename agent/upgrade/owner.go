@@ -66,6 +66,7 @@ type Owner struct {
 	old        *takeover     // the takeover from the old agent; nil if this agent starts without a takeover
 	successor  *net.UnixConn // the connection from a new agent that waits for this agent to exit, or nil
 	handedOver bool          // true once a new agent has taken over this agent's AF_XDP sockets
+	oldEnded   bool          // the old agent has closed its connection after the takeover
 }
 
 // Acquire makes this process the owner of the node's ports. If an old agent is running, Acquire only prepares
@@ -132,6 +133,10 @@ func (a *Owner) UplinkQueues() []int { return a.config.Engine.UplinkQueues }
 // Cold reports whether this agent starts without a takeover: no old agent was running, or StartCold was
 // called.
 func (a *Owner) Cold() bool { return a.old == nil }
+
+// Alone reports whether no earlier agent can still write to the API server. That agent may have failed to release
+// the node's Lease.
+func (a *Owner) Alone() bool { return a.Cold() || a.oldEnded }
 
 // Replaced reports whether a new agent is waiting for this agent to exit. If it returns true, the caller must
 // stop using the workers.

@@ -123,6 +123,8 @@ func (a *Owner) TakeOver(n *node.Node) (*fastpath.Engine, time.Duration, error) 
 	_ = a.old.conn.SetDeadline(time.Now().Add(15 * time.Second))
 	if _, err := a.old.conn.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		a.config.Log.Warn("the old agent is still running", "error", err)
+	} else {
+		a.oldEnded = true
 	}
 	// The connection to the old agent is the only resource of the takeover that is still open. Close it.
 	_ = a.old.close()

@@ -3,6 +3,7 @@
 package e2ek8s
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -33,4 +34,17 @@ func TestTakeoverWritesNothing(t *testing.T) {
 	c.wantWritesSince(written, "two takeovers and one more endpoint", map[string]int{
 		"patch networkendpoints": 1, "patch networkendpoints/status": 1, "create fdbentries": 1, "create neighbors": 2,
 	})
+}
+
+// The old agent cannot release the node's Lease, because its connection to the API server has fallen silent.
+func TestNewAgentDoesNotWaitForTheLeaseOfOneThatHasEnded(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	c.fourReadyPods()
+	c.way[1].Silence()
+	testnet.Must(t, c.n1.TakeOver(testnet.Within(t, time.Minute)))
+	c.wantReady(c.addPod(c.n1, "e"))
+	if strings.Contains(c.n1.Log(), "not writing bindings yet") {
+		t.Error("the new agent has waited for the Lease")
+	}
 }
