@@ -258,7 +258,11 @@ func (x *networkHops) reason(h *nextHop) string {
 		if h.check.node == "" {
 			return "no node holds the external port"
 		}
-		return "its node " + h.check.node + " does not answer"
+		why := "its node " + h.check.node + " does not answer"
+		if len(h.rivals) > 0 && h.first {
+			why += "; it keeps its flows for now, because only that node's agent may have stopped"
+		}
+		return why
 	case hopNotThere:
 		return "its node " + h.check.node + " does not check it, because that agent is older or has other routes"
 	case hopRefused:

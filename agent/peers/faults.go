@@ -50,7 +50,7 @@ func (m *Manager) collectFindings() (list finding.List) {
 			list = append(list, finding.Finding{
 				Code: finding.NodeDown, Object: finding.Node(name), Severity: finding.Problem,
 				Cause:  "it is down: its agent neither renews its Lease nor answers probes, so its workloads are unreachable",
-				Remedy: "start the node and its agent, or delete its Node and SRv6Node if it is gone for good",
+				Remedy: "start the node and its agent. If it is gone for good, delete its Node, and the NetworkEndpoints that you wrote for it",
 			})
 		}
 		if s.probes == nil || !m.tables.Alive(name) {

@@ -79,7 +79,9 @@ func (m *Manager) missingNodes() (list finding.List) {
 		add(OwnNodeMissing(m.config.NodeName, m.config.Learns))
 	}
 	for _, name := range m.remote.unknown {
-		add(nodeMissing(name, "it does not exist, but FDB entries lead to that node", finding.Problem, m.config.Learns))
+		f := nodeMissing(name, "it does not exist, but FDB entries lead to that node", finding.Problem, m.config.Learns)
+		f.Remedy += ". If the node is gone for good, delete its Pods and NetworkEndpoints instead"
+		add(f)
 	}
 	return list
 }

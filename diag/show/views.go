@@ -24,7 +24,7 @@ func Views() []View {
 		{"ports", "workload ports and uplinks with their counters", "/status", decoded(printPorts), portRows, "RX"},
 		{"fdb", "FDB of the data path: port or node of each MAC", "/fdb", decoded(printFDB), nil, ""},
 		{"neigh", "neighbour table of the data path: MAC of each address", "/neighbors", decoded(printNeighbors), nil, ""},
-		{"routes", "routes of the networks' gateways, and which next hops are alive", "/routes", decoded(printRoutes), nil, ""},
+		{"routes", "routes of the networks' gateways, and which next hops are active, standby or down", "/routes", decoded(printRoutes), nil, ""},
 		{"drops", "dropped frames by port and reason", "/status", decoded(printDrops), dropRows, "FRAMES"},
 		{"consumed", "frames that end at picot by design and are no loss, by port and reason", "/status", decoded(printConsumed), consumedRows, "FRAMES"},
 		{"workers", "worker threads and frame memory", "/status", decoded(printWorkers), workerRows, ""},

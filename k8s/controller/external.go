@@ -90,7 +90,7 @@ func (e *externalPorts) setStatus(name string, x *source.NetworkObject, next *v1
 		c.Reason, c.Message = "HolderDown", f.Text()
 	case lease.Node != "" && lease.Reason != "":
 		next.External.ActiveNode = lease.Node
-		c.Reason, c.Message = "NoHostAnswers", lease.Reason+": check that its switch port carries "+x.External.Link()
+		c.Reason, c.Message = "NoHostAnswers", lease.Reason+": check the switch port that leads to "+x.External.Link()
 	case lease.Node != "":
 		next.External.ActiveNode = lease.Node
 		c.Status, c.Reason, c.Message = metav1.ConditionTrue, "Active", fmt.Sprintf("node %s holds the port on %s", lease.Node, x.External.Link())
