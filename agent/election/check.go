@@ -142,6 +142,9 @@ func (c *Check) Lost() bool {
 // inside MACs and groups.
 func (c *Check) Returned() bool { return c.returned }
 
+// MayProbe reports whether no host is known to be checking its address, which an ARP probe would disturb.
+func (c *Check) MayProbe() bool { return c.round >= c.probesFrom }
+
 // Step runs one round, and returns the requests to send.
 func (c *Check) Step(f LinkFacts) []arpnd.Check {
 	c.round++
@@ -232,7 +235,7 @@ func (c *Check) requests(f *LinkFacts) (list []arpnd.Check) {
 		if !f.Outside(ip) || slices.ContainsFunc(list, func(r arpnd.Check) bool { return r.Target == ip }) {
 			return
 		}
-		if list = append(list, arpnd.Check{Target: ip, To: to}); probe && ip.Is4() && c.round >= c.probesFrom {
+		if list = append(list, arpnd.Check{Target: ip, To: to}); probe && ip.Is4() && c.MayProbe() {
 			list = append(list, arpnd.Check{Target: ip, To: to, Probe: true})
 		}
 	}

@@ -29,11 +29,23 @@ type announcement struct {
 	times   int          // the number of passes that have not begun
 	pending []packet.MAC // the MACs that the current pass has not announced yet
 	due     time.Time
+	// withheld is true if a pass has left out the learned MACs. Until the API server has answered they come from the
+	// checkpoint, and their hosts may have moved to the outside.
+	withheld bool
 }
 
 // announce starts to tell the switch about the inside MACs and groups.
 func (x *port) announce() {
 	x.announcement, x.groups.passes = announcement{times: announceTimes}, announceTimes
+}
+
+// announceWithheld starts again at the ports that have left out the learned MACs.
+func (m *Manager) announceWithheld() {
+	for _, x := range m.all {
+		if x.announcement.withheld && x.election.Serves() {
+			x.announce()
+		}
+	}
 }
 
 // Announce sends the announcements that are due. Call it after the workers have the tables with the open ports.
@@ -53,7 +65,7 @@ func (m *Manager) Announce(now time.Time) (r manager.Result) {
 func (m *Manager) announceSome(now time.Time, x *port) {
 	a, index := &x.announcement, m.ports.External(x.device).ID.Index()
 	if len(a.pending) == 0 && a.times > 0 {
-		a.times, a.pending = a.times-1, m.insideMACs(x.network)
+		a.times, a.pending, a.withheld = a.times-1, m.insideMACs(x.network), !m.listed
 	}
 	var frame [arpnd.RARPLen]byte
 	for range min(announceBatch, len(a.pending)) {
@@ -67,13 +79,13 @@ func (m *Manager) announceSome(now time.Time, x *port) {
 	}
 }
 
-// insideMACs returns the MACs of the network's gateway and of its members.
+// insideMACs returns the MACs of the network's gateway and of its members, without withheld ones.
 func (m *Manager) insideMACs(network string) (list []packet.MAC) {
 	if mac := m.tables.State().Networks[network].Gateway.MAC; !mac.IsZero() {
 		list = append(list, mac)
 	}
 	for mac := range m.tables.MACs(network) {
-		if m.isInside(network, mac) {
+		if m.isInside(network, mac) && (m.listed || !isLearnedInside(m.tables.State().FDB[model.MACKey(network, mac)])) {
 			list = append(list, mac)
 		}
 	}

@@ -52,6 +52,7 @@ func (m *Manager) step(now time.Time, x *port) {
 		x.announce()
 	}
 	m.reportGroups(now, x)
+	m.recallDeparted(now, x)
 	x.asked, x.wanted = a.Ask, a.Open
 	m.follow(x)
 	m.dirty = m.dirty || x.wanted != (x.device != "")

@@ -154,7 +154,7 @@ func TestAHolderAnnouncesOnlyInsideMACsAtALimitedRate(t *testing.T) {
 	mac := func(i int) packet.MAC { return packet.MACFromUint64(0x020000000100 + uint64(i)) }
 	d := model.Delta{Nodes: map[string]*model.Node{"other": {Name: "other", Locator: netip.MustParsePrefix("2001:db8:0:2::/64")}}}
 	for i := range inside {
-		d.SetBinding(model.MACKey("red", mac(i)), &model.Binding{Node: "other"})
+		d.SetBinding(model.MACKey("red", mac(i)), &model.Binding{Node: "other", Static: true})
 	}
 	d.SetBinding(model.MACKey("red", mac(inside)), &model.Binding{Node: "edge", Endpoint: model.ExternalEndpoint("red")})
 	n := newEdgeNode(t, 0, d)

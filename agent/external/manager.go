@@ -5,7 +5,8 @@
 // For each Network with an external port it runs an election (elect.go), and checks the device on every selected
 // node (device.go), and whether the hosts on the link answer (link.go). On the node that wins, it opens the port
 // through package ports (port.go), and tells the switch the inside MACs (announce.go) and multicast groups
-// (groups.go). Only the agent's event loop may call a [Manager].
+// (groups.go), and makes it find the MACs that have left (departed.go). Only the agent's event loop may call a
+// [Manager].
 package external
 
 import (
@@ -64,6 +65,7 @@ type port struct {
 	guard        spareGuard
 	listener     listener
 	announcement announcement
+	departures   departures
 	groups       groups
 	hosts        map[packet.IP]struct{} // the addresses of the learned outside hosts
 }
@@ -129,7 +131,10 @@ func (m *Manager) OnUpdate(u *manager.Update) {
 	}
 	m.onDesired(u.Desired)
 	m.onLinks(u.Links)
-	m.listed = m.listed || u.Listed
+	if u.Listed && !m.listed {
+		m.listed = true
+		m.announceWithheld()
+	}
 	m.dirty = m.dirty || !u.Probe
 }
 
@@ -170,10 +175,11 @@ func (m *Manager) onDesired(d model.Delta) {
 		}
 		x := m.all[name]
 		if x == nil {
-			x = &port{network: name, id: table.NetworkID(n.ID), groups: newGroups(), hosts: map[packet.IP]struct{}{}}
+			x = &port{network: name, id: table.NetworkID(n.ID), groups: newGroups(), departures: newDepartures(), hosts: map[packet.IP]struct{}{}}
 			for k, b := range m.tables.State().Neighbors {
 				if k.Network == name {
 					x.setNeighbor(k.IP, b)
+					m.followAddress(x, k.IP, b)
 				}
 			}
 			x.election = election.New(name, m.config.NodeName, m.savedHolder(x))
@@ -190,6 +196,12 @@ func (m *Manager) onDesired(d model.Delta) {
 	for k, b := range d.Neighbors {
 		if x := m.all[k.Network]; x != nil {
 			x.setNeighbor(k.IP, b)
+			m.followAddress(x, k.IP, b)
+		}
+	}
+	for k := range d.FDB {
+		if x := m.all[k.Network]; x != nil {
+			m.followMAC(x, k.MAC)
 		}
 	}
 }
