@@ -39,6 +39,7 @@ type claimant struct {
 	mac  packet.MAC
 	ip   packet.IP // the address for which the host is probed; zero if only its MAC is known
 	tags packet.Tags
+	used []packet.IP // the addresses that the claimant of a MAC has used, at most maxTentative
 
 	next        int64 // the time of the next probe, or 0
 	quiet       int64 // the time until which the host may be checking the address with ARP probes
@@ -145,6 +146,9 @@ func (c *Core) claim(e *entry, n *model.Network, p *port, s *observe.Signal, qui
 	x.mac, x.ip, x.tags, x.until = s.MAC, cmp.Or(s.IP, x.ip), s.Tags, c.now.Mono+repeatFor
 	if candidate && !p.Endpoint.IsExternal() {
 		x.next, p.lastHost = cmp.Or(x.next, c.now.Mono+claimEvery), s.MAC
+		if !e.key.IsNeighbor() && s.IP != (packet.IP{}) && len(x.used) < maxTentative && !slices.Contains(x.used, s.IP) {
+			x.used = append(x.used, s.IP)
+		}
 	}
 	if s.Kind == observe.Check && !e.b.Static && s.MAC != e.mac() && e.b.Endpoint.EndpointKey != p.Endpoint {
 		x.checksUntil = c.now.Mono + silentFor
@@ -255,6 +259,7 @@ func (c *Core) askClaimants(e *entry, n *model.Network) {
 func (c *Core) changeOwner(e *entry, old *model.Binding) {
 	if q := e.inquiry; q != nil {
 		*q = inquiry{claimants: q.claimants}
+		c.askForUsed(e)
 	}
 	p := c.portOf[old.Endpoint.EndpointKey]
 	if old.Node != c.node || p == nil || p.Endpoint.IsExternal() || !c.movable(e) ||
@@ -263,6 +268,28 @@ func (c *Core) changeOwner(e *entry, old *model.Binding) {
 	}
 	x := c.addClaimant(e, p)
 	x.mac, x.tags, x.next = old.MAC, c.tagsOf(e.key.Network, old.MAC), c.now.Mono+claimEvery
+}
+
+// askForUsed is called when the MAC f has a new owner. If that is a local claimant, it is asked for the addresses that
+// it used while it waited. They could not be learned then, and the host need not announce them again.
+func (c *Core) askForUsed(f *entry) {
+	p, n := c.portOf[f.b.Endpoint.EndpointKey], c.networks[f.key.Network]
+	if f.b.Node != c.node || p == nil || n == nil {
+		return
+	}
+	x := f.inquiry.claimantAt(p.ID)
+	if x == nil {
+		return
+	}
+	for _, ip := range x.used {
+		o := observe.Observation{IP: ip, MAC: x.mac, Tags: x.tags, Time: max(c.now.Mono, x.quiet-dadDuration)}
+		if e := c.entries[model.IPKey(n.Name, ip)]; e == nil || !e.have {
+			c.noteTentative(p, n, &o)
+		} else if e.b.MAC != x.mac {
+			c.contest(e, n, p, &o, max(x.quiet-c.now.Mono, 0))
+		}
+	}
+	x.used = nil
 }
 
 // loseOwner ends the inquiry of e, whose binding is gone. The address is now tentative for its latest claimant.
