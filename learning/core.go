@@ -61,6 +61,11 @@ type Core struct {
 	budget       budget
 	// deadSearches limits the searches for the hosts of dead nodes, and learnedProbes the probes of probeLearnedHosts.
 	deadSearches, learnedProbes pace
+	// failed holds the entries whose last write has failed without a conflict, and recovered is true if such a write
+	// has just got through. retryFailed is due at trialAt, unless that is 0, and last retried them all at retriedAll.
+	failed              map[*entry]bool
+	recovered           bool
+	trialAt, retriedAll int64
 	// noState is an empty localState that must never be modified. To save memory, it is shared by all entries
 	// that hold nothing but a copy of another node's binding.
 	noState *localState
@@ -211,7 +216,7 @@ func NewCore(node string, o Options) (*Core, error) {
 		entries: map[model.Key]*entry{}, staticClaims: map[model.Key][]model.EndpointKey{},
 		unbound: &model.Binding{}, noState: &localState{}, deadNodes: map[string]bool{}, held: map[model.EndpointKey]map[*entry]bool{}, bound: map[model.Key]map[packet.IP]bool{},
 		wanted: map[table.PortID]map[*entry]bool{}, outside: map[string]*port{}, frozenKeys: map[model.Key]bool{},
-		members: map[string]map[string]int{},
+		members: map[string]map[string]int{}, failed: map[*entry]bool{},
 	}
 	c.SetNodes(1)
 	return c, nil
@@ -269,6 +274,7 @@ func (c *Core) Tick(now Now) {
 	for e := c.timers.due(now.Mono); e != nil; e = c.timers.due(now.Mono) {
 		c.reconcile(e)
 	}
+	c.retryFailed()
 	c.sendRefreshes()
 	c.searchNextHops()
 }
@@ -286,6 +292,9 @@ func (c *Core) Next() int64 {
 	}
 	if c.open && c.searchAt != 0 && (next == 0 || c.searchAt < next) {
 		next = c.searchAt
+	}
+	if c.trialAt != 0 && (next == 0 || c.trialAt < next) {
+		next = c.trialAt
 	}
 	return next
 }

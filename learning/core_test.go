@@ -271,8 +271,8 @@ func TestBackoffIsBounded(t *testing.T) {
 		s.observe(a, "vm", macN(1), packet.IP{}, arpnd.Strong, 0)
 		s.advance(time.Second)
 	}
-	if n := s.ops[model.OpCreate]; n < 15 || n > 30 {
-		t.Errorf("%d tries in 300 s with a backoff from 100 ms to 30 s", n)
+	if n := s.ops[model.OpCreate]; n < 180 || n > 200 {
+		t.Errorf("%d tries in 300 s, want one every 1.6 s", n)
 	}
 }
 

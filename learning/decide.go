@@ -30,11 +30,15 @@ func (c *Core) reconcile(e *entry) {
 	}
 	c.timers.set(e, c.next)
 	c.updateCounts(e)
+	if e.fails == 0 {
+		delete(c.failed, e)
+	}
 	c.releaseLocal(e)
 	if !e.have && e.want.class == arpnd.None && e.tentative.port == 0 && e.inFlight.Seq == 0 && e.deletedUID == "" && len(c.staticClaims[e.key]) == 0 {
 		c.timers.set(e, 0)
 		e.forgotten = true
 		delete(c.entries, e.key)
+		delete(c.failed, e)
 	}
 }
 

@@ -3,6 +3,10 @@
 package learning
 
 import (
+	"cmp"
+	"maps"
+	"slices"
+
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/retry"
 )
@@ -85,6 +89,10 @@ func (c *Core) onDone(k model.Key, seq uint64, r model.Result, now Now) {
 	}
 	w, before := e.inFlight, e.before
 	e.inFlight, e.before = model.Write{}, model.Binding{}
+	if c.failed[e] && r.Outcome != model.Failed {
+		delete(c.failed, e)
+		c.recovered, c.trialAt = true, max(now.Mono, c.retriedAll+c.backoff(trialAfter), 1)
+	}
 	switch r.Outcome {
 	case model.Stored:
 		e.fails, e.retryAt = 0, 0
@@ -124,9 +132,38 @@ func (c *Core) onDone(k model.Key, seq uint64, r model.Result, now Now) {
 		c.stats.Failures++
 		e.ownVersion = model.Version{}
 		c.recordFailure(e)
+		if c.failed[e] = true; !c.recovered {
+			c.trialAt = now.Mono + c.backoff(trialAfter)
+		}
 	}
 	c.reconcile(e)
 	c.sendRefreshes()
+}
+
+// trialAfter selects the step of the backoff that is the pause before a trial: 1.6 s by default.
+const trialAfter = 4
+
+// retryFailed keeps failed writes from waiting out a long backoff after an outage of the API server has ended. After
+// a pause without a failure it retries one of them, as a trial. Once a write that had failed gets through, it retries
+// them all, but not more often than once per pause.
+func (c *Core) retryFailed() {
+	if c.trialAt == 0 || c.now.Mono < c.trialAt {
+		return
+	}
+	all, seq := c.recovered, c.seq
+	if c.recovered, c.trialAt = false, 0; all {
+		c.retriedAll = c.now.Mono
+	}
+	waiting := slices.Collect(maps.Keys(c.failed))
+	sortEntries(waiting)
+	// The writes take turns, because the API server may refuse one of them for ever.
+	slices.SortStableFunc(waiting, func(a, b *entry) int { return cmp.Compare(a.fails, b.fails) })
+	for _, e := range waiting {
+		if e.retryAt > c.now.Mono && (all || c.seq == seq) {
+			e.retryAt = 0
+			c.reconcile(e)
+		}
+	}
 }
 
 // recordFailure counts a write that was not stored, and starts the backoff before the next attempt.
