@@ -13,6 +13,7 @@
 // only by the number of objects.
 //
 // After a failure the key is retried with exponential backoff and jitter, unless the write sets [Op.NoRetry].
+// While the API server is down or busy, one key is also tried every 1.6 s. If it gets through, the others follow.
 //
 // A Writer is safe for concurrent use. Lease renewals do not use it.
 package writer

@@ -92,6 +92,9 @@ type Writer[K comparable] struct {
 	keys   map[K]*entry
 	count  [classes]int
 	closed bool
+	// trial is the timer of retryStalled, or nil. recovered is true if a stalled write has since got an answer.
+	trial     *time.Timer
+	recovered bool
 }
 
 // entry is the Writer's state for one API object. It exists while the object is queued, is being written,
@@ -103,6 +106,7 @@ type entry struct {
 	// again is true if the API object was enqueued again while a goroutine was processing it.
 	again    bool
 	failures int
+	stalled  bool // the last write failed because the API server was down or busy
 	// The field "hold" is true if Enqueue and Touch must not shorten the current wait for the retry of a
 	// failed write.
 	hold  bool
@@ -353,6 +357,7 @@ func (w *Writer[K]) done(j *job[K], result Result, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	e.inFlight = false
+	w.noteOutcome(e, unavailable(err) && !j.op.NoRetry)
 	if err == nil || j.op.Verb == Delete && apierrors.IsNotFound(err) {
 		e.failures = 0
 		e.cacheShows, e.cacheDeadline = func() bool { return decider.Shows(k, result) }, time.Now().Add(cacheTimeout(result))

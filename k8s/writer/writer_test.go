@@ -198,7 +198,7 @@ func TestConflictIsDecidedAgainFromTheCache(t *testing.T) {
 
 func TestBacksOffWithACap(t *testing.T) {
 	run(t, Options{BackoffMin: 100 * time.Millisecond, BackoffMax: 10 * time.Second}, func(t *testing.T, w *world, q *Writer[int]) {
-		w.fail = func() error { return errors.New("connection refused") }
+		w.fail = func() error { return apierrors.NewForbidden(gr, "x", errors.New("denied")) }
 		w.set(q, 1, 5, Static)
 		for range 600 {
 			time.Sleep(100 * time.Millisecond)
