@@ -178,7 +178,8 @@ func (o *oracle) crashRouter(r *natRouter) {
 	o.logf("the container of %s crashes", r.name)
 	testnet.Must(o.t, r.process.Process.Kill())
 	_ = r.process.Wait() // the error only reports the signal
-	o.after(2000, func() { r.process = startRouter(o.t, r.sandbox) })
+	// It is ready only while its node's agent runs, which a later step may have to resume.
+	o.after(2000, func() { r.process = runRouter(o.t, r.sandbox) })
 }
 
 // losePower ends a node for good, and with it its hosts on the bridge. Its port on the physical switch keeps its

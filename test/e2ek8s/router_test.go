@@ -28,10 +28,15 @@ func connectCluster(t *testing.T, s *sandbox, outside *testnet.NS, number int) {
 	s.IP(t, fmt.Sprintf("route add default via fd88:%d::1", number))
 }
 
-// startRouter runs picot router with the rights of the example's container, and waits until it is ready.
-func startRouter(t *testing.T, s *sandbox, args ...string) *exec.Cmd {
-	cmd := s.Start(t, "unshare", append([]string{"--mount", "sh", "-ec", `mount -n --bind -o ro /proc/sys /proc/sys
+// runRouter runs picot router with the rights of the example's container.
+func runRouter(t *testing.T, s *sandbox, args ...string) *exec.Cmd {
+	return s.Start(t, "unshare", append([]string{"--mount", "sh", "-ec", `mount -n --bind -o ro /proc/sys /proc/sys
 exec setpriv --no-new-privs --bounding-set=-all,+net_admin "$0" router "$@"`, picot}, args...)...)
+}
+
+// startRouter runs picot router, and waits until it is ready.
+func startRouter(t *testing.T, s *sandbox, args ...string) *exec.Cmd {
+	cmd := runRouter(t, s, args...)
 	testnet.Eventually(t, 0, "the router to be ready", func() error {
 		return s.Do(func() error {
 			c, err := net.Dial("tcp", "127.0.0.1:9417")
