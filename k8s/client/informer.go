@@ -97,7 +97,7 @@ func repeat[T Object, R any](ctx context.Context, i *Informer[T], retryable func
 			return result, err
 		}
 		i.logger.Error(err, "list or watch failed", "type", reflect.TypeFor[T]().String(), "failures", failures)
-		if !retry.Sleep(ctx, retry.Backoff{Min: 400 * time.Millisecond, Max: 20 * time.Second}.Jittered(failures)) {
+		if !retry.Sleep(ctx, retry.Backoff{Min: 400 * time.Millisecond, Max: 10 * time.Second}.Jittered(failures)) {
 			return result, ctx.Err()
 		}
 	}

@@ -32,8 +32,8 @@ func Reflect(ctx context.Context, log *slog.Logger, name string, from *cache.Lis
 	cache.NewReflectorWithOptions(&resuming, example, to, cache.ReflectorOptions{
 		Logger: &logger, Name: name, Clock: interruptible{done: ctx.Done()},
 		// Limit the retry delay and add jitter, so that after an outage of the API server all nodes reconnect
-		// within 20 s, but not at the same moment.
-		Backoff: &wait.Backoff{Duration: 200 * time.Millisecond, Factor: 2, Jitter: 1, Steps: 10, Cap: 10 * time.Second},
+		// within 10 s, but not at the same moment.
+		Backoff: &wait.Backoff{Duration: 200 * time.Millisecond, Factor: 2, Jitter: 1, Steps: 10, Cap: 5 * time.Second},
 	}).RunWithContext(klog.NewContext(ctx, logger))
 }
 
