@@ -21,7 +21,7 @@ import (
 // This test measures the tables in docs/gateway.md at the age threshold of ovn-kubernetes. It mostly waits.
 func TestLabRecoveryAtTheRealThreshold(t *testing.T) {
 	if os.Getenv("PICOT_MEASURE") == "" {
-		t.Skip("takes 12 minutes, so PICOT_LONG is not enough: set PICOT_MEASURE=1")
+		t.Skip("a measurement of 12 minutes: set PICOT_MEASURE=1")
 	}
 	for _, picot := range []bool{false, true} {
 		t.Run(fmt.Sprint("picot=", picot), func(t *testing.T) {
