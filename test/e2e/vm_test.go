@@ -127,8 +127,9 @@ func TestVirtualMachineWithOffloads(t *testing.T) {
 	t.Parallel()
 	c, pod := guestCluster(t)
 	vm := virtualize(c, pod, tunAll)
-	c.on(vm, guestSetup)
 	c.start(3)
+	// A new tunnel sends at once. Before the agents run, its ARP request would fail, and the first connection with it.
+	c.on(vm, guestSetup)
 	for _, g := range guestCases {
 		whole, before := vm.whole.Load(), c.sizeDrops()
 		c.must(vm.Do(g.run))
