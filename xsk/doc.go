@@ -38,5 +38,6 @@
 //
 // All unsafe code of the module is in this package's *_unsafe.go files. That is why it also has the
 // system calls for batches of UDP datagrams ([DatagramWriter] and [DatagramReader]), the AF_PACKET
-// socket of the port driver af_packet ([PacketSocket]), and the ethtool requests for receive side scaling.
+// socket of the port driver af_packet ([PacketSocket]), the ethtool requests for receive side scaling, and
+// [BPFObjectID].
 package xsk

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 
 	"github.com/cilium/ebpf"
+
+	"picot.dev/picot/xsk"
 )
 
 // Keep checks that the bpffs pins, their directory and the device's XDP program are still as Attach left
@@ -155,8 +157,8 @@ func holdsMap(path string, own *ebpf.Map) (bool, error) {
 		return false, ignoreIfExists(path, err)
 	}
 	defer pinned.Close()
-	is, err := mapID(pinned)
-	want, err2 := mapID(own)
+	is, err := xsk.BPFObjectID(pinned.FD())
+	want, err2 := xsk.BPFObjectID(own.FD())
 	return is == want, errors.Join(err, err2)
 }
 
@@ -186,19 +188,6 @@ func holdsLink(path string, own hook) (bool, error) {
 }
 
 func programID(p *ebpf.Program) (ebpf.ProgramID, error) {
-	info, err := p.Info()
-	if err != nil {
-		return 0, err
-	}
-	id, _ := info.ID()
-	return id, nil
-}
-
-func mapID(m *ebpf.Map) (ebpf.MapID, error) {
-	info, err := m.Info()
-	if err != nil {
-		return 0, err
-	}
-	id, _ := info.ID()
-	return id, nil
+	id, err := xsk.BPFObjectID(p.FD())
+	return ebpf.ProgramID(id), err
 }
