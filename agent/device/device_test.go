@@ -130,7 +130,7 @@ func TestSettingsLeaveOutTheGeneratedAddress(t *testing.T) {
 	})
 }
 
-// BenchmarkAttached is what an agent spends each second on a node with 500 veth
+// BenchmarkAttached is what an agent spends when a program may be lost, on a node with 500 veth
 // ports whose other ends are in the same network namespace: 1,000 devices.
 func BenchmarkAttached(b *testing.B) {
 	testnet.RequireRoot(b)

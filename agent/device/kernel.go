@@ -102,6 +102,7 @@ type Listener interface {
 // Program is an attached XDP or tc program. [xdp.Program] implements it.
 type Program interface {
 	SetSocket(queue, fd int) error
+	Runs() bool
 	Keep() (repaired []string, err error)
 	KeepSocket(queue, fd int) (repaired bool, err error)
 	Counters() (xdp.Counters, error)

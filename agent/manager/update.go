@@ -5,6 +5,7 @@ package manager
 import (
 	"time"
 
+	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/linkmon"
 	"picot.dev/picot/agent/manifests"
 	"picot.dev/picot/agent/tables"
@@ -39,10 +40,11 @@ type Update struct {
 	Unpinned string
 	// Refresh asks for a check of all state in the kernel, to find changes for which it sent no event.
 	Refresh bool
-	// Probe is true every [ProbeEvery], and asks for the cheap periodic checks. Programs then holds the ID of
-	// each device's XDP program by device index, or is nil if the kernel could not list them.
+	// Probe is true every [ProbeEvery], and asks for the cheap periodic checks. Programs then returns the ID of
+	// each device's XDP program by device index, or nil if the kernel could not list them. Its first call is
+	// expensive on a node with many devices.
 	Probe    bool
-	Programs map[int]uint32
+	Programs func() map[int]uint32
 
 	// DataPath is the data path to use from now on. It arrives before the first Apply, and again after a
 	// takeover has failed.
@@ -65,9 +67,12 @@ type Source struct {
 // a port open to the host: a forcibly detached XDP link, a replaced program, or an unmounted bpffs.
 const ProbeEvery = time.Second
 
-// LostProgram reports whether the update shows that a device does not run the XDP program with the given ID.
+// LostProgram reports whether the update shows that a device does not run its XDP program.
 // A device that no longer exists counts as intact, because a link event reports its deletion.
-func (u *Update) LostProgram(ifindex int, id uint32) bool {
-	running, there := u.Programs[ifindex]
-	return there && running != id
+func (u *Update) LostProgram(ifindex int, p device.Program) bool {
+	if u.Programs == nil || p.Runs() {
+		return false
+	}
+	running, there := u.Programs()[ifindex]
+	return there && running != p.ID()
 }

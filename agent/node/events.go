@@ -4,6 +4,7 @@ package node
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"picot.dev/picot/agent/linkmon"
@@ -85,13 +86,14 @@ func (n *Node) OnUnpinned(device string) { n.update(manager.Update{Unpinned: dev
 func (n *Node) Refresh() { n.update(manager.Update{Refresh: true}) }
 
 // Probe starts the periodic checks. Call it every [manager.ProbeEvery], even while Apply cannot run yet. All managers
-// share one netlink dump of the XDP programs (see BenchmarkAttached in agent/device).
+// share one netlink dump of the XDP programs (see BenchmarkAttached in agent/device). It is made only if a device may
+// lack its program.
 func (n *Node) Probe(now time.Time) {
-	u := manager.Update{Now: now, Probe: true}
-	// Ignore a failure to list the programs. The periodic refresh queries each device separately and reports errors.
-	if programs, err := n.config.Devices.Attached(); err == nil {
-		u.Programs = programs
-		n.ports.Probe(programs)
-	}
-	n.update(u)
+	programs := sync.OnceValue(func() map[int]uint32 {
+		// Ignore a failure to list the programs. The periodic refresh queries each device separately and reports errors.
+		ids, _ := n.config.Devices.Attached()
+		return ids
+	})
+	n.ports.Probe(programs)
+	n.update(manager.Update{Now: now, Probe: true, Programs: programs})
 }

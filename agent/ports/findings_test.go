@@ -109,7 +109,7 @@ func TestANewPortIsNotReportedAsDown(t *testing.T) {
 	if got := n.settle(); len(got) > 0 {
 		t.Errorf("before the link event: %q", got)
 	}
-	n.OnUpdate(&manager.Update{Probe: true, Programs: map[int]uint32{}})
+	n.OnUpdate(&manager.Update{Probe: true, Programs: func() map[int]uint32 { return nil }})
 	if got := n.settle(); len(got.WithCode(finding.PortDown)) != 1 {
 		t.Errorf("the device stays down, but the findings are %q", got)
 	}

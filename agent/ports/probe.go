@@ -18,7 +18,7 @@ func (m *Manager) onPrograms(u *manager.Update) {
 			// Stop waiting for the link event, because another program may have set the device down again.
 			a.awaitsUp, m.dirty = false, true
 		}
-		if a.program != nil && !a.usesPacket() && u.LostProgram(a.link.Index, a.program.ID()) {
+		if a.program != nil && !a.usesPacket() && u.LostProgram(a.link.Index, a.program) {
 			a.needsCheck, m.dirty = true, true
 		}
 	}
@@ -26,7 +26,7 @@ func (m *Manager) onPrograms(u *manager.Update) {
 
 // Probe looks for devices that are open to the host, in the cases that need more than the list of XDP programs.
 // Unlike Apply, it may run before the agent knows the desired state. It needs one query for each tc program.
-func (m *Manager) Probe(programs map[int]uint32) {
+func (m *Manager) Probe(programs func() map[int]uint32) {
 	for _, a := range m.attached {
 		if !a.usesPacket() {
 			continue
@@ -41,13 +41,15 @@ func (m *Manager) Probe(programs map[int]uint32) {
 // closeUnknown brings down the host end of each pod veth that is up but has neither a program nor a
 // port. The CNI plugin leaves these devices down, but a network manager may bring one up. The pod could then
 // reach the host until the agent learns of its endpoint.
-func (m *Manager) closeUnknown(programs map[int]uint32) {
+func (m *Manager) closeUnknown(programs func() map[int]uint32) {
 	// If the pins cannot be read, a device counts as open, which is the safe assumption.
 	pins := sync.OnceValue(func() []xdp.Pin { pins, _ := m.kernel.Pins(m.config.PinDir); return pins })
 	for l := range m.links.All() {
 		name := l.Name
-		id, there := programs[l.Index]
-		if !there || id != 0 || !l.Admin || !device.IsOwnVeth(l) || m.attached[name] != nil || m.checkDevice(l) != nil {
+		if !l.Admin || m.attached[name] != nil || !device.IsOwnVeth(l) {
+			continue
+		}
+		if id, there := programs()[l.Index]; !there || id != 0 || m.checkDevice(l) != nil {
 			continue
 		}
 		if slices.ContainsFunc(pins(), func(pin xdp.Pin) bool { return pin.TC && pin.IfIndex == l.Index }) {

@@ -92,7 +92,7 @@ func (u *uplinks) onUpdate(e *manager.Update) {
 		if x.program == nil {
 			continue
 		}
-		if e.Refresh || e.Unpinned == x.name || e.LostProgram(x.link.Index, x.program.ID()) {
+		if e.Refresh || e.Unpinned == x.name || e.LostProgram(x.link.Index, x.program) {
 			x.needsCheck, u.dirty = true, true
 		}
 		if s := e.LostSocket; s != nil && s.Uplink == x.number {

@@ -58,6 +58,16 @@ func (p *Program) Keep() (repaired []string, err error) {
 	return repaired, nil
 }
 
+// Runs reports whether the BPF link is known to be attached to its device with the program that Attach left there.
+// It changes nothing, and is cheap enough to be called for every port each second.
+func (p *Program) Runs() bool {
+	if p.link == nil {
+		return false
+	}
+	info, err := inspect(p.link)
+	return err == nil && info.ifindex == p.ifindex && uint32(info.program) == p.id
+}
+
 // KeepSocket makes sure that the queue's XSKMAP slot contains the socket fd, and reports whether the slot was
 // empty. User space cannot read an XSKMAP. So KeepSocket updates the slot with BPF_EXIST, which fails if it
 // is empty and changes nothing if it has the same socket (xsk_map_update_elem in net/xdp/xskmap.c).

@@ -127,7 +127,13 @@ func TestKeepPutsOurProgramBack(t *testing.T) {
 	if err := os.Rename(filepath.Join(p.dir, "other"), filepath.Join(p.dir, pinProgram)); err != nil {
 		t.Fatal(err)
 	}
+	if p.Runs() {
+		t.Error("a replaced program counts as running")
+	}
 	w.keep(t, p, "program of the link", "pin "+pinProgram)
+	if !p.Runs() {
+		t.Error("the restored program does not count as running")
+	}
 	w.send(t, repeat(frame("closed"), 10)...)
 	wantCounters(t, p, Counters{DroppedEmpty: 10})
 	if n := w.stackSaw(t, "closed"); n != 0 {
@@ -145,6 +151,9 @@ func TestKeepSaysThatTheLinkIsLost(t *testing.T) {
 	defer l.Close()
 	if err := l.Detach(); err != nil {
 		t.Fatal(err)
+	}
+	if p.Runs() {
+		t.Error("a detached program counts as running")
 	}
 	if _, err := p.Keep(); !errors.Is(err, ErrLost) {
 		t.Errorf("after a forced detach: %v", err)

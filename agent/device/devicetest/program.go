@@ -165,6 +165,13 @@ func (p *program) Mode() xdp.Mode { return p.l.mode }
 // ID implements device.Program.
 func (p *program) ID() uint32 { p.k.mu.Lock(); defer p.k.mu.Unlock(); return p.l.own }
 
+// Runs implements device.Program.
+func (p *program) Runs() bool {
+	unlock, err := p.lock()
+	defer unlock()
+	return err == nil && p.l.ifindex != 0 && p.l.prog == p.l.own
+}
+
 // Reused implements device.Program.
 func (p *program) Reused() bool { return p.reused }
 
