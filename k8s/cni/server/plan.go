@@ -7,6 +7,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"net/netip"
+	"slices"
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
@@ -101,7 +102,11 @@ func (s *Server) plan(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachme
 		}
 		if res != nil && vm.runsAt(res.user, w.Network) {
 			// The guest keeps its MAC and addresses in a migration, even if its template asks for others by now.
-			w.MAC, all[i].Addresses = r.MAC, nil
+			// What the runtime asks for still counts, and is refused if it differs.
+			w.MAC = r.MAC
+			if !slices.Equal(w.IPs, r.Addresses) {
+				all[i].Addresses = nil
+			}
 		}
 		if err := s.planMAC(ctx, res, &all[i], w.MAC); err != nil {
 			return nil, err
