@@ -90,6 +90,7 @@ type Learner struct {
 	asks     []learning.Ask
 	probes   []learning.Probe
 	notices  []learning.Notice
+	checks   []observe.Signal // those that the tables must answer; see signal
 	defences []learning.Defence
 	counts   bool // true if RunRequests should read how many frames exceeded each port's observation limit
 	requests chan struct{}
@@ -248,7 +249,7 @@ func (l *Learner) step() (more bool) {
 	if n > 0 {
 		l.requestCounts()
 	}
-	l.source.Signals().Drain(drainBatch, func(s observe.Signal) { l.guarded(func() { l.core.Signal(s, l.now) }) })
+	l.source.Signals().Drain(drainBatch, func(s observe.Signal) { l.guarded(func() { l.signal(s) }) })
 	l.core.Tick(l.now)
 	l.dispatch(l.core.Take())
 	return n == drainBatch || len(feedback) > 0 || len(in.calls) > 0 || in.desired != nil || in.ports != nil

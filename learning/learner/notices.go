@@ -5,6 +5,7 @@ package learner
 import (
 	"math/rand/v2"
 
+	"picot.dev/picot/fastpath/observe"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/learning"
@@ -40,4 +41,19 @@ func sendNotices(e Workers, s *table.Snapshot, notices []learning.Notice) {
 		hop, flow := &node.NextHops[rand.N(len(node.NextHops))], rand.Uint64()
 		_, _ = e.SendUplink(int(hop.Uplink), flow, hop.Encap.Notice(flow, srv6.Notice{Kind: uint8(n.Kind), Network: network.ID, IP: n.IP, MAC: n.MAC}))
 	}
+}
+
+// signal passes a signal to the core. An agent that has started from its checkpoint forwards before the core has any
+// bindings. Nobody can ask an owner then, so duplicate address detection is answered from the tables.
+func (l *Learner) signal(s observe.Signal) {
+	if s.Kind != observe.Check || l.hosted[s.Network] {
+		l.core.Signal(s, l.now)
+		return
+	}
+	l.mu.Lock()
+	if len(l.checks) < drainBatch {
+		l.checks = append(l.checks, s)
+	}
+	l.mu.Unlock()
+	poke(l.requests)
 }

@@ -42,7 +42,18 @@ func (l *Learner) RunRequests(e Workers, s *table.Snapshot) {
 	l.mu.Lock()
 	asks, probes, notices, defences, counts := l.asks, l.probes, l.notices, l.defences, l.counts
 	l.asks, l.probes, l.notices, l.defences, l.counts = nil, nil, nil, nil, false
+	checks := l.checks
+	l.checks = nil
 	l.mu.Unlock()
+	for _, c := range checks {
+		if c.Node != "" {
+			notices = append(notices, learning.Notice{Kind: observe.Present, Node: c.Node, Network: c.Network, IP: c.IP, MAC: c.MAC})
+		} else if p := s.PortByID(c.Port); p != nil {
+			if n, ok := s.Neighbor(p.Net, c.IP); ok && n.MAC() != c.MAC {
+				defences = append(defences, learning.Defence{Port: c.Port, To: c.MAC, Tags: c.Tags, IP: c.IP, MAC: n.MAC(), Router: n.Router()})
+			}
+		}
+	}
 	sendNotices(e, s, notices)
 	for _, d := range defences {
 		var frame [arpnd.NALen + 2*packet.VLANLen]byte

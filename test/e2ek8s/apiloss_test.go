@@ -28,11 +28,9 @@ func TestNodeLosesOnlyTheAPIServer(t *testing.T) {
 	t.Parallel()
 	const forget = 4 * time.Second
 	l := newLearnLab(t, slices.Concat(patient, mortal, []string{"--lease-forget=" + forget.String()})...)
-	d, learned := l.addPod(l.n2, "d"), hostN(31)
+	d := l.addPod(l.n2, "d")
 	l.wantReady(d)
-	stop := l.w1.repeat(200*time.Millisecond, learned.garp(t), learned.na(t, 0x20))
-	l.wantHolder(learned, "node1", learned.v4, learned.v6)
-	stop()
+	learned := l.silentHostAt(l.vm1, l.w1, "node1") // a real stack: picot defends an address only while its owner answers
 	l.wantAlive(l.n1, l.n2, true)
 	a, c := newAsker(l.w2, hostN(30)), hostOf(l.t, l.c)
 	reachable := func(when string) {

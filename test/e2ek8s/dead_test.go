@@ -204,14 +204,20 @@ func (l *learnLab) leavesFor(s host) {
 // silentHost gives vm2's own stack addresses: it speaks once, then only answers.
 func (l *learnLab) silentHost() host {
 	l.t.Helper()
-	s := host{mac: l.deviceMAC(l.vm2), v4: netip.MustParseAddr("10.0.0.90"), v6: netip.MustParseAddr("fd00:10::90")}
+	return l.silentHostAt(l.vm2, l.w2, "node2")
+}
+
+// silentHostAt is like silentHost, for the given guest and its wire on a node.
+func (l *learnLab) silentHostAt(vm *lab.Pod, w *wire, node string) host {
+	l.t.Helper()
+	s := host{mac: l.deviceMAC(vm), v4: netip.MustParseAddr("10.0.0.90"), v6: netip.MustParseAddr("fd00:10::90")}
 	for _, a := range []string{"10.0.0.90/24", "fd00:10::90/64"} {
-		_, err := l.vm2.Run(testnet.Within(l.t, 10*time.Second), "ip", "addr", "add", a, "dev", lab.PodDevice, "nodad")
+		_, err := vm.Run(testnet.Within(l.t, 10*time.Second), "ip", "addr", "add", a, "dev", lab.PodDevice, "nodad")
 		testnet.Must(l.t, err)
 	}
-	stop := l.w2.repeat(200*time.Millisecond, s.garp(l.t), s.na(l.t, 0x20))
+	stop := w.repeat(200*time.Millisecond, s.garp(l.t), s.na(l.t, 0x20))
 	defer stop()
-	l.wantHolder(s, "node2", s.v4, s.v6)
+	l.wantHolder(s, node, s.v4, s.v6)
 	return s
 }
 
