@@ -144,7 +144,7 @@ func TestTraceOfWhatIsNoPort(t *testing.T) {
 	})
 }
 
-// A request whose part in the event loop has a panic gets an error, and the agent goes on.
+// If a request causes a panic in the event loop, it gets an error, and the agent keeps running.
 func TestPanicInATraceOrACaptureClosesNoPort(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()

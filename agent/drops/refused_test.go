@@ -17,7 +17,7 @@ import (
 
 // play returns the state after each sample: B if the port is blocked, f if it has only a finding, and else a dot.
 // In the script, x stands for forged frames, o for requests outside the prefixes, g for a good frame, X and O for
-// both kinds together, and a dot for silence. At c the port's security changes, and at s it goes on standby.
+// both kinds together, and a dot for silence. c changes the port's security, and s makes the port a migration's target.
 func play(script string) string {
 	var port table.Port
 	var counters fastpath.Counters

@@ -71,7 +71,7 @@ func (c *cluster) meet() {
 	c.run(10 * time.Second)
 }
 
-// wantLost checks which nodes report that the outside does not answer, and that the Lease says so of the holder.
+// wantLost checks which nodes report that no outside host answers. If the holder does, the Lease must record that too.
 func (c *cluster) wantLost(nodes ...*node) {
 	c.t.Helper()
 	for _, n := range c.nodes {

@@ -269,7 +269,7 @@ func (e *Election) compete(f *Facts) *external.Lease {
 			return take
 		}
 	case e.better > betterFor+e.delay:
-		return take // the holder itself says that it gets no answers, so there is no need for a challenge
+		return take // no challenge is needed, because the holder has reported that no host answers it
 	case e.silent < silentAfter+e.delay:
 		return nil
 	case f.Lease.Holder != e.holder, e.challenged > defendFor+e.delay:

@@ -38,7 +38,7 @@ type Manager struct {
 	changed  bool                    // true if the findings were made again since the last Apply
 	rounds   uint64                  // the number of rounds so far
 	saved    map[string]place        // the contents of the file at QueuePath
-	unsaved  bool                    // true if a place may have changed since the last round
+	unsaved  bool                    // true if the order of the next hops may differ from that file
 	attempts map[string]*attempt     // the tests that run while a node is silent
 
 	// A simulation replaces these functions.

@@ -17,7 +17,7 @@ import (
 // must tell three faults apart:
 //
 //	fault                       evidence                                 the rival takes over
-//	the other node is dead      nobody reaches it                        after 5 s
+//	the other node is dead      no node reaches it                       after 5 s
 //	only its agent is down      its kernel answers a ping                after 20 s
 //	this node is cut off        no third node answers, or one of them    after 20 s, or not at all
 //	                            still reaches the silent node
