@@ -7,7 +7,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ovn-kubernetes/libovsdb/ovsdb"
+
 	"picot.dev/picot/gateway/mirror"
+	db "picot.dev/picot/gateway/ovsdb"
+	"picot.dev/picot/gateway/topology"
+	"picot.dev/picot/internal/lab/testnet"
 )
 
 // Only the audit notices a deleted copy. OVN holds a follower's packets for 10 s while it waits for a binding.
@@ -33,4 +38,46 @@ func TestAuditReadsEveryCopyInFewTransactions(t *testing.T) {
 			t.Errorf("read %d copies, want %d", len(read), copies)
 		}
 	}
+}
+
+// A server stalls for seconds while it compacts its database. That says nothing about the cost of a read.
+func TestStalledServerDoesNotSuspendTheAudit(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.base("a")
+	r.do(r.Learn("", "172.18.0.1", macA, time.Now()))
+	r.start(nodes())
+	r.has("copied", r.Dynamic, map[string]string{"default 172.18.0.1": macA, "a 172.18.0.1": macA})
+	m := newMirrorReconciler(r.c)
+	m.session = r.c.sb.Session().ID
+	m.wanted = []mirror.Wanted{{Followers: []string{topology.RouterPort("a", "n1")}, IPs: []netip.Addr{netip.MustParseAddr("172.18.0.1")}}}
+
+	resume := testnet.Pause(t, r.SB.PID())
+	pause := make(chan time.Duration)
+	go func() { pause <- m.audit(t.Context()) }()
+	time.Sleep(500 * time.Millisecond) // the length of the stall
+	resume()
+	if d := <-pause; d > r.cfg.Audit {
+		t.Errorf("the next audit is in %v, want at most %v", d, r.cfg.Audit)
+	}
+}
+
+// All rows vanish, and the source has the same binding again before picot looks. Only the row's UUID is new.
+func TestCopiesOfAReplacedRowNeedNoAudit(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, func(c *Config) { c.Audit = time.Hour })
+	r.base("a", "b")
+	now, source := time.Now(), topology.RouterPort("", "n1")
+	r.do(r.Learn("", "172.18.0.1", macA, now))
+	r.start(nodes())
+	want := map[string]string{"default 172.18.0.1": macA, "a 172.18.0.1": macA, "b 172.18.0.1": macA}
+	r.has("copied", r.Dynamic, want)
+	r.quiet("copied")
+	port, _ := r.c.sb.Session().PortBinding(source)
+	_, err := r.Do(db.Southbound,
+		ovsdb.Operation{Op: ovsdb.OperationDelete, Table: db.TableMACBinding, Where: []ovsdb.Condition{db.Equal("ip", "172.18.0.1")}},
+		ovsdb.Operation{Op: ovsdb.OperationInsert, Table: db.TableMACBinding, Row: ovsdb.Row{
+			"logical_port": source, "ip": "172.18.0.1", "mac": macA, "timestamp": now.UnixMilli(), "datapath": ovsdb.UUID{GoUUID: port.Datapath}}})
+	r.do(err)
+	r.has("copied again", r.Dynamic, want)
 }

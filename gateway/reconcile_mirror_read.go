@@ -179,6 +179,10 @@ func (m *mirrorReconciler) check(ctx context.Context, s *db.Session, keys []mirr
 	return changed, nil
 }
 
+// maxAuditRest limits the pause after a slow read. Such a read has mostly waited, for example while the server
+// compacted its database, and must not suspend the audit for minutes.
+const maxAuditRest = 2 * time.Second
+
 // audit checks that a few of the MAC_Binding rows that picot copied are still unchanged in the database. If
 // they have changed, it wakes the reconciler. It returns the delay until its next call. Successive calls
 // cover all rows once per Config.Audit, or more slowly if that would take more than 1 % of the server's time.
@@ -195,7 +199,7 @@ func (m *mirrorReconciler) audit(ctx context.Context) time.Duration {
 	if changed, err := m.check(ctx, s, keys); err != nil || changed {
 		m.loop.kick()
 	}
-	return max(m.c.cfg.Audit/time.Duration(total)*time.Duration(len(keys)), 100*time.Since(began))
+	return max(m.c.cfg.Audit/time.Duration(total)*time.Duration(len(keys)), min(100*time.Since(began), maxAuditRest))
 }
 
 // nextAudit returns the copies that audit reads next, and the number of all copies. It counts the copies by
