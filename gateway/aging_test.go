@@ -246,6 +246,7 @@ func TestLabAgingLosesNoAnnouncement(t *testing.T) {
 	for i, lab := range []agingLab{stock, l} {
 		lab.freeze()
 		t.Logf("picot %t: %s", i == 1, []func() string{stopStock, stop}[i]())
+		lab.Sync()
 		lab.onHosts("ip link set eth0 address " + newMAC)
 		lab.pinNode()
 		took[i] = lab.reach("after an announcement")
@@ -259,7 +260,7 @@ func TestLabAgingLosesNoAnnouncement(t *testing.T) {
 			l.Run("ovn-sbctl", "destroy", "MAC_Binding", id)
 		}
 	}
-	l.Run("ovn-nbctl", "--wait=hv", "--timeout=50", "sync")
+	l.Sync()
 	l.onHosts("ip link set eth0 address " + macA)
 	l.pinNode()
 	l.run(Inputs{Synced: true})

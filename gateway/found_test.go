@@ -111,7 +111,7 @@ func TestLabOwnModeFloodsAfterRelease(t *testing.T) {
 	if err := r.c.Release(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	r.forget()
+	r.ForgetBindings()
 	r.until("a follower resolves the external host by itself", func() error {
 		if !r.Ping("1", ovn.ExtIP4, 1) {
 			return fmt.Errorf("flows:\n%s", r.ownFlows("br-ex"))

@@ -122,7 +122,7 @@ func (r *labRig) everyFollower(what, ip, mac string, networks ...string) {
 		rows := r.sb()
 		for _, n := range networks {
 			if rows[gr(n)+" "+ip] != mac {
-				return fmt.Errorf("%s has %q for %s, want %s (%v)", gr(n), rows[gr(n)+" "+ip], ip, mac, r.c.Findings())
+				return fmt.Errorf("%s has %q for %s, want %s; findings %v; all rows %v", gr(n), rows[gr(n)+" "+ip], ip, mac, r.c.Findings(), rows)
 			}
 		}
 		return nil
@@ -140,15 +140,9 @@ func numbers(n int, prefix string) (out []string) {
 // garp makes the external host announce an address with a MAC.
 func (r *labRig) garp(ip, mac string) {
 	r.t.Helper()
+	r.Sync() // a router ignores the announcement until the switch has the flows of its binding
 	r.Run("ip", "-n", r.ExtNS(), "link", "set", "eth0", "address", mac)
 	r.Run("ip", "netns", "exec", r.ExtNS(), "arping", "-A", "-c", "1", "-I", "eth0", ip)
-}
-
-// forget removes every binding and waits until ovn-controller has forgotten too.
-func (r *labRig) forget() {
-	r.t.Helper()
-	r.Run("ovn-sbctl", "--all", "destroy", "MAC_Binding")
-	r.Run("ovn-nbctl", "--wait=hv", "--timeout=30", "sync")
 }
 
 // deleteRouter does as ovn-kubernetes: its own static rows go right before the router. Those of picot
@@ -202,6 +196,7 @@ func TestLabOverlayMirror(t *testing.T) {
 	t.Run("GARP with a new MAC updates all", func(t *testing.T) {
 		r.garp(ovn.ExtIP4, newMAC)
 		r.everyFollower("new MAC", ovn.ExtIP4, newMAC, udns...)
+		r.Sync()
 		for _, u := range []string{"1", "10"} {
 			if !r.Ping(u, ovn.ExtIP4, 2) {
 				t.Errorf("network %s loses packets", u)
@@ -211,7 +206,7 @@ func TestLabOverlayMirror(t *testing.T) {
 	t.Run("a buffered packet of a follower gets through", func(t *testing.T) {
 		// no one has the binding: the follower asks, the source learns from the answer, the mirror
 		// writes, and ovn-controller sends what it kept
-		r.forget()
+		r.ForgetBindings()
 		if !r.Ping("7", ovn.ExtIP4, 1) {
 			t.Error("the first packet of network 7 is lost")
 		}
@@ -341,7 +336,7 @@ func TestLabOwnStaticAndRedesignation(t *testing.T) {
 			}
 			return nil
 		})
-		r.forget()
+		r.ForgetBindings()
 		if !r.Ping("u3", ovn.UplinkExtIP4, 1) {
 			t.Error("u3's first packet is lost: the new source does not serve the group")
 		}

@@ -26,7 +26,7 @@ func TestLabNorthSouth(t *testing.T) {
 			}
 			r := newLab(t, ovn.Options{UDNs: n}, "gate-off", func(c *Config) { c.Mode = flows.Overlay })
 			t.Logf("%d networks without picot: %d pods are cut off by IPv4, %d by IPv6", n, r.cutOff(n, ovn.ExtIP4), r.cutOff(n, ovn.ExtIP6))
-			r.forget()
+			r.ForgetBindings()
 			r.start(Inputs{Synced: true})
 			r.until("all pods reach the external host", func() error {
 				if v4, v6 := r.cutOff(n, ovn.ExtIP4), r.cutOff(n, ovn.ExtIP6); v4+v6 > 0 {

@@ -70,7 +70,7 @@ func TestLabARPWinsOverWrongNodes(t *testing.T) {
 	for _, c := range cases {
 		without = append(without, r.firstAnswer(c.network, c.address))
 	}
-	r.forget()
+	r.ForgetBindings()
 	r.start(in)
 	r.until("static bindings are in effect", r.hasStatic("172.18.0.99", macA))
 	for i, c := range cases {
@@ -87,7 +87,7 @@ func TestLabARPWinsOverWrongNodes(t *testing.T) {
 			}
 			return nil
 		})
-		r.Run("ovn-nbctl", "--wait=hv", "--timeout=50", "sync")
+		r.Sync()
 		r.Run("ip", "-n", r.ExtNS(), "link", "set", "eth0", "address", mac)
 		// arping runs for another second, so start it in the background to keep that out of the measured time.
 		r.Run("sh", "-c", "nsenter --net=/run/netns/"+r.ExtNS()+" arping -A -c 1 -I eth0 "+address+" >/dev/null 2>&1 &")
@@ -161,7 +161,7 @@ func TestLabSecondGatewayBridgeAndUnknownRouter(t *testing.T) {
 	r.Run("ovs-ofctl", "--bundle", "replace-flows", "unix:"+r.Mgmt("br-up1"), "/dev/null")
 	r.Run("ovs-ofctl", "add-flow", "unix:"+r.Mgmt("br-up1"), "actions=FLOOD")
 	r.firstAnswer("0", ovn.ExtIP4)
-	r.forget()
+	r.ForgetBindings()
 
 	r.start(labNodes())
 	if st := r.c.Status(); len(st.Groups) != 1 || len(st.Findings) != 0 {
@@ -182,7 +182,6 @@ func TestLabSecondGatewayBridgeAndUnknownRouter(t *testing.T) {
 	}
 	r.firstAnswer("1", ovn.ExtIP4)
 	r.firstAnswer("2", ovn.ExtIP4)
-	r.Run("ovn-nbctl", "--wait=hv", "--timeout=50", "sync") // the announcement needs the flows of the binding
 	r.garp(ovn.ExtIP4, newMAC)
 	r.firstAnswer("2", ovn.ExtIP4)
 

@@ -84,7 +84,7 @@ func TestUnicastReplyReachesSourceAndHostOnly(t *testing.T) {
 	r.Script("flows", "rest")
 	reach := func(in flows.Input) (sent map[uint32]int) {
 		r.apply(in)
-		r.Run("ovn-sbctl", "--all", "destroy", "MAC_Binding")
+		r.ForgetBindings()
 		before := r.sent()
 		for _, ext := range []string{ovn.ExtIP4, ovn.ExtIP6} {
 			if !r.Ping("0", ext, 2) {

@@ -239,6 +239,22 @@ func (l *Lab) Ping(net, dst string, count int) bool {
 	return true
 }
 
+// Sync waits until the switch forwards packets according to the present contents of OVN's databases.
+func (l *Lab) Sync() {
+	l.t.Helper()
+	l.Run("ovn-nbctl", "--wait=hv", "--timeout=50", "sync")
+	// The OpenFlow tables are now current, but the datapath uses its cached flows until another thread of
+	// ovs-vswitchd has revalidated them.
+	l.Run("ovs-appctl", "-t", l.path("ovs-vswitchd.ctl"), "revalidator/purge")
+}
+
+// ForgetBindings deletes all MAC_Binding rows, so that a router must ask before it sends its next packet.
+func (l *Lab) ForgetBindings() {
+	l.t.Helper()
+	l.Run("ovn-sbctl", "--all", "destroy", "MAC_Binding")
+	l.Sync()
+}
+
 // Pod creates the pod of one network in a lab that was started with NoPods.
 func (l *Lab) Pod(net string) {
 	l.t.Helper()

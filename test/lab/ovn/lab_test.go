@@ -114,3 +114,27 @@ func TestLabGoesWithItsTest(t *testing.T) {
 		}
 	}
 }
+
+// On a busy machine the revalidators are late, and a packet would pass by a cached flow of a deleted binding.
+func TestRouterAsksAgainAfterForgetBindings(t *testing.T) {
+	l := Start(t, Options{})
+	l.Script("flows", "gate-off")
+	ping := func() {
+		t.Helper()
+		if !l.Ping("0", ExtIP4, 1) {
+			t.Fatal("the default network does not reach the external host")
+		}
+	}
+	ping()
+	l.Sync()
+	l.Run("ovs-appctl", "-t", l.path("ovs-vswitchd.ctl"), "revalidator/pause")
+	defer l.Run("ovs-appctl", "-t", l.path("ovs-vswitchd.ctl"), "revalidator/resume")
+	// The host must not ask for the node, because the router would learn from that question.
+	l.Run("ip", "-n", l.ExtNS(), "neigh", "replace", NodeIP4, "lladdr", NodeMAC, "dev", "eth0")
+	ping()
+	l.ForgetBindings()
+	ping()
+	if l.Run("ovn-sbctl", "find", "MAC_Binding", `ip="`+ExtIP4+`"`) == "" {
+		t.Error("the packet passed without a binding")
+	}
+}
