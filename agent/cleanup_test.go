@@ -14,6 +14,7 @@ import (
 	"picot.dev/picot/internal/lab/testnet"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	cniserver "picot.dev/picot/k8s/cni/server"
+	"picot.dev/picot/learning/learner"
 )
 
 func TestCleanupRemovesOnlyOwnFiles(t *testing.T) {
@@ -23,7 +24,7 @@ func TestCleanupRemovesOnlyOwnFiles(t *testing.T) {
 	own := map[string]bool{filepath.Join(c.RunDir, "notes"): false, LastSettings(c.StateDir, "n2"): false, filepath.Join(c.BPFFS, "n2", "pin"): false}
 	for _, path := range []string{
 		c.ControlPath(), c.ownership().SocketPath(), checkpoint.Path(c.RunDir), filepath.Join(c.RunDir, ".checkpoint-1"),
-		nexthop.QueuePath(c.RunDir),
+		nexthop.QueuePath(c.RunDir), learner.ClaimsPath(c.RunDir),
 		external.HoldersPath(c.RunDir), external.HoldersPath(c.RunDir) + ".new", LastSettings(c.StateDir, "n1"), LastSettings(c.StateDir, "n1") + ".new",
 		filepath.Join(c.RunDir, ".external-ports-json-1"), filepath.Join(c.StateDir, ".n1-yaml-1"),
 		filepath.Join(control.GatewayDir(c.RunDir), "state"), filepath.Join(cniapi.LeaseDir(c.RunDir), "red"), filepath.Join(cniserver.RecordDir(c.RunDir), "pod"),

@@ -106,7 +106,8 @@ func (k *kube) connectBindings(c *Config, took metrics.Timings, wall func() time
 		API: k.api, Source: k.source, Queue: k.writer, Feedback: feed.Add, Took: took.Learn.Observe,
 	})
 	k.learner, err = learner.New(learner.Options{
-		Node: c.NodeName, Config: c.Learning, Write: k.learned.Write, Feed: feed, Migrated: k.static.Migrated, Announced: k.static.Announced,
+		Node: c.NodeName, Config: c.Learning, ClaimsFile: learner.ClaimsPath(c.RunDir),
+		Write: k.learned.Write, Feed: feed, Migrated: k.static.Migrated, Announced: k.static.Announced,
 		Event: k.recordMove, Wall: wall, Log: c.Log, Guard: c.guard,
 	})
 	return err

@@ -56,6 +56,7 @@ type simHost struct {
 
 // simNode runs the agent's whole API side and its learner. It stands in for the loop and the workers.
 type simNode struct {
+	runDir string
 	*simCluster
 	name    string
 	network string // of its hosts
@@ -119,6 +120,10 @@ func (c *simCluster) close() {
 func (n *simNode) start() {
 	c := DefaultConfig()
 	c.NodeName, c.CNI, c.Log = n.name, false, slog.New(slog.DiscardHandler)
+	if n.runDir == "" {
+		n.runDir = n.t.TempDir()
+	}
+	c.RunDir = n.runDir
 	k, err := connect(n.link.Config(), &c, metrics.NewTimings(), func() time.Time { return time.Now().Add(time.Duration(n.skew.Load())) })
 	testnet.Must(n.t, err)
 	k.summary = func() string { return healthySummary }

@@ -54,6 +54,7 @@ type Core struct {
 	held         map[model.EndpointKey]map[*entry]bool // the bindings that this node manages, grouped by local endpoint
 	bound        map[model.Key]map[packet.IP]bool      // for each MAC, the IP addresses of the learned Neighbors that point to it
 	wanted       map[table.PortID]map[*entry]bool      // for each port, the MACs and IP addresses seen on it whose bindings are not stored yet
+	unconfirmed  map[*entry]bool                       // the entries that are tentative or have claimants
 	members      map[string]map[string]int             // for each network, the number of FDB entries of each node
 	frozenKeys   map[model.Key]bool                    // includes all frozen bindings; Findings removes the others
 	timers       timers
@@ -194,7 +195,7 @@ type Stats struct {
 	MACLimit       uint64
 	AddressLimit   uint64
 	OutOfPrefix    uint64 // counts observations whose IP address is outside the network, so that only the MAC is learned
-	Stale          uint64 // counts observations that expired while they waited for their binding to be written
+	Stale          uint64 // counts observations that waited to be stored until the host was seen elsewhere
 	Writes         [model.NumOps]uint64
 	Conflicts      uint64
 	Failures       uint64
@@ -216,7 +217,7 @@ func NewCore(node string, o Options) (*Core, error) {
 		entries: map[model.Key]*entry{}, staticClaims: map[model.Key][]model.EndpointKey{},
 		unbound: &model.Binding{}, noState: &localState{}, deadNodes: map[string]bool{}, held: map[model.EndpointKey]map[*entry]bool{}, bound: map[model.Key]map[packet.IP]bool{},
 		wanted: map[table.PortID]map[*entry]bool{}, outside: map[string]*port{}, frozenKeys: map[model.Key]bool{},
-		members: map[string]map[string]int{}, failed: map[*entry]bool{},
+		members: map[string]map[string]int{}, failed: map[*entry]bool{}, unconfirmed: map[*entry]bool{},
 	}
 	c.SetNodes(1)
 	return c, nil

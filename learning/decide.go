@@ -30,6 +30,11 @@ func (c *Core) reconcile(e *entry) {
 	}
 	c.timers.set(e, c.next)
 	c.updateCounts(e)
+	if e.tentative.port != 0 || e.inquiry != nil && len(e.inquiry.claimants) > 0 {
+		c.unconfirmed[e] = true
+	} else {
+		delete(c.unconfirmed, e)
+	}
 	if e.fails == 0 {
 		delete(c.failed, e)
 	}
@@ -39,6 +44,7 @@ func (c *Core) reconcile(e *entry) {
 		e.forgotten = true
 		delete(c.entries, e.key)
 		delete(c.failed, e)
+		delete(c.unconfirmed, e)
 	}
 }
 
@@ -75,7 +81,7 @@ func (c *Core) decide(e *entry) (model.Op, model.Binding) {
 }
 
 // checkWant checks e.want, the pending request to bind e's MAC or IP address to a local port. It discards the
-// request if the binding has been stored. It also discards a request that has expired or is no longer
+// request if the binding has been stored. It also discards a request that is outdated or no longer
 // allowed.
 func (c *Core) checkWant(e *entry) {
 	w := e.want
@@ -99,6 +105,10 @@ func (c *Core) checkWant(e *entry) {
 			return
 		}
 		c.local(e).router = w.router
+		if at := c.now.Mono - c.opt.Probe.Nanoseconds(); e.seen < at {
+			// The claim has waited for long. The host gets all its probes before the binding expires.
+			e.seen, e.writtenSeen = at, at
+		}
 	case e.have && w.class == arpnd.Weak:
 		c.stats.Weak++
 	case c.isolated(e, n, ep, w.mac), c.keepsSide(e, n, ep, w.mac):
@@ -107,12 +117,10 @@ func (c *Core) checkWant(e *entry) {
 		c.stats.Frozen++
 	case e.have && w.class == arpnd.Packet && e.b.MAC != w.mac && !c.ownerDown(e):
 		c.stats.Contested++
-	case c.now.Mono-w.at > c.opt.ReReport.Nanoseconds():
-		// The frame that showed this address is too old to create a binding. If the host were still sending,
-		// the workers would have reported a newer frame by now.
+	case e.have && c.now.Mono-w.at > c.opt.ReReport.Nanoseconds() && e.b.LastObserved > c.now.Wall-(c.now.Mono-w.at)/1000:
+		// The host has stopped sending here, and the owner was seen after its last frame: it has moved on.
 		c.stats.Stale++
 	default:
-		c.wakeAt(w.at + c.opt.ReReport.Nanoseconds() + 1)
 		return
 	}
 	c.dropWant(e)

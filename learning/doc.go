@@ -48,8 +48,9 @@
 //     only a limited number of changes per second (fairness.go).
 //   - When a MAC moves to this node, its learned Neighbors move with it. That includes the static
 //     MAC of a migrating VM, whose Neighbors then count no move.
-//   - A claim ends when it is stored, is no longer allowed, or is not repeated within ReReport. A
-//     later claim replaces an earlier one.
+//   - A claim ends when it is stored or is no longer allowed. One that is older than ReReport also
+//     ends if the owner was seen after it. A later claim replaces an earlier one.
+//   - The next agent takes over the claims (unstored.go).
 //   - An address that changes to another MAC on the same port is updated, which is not a move.
 //   - A host that checked an address by DAD or ARP probes is later probed for that address.
 //   - Every takeover counts as a move. A takeover that exceeds MaxMoves within MoveWindow also

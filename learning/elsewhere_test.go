@@ -229,17 +229,20 @@ func TestProbesCarryTheTags(t *testing.T) {
 	}
 }
 
-// TestLimitCountsWritesUnderWay: claims that were given up because their writes
-// take long still count, for the writes may come true.
+// TestLimitCountsWritesUnderWay: claims that were given up because their port
+// went down still count while their writes may come true.
 func TestLimitCountsWritesUnderWay(t *testing.T) {
-	c, _, now := elsewhere(t)
+	c, ep, now := elsewhere(t)
 	wrote := map[model.Key]model.Write{}
 	for i := range 2000 {
-		now.Mono += second / 10 // longer than the re-report in all
+		now.Mono += second / 10
 		c.Tick(now)
 		c.Observe(observe.Observation{Time: now.Mono, Port: 1<<16 | 1, MAC: macN(100 + i), Class: arpnd.Strong}, now)
 		for _, w := range c.Take().Writes {
 			wrote[w.Key] = w
+		}
+		for _, up := range []bool{false, true} {
+			c.SetPort(Port{ID: 1<<16 | 1, Endpoint: ep.EndpointKey, Up: up}, now)
 		}
 	}
 	if len(wrote) != 256 {

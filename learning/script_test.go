@@ -86,6 +86,7 @@ func (r *script) fatalf(format string, args ...any) {
 //	api NODE DURATION                  writes are answered so late
 //	clock NODE DURATION                the wall clock steps
 //	restart NODE                       no memory but the cluster's
+//	upgrade NODE                       the same, but the claims are passed on
 //	clear NODE MAC                     release
 //	learning on|off
 //	static MAC NODE/NAME               another owner's static FDB entry, or no-static MAC
@@ -189,6 +190,15 @@ func (r *script) run(w []string) {
 		s.node(w[1]).skew += r.duration(w[2]).Microseconds()
 	case "restart":
 		s.start(s.node(w[1]))
+	case "upgrade":
+		n := s.node(w[1])
+		claims, old := n.core.Unstored(), n.core.ports
+		s.start(n)
+		for _, x := range claims {
+			x.Port = n.ports[old[x.Port].Endpoint.Name]
+			n.core.Restore(x, s.now(n))
+		}
+		s.pump()
 	case "clear":
 		n := s.node(w[1])
 		n.core.Release(model.MACKey(r.net, mustMAC(r.t, w[2])), s.now(n))

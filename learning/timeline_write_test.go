@@ -12,13 +12,13 @@ import (
 
 func TestTimelineOfWrites(t *testing.T) {
 	runTimelines(t, Options{BackoffMin: 2 * sec, BackoffMax: 10 * sec}, map[string]func(*timeline){
-		"the backoff doubles, and a claim lasts 30 s from its last frame": func(l *timeline) {
+		"the backoff doubles, and a claim lasts until it is stored": func(l *timeline) {
 			l.fail = true
 			l.frame(strong, 7, 1, 0)
 			l.until(4 * sec)
 			l.frame(weak, 7, 1, 0)
 			l.until(time.Minute)
-			l.want("0s create mac1 7, 2s create mac1 7, 6s create mac1 7, 14s create mac1 7, 24s create mac1 7, 34s create mac1 7, 34.000000001s Stale 1")
+			l.want("0s create mac1 7, 2s create mac1 7, 6s create mac1 7, 14s create mac1 7, 24s create mac1 7, 34s create mac1 7, 44s create mac1 7, 54s create mac1 7")
 		},
 		"a success ends the backoff": func(l *timeline) {
 			l.fail = true

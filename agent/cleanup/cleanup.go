@@ -25,6 +25,7 @@ import (
 	"picot.dev/picot/internal/control"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	cniserver "picot.dev/picot/k8s/cni/server"
+	"picot.dev/picot/learning/learner"
 	"picot.dev/picot/xsk/xdp"
 )
 
@@ -74,6 +75,7 @@ func Run(c Config, dryRun bool, report func(string)) error {
 	}
 	removeSaved("holders of external ports", external.HoldersPath(c.RunDir))
 	removeSaved("order of the next hops", nexthop.QueuePath(c.RunDir))
+	removeSaved("learned hosts that were not stored", learner.ClaimsPath(c.RunDir))
 	if c.StateDir != "" {
 		removeSaved("last working settings", c.LastSettings)
 		removeSaved("private key", c.PrivateKey)

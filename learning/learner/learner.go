@@ -27,6 +27,7 @@ package learner
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -41,11 +42,13 @@ import (
 	"picot.dev/picot/learning"
 )
 
-// Options connects a Learner to the rest of the agent. All fields are required. The Learner calls the
-// functions from its own goroutine, so they must not block.
+// Options connects a Learner to the rest of the agent. All fields but ClaimsFile are required. The Learner
+// calls the functions from its own goroutine, so they must not block.
 type Options struct {
 	Node   string
 	Config Config
+	// ClaimsFile keeps the claims that are not stored yet for the next agent; see [ClaimsPath].
+	ClaimsFile string
 	// Write sends the write of a learned binding to the API server. The write's result must be added to Feed.
 	Write func(model.Write)
 	Feed  *Feed
@@ -118,11 +121,16 @@ type Learner struct {
 	events  map[learning.EventKind]uint64
 	// checked is the monotonic time at which the findings were last updated.
 	checked int64
+	// inherited holds the previous agent's claims until their ports are known, and saved the contents of the file.
+	// The claims were last compared with it at savedAt, and are again at saveAt, unless that is 0.
+	inherited, saved []savedClaim
+	savedAt, saveAt  int64
+	saveFailed       bool
 }
 
 // An observation can arrive before the learner knows that its port is up. The learner keeps such
 // observations, because the host may send nothing else for a long time. maxEarly limits their number, and
-// earlyFor their age.
+// earlyFor their age, unless they wait only for the API server.
 const (
 	maxEarly = 1024
 	earlyFor = 5 * int64(time.Second)
@@ -197,17 +205,23 @@ func (l *Learner) tick() {
 func (l *Learner) run(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+	l.tick()
+	l.guarded(l.load)
+	defer l.guarded(l.saveLast)
 	for ctx.Err() == nil {
 		token := l.source.Wait()
 		more, wait := true, time.Duration(0)
 		if !l.guarded(func() { more, wait = l.step(), l.updateFindings() }) {
 			retry.Sleep(ctx, time.Second) // the next step may panic again
 		}
+		l.guarded(l.saveSoon)
 		if more {
 			continue
 		}
-		if next := l.core.Next(); next != 0 {
-			wait = min(wait, max(time.Duration(next-l.mono()), 0))
+		for _, next := range []int64{l.core.Next(), l.saveAt} {
+			if next != 0 {
+				wait = min(wait, max(time.Duration(next-l.mono()), 0))
+			}
 		}
 		timer.Reset(wait)
 		select {
@@ -260,6 +274,10 @@ func (l *Learner) step() (more bool) {
 func (l *Learner) observe(o observe.Observation) {
 	o.Time += l.skew
 	if !l.portKnown(o.Port) {
+		l.early = slices.DeleteFunc(l.early, func(earlier observe.Observation) bool {
+			earlier.Time = o.Time
+			return earlier == o
+		})
 		if len(l.early) < maxEarly {
 			l.early = append(l.early, o)
 		}
@@ -300,14 +318,16 @@ func (l *Learner) portKnown(id table.PortID) bool {
 }
 
 // replay goes through the observations that arrived before their port was known. It delivers those whose port
-// is now known, and discards those that are too old.
+// is now known, and discards those that are too old. An old announcement of a virtual address could take it from
+// its present holder.
 func (l *Learner) replay() {
+	l.restore()
 	var rest []observe.Observation
 	for _, o := range l.early {
 		switch {
 		case l.portKnown(o.Port):
 			l.guarded(func() { l.deliver(o) })
-		case l.now.Mono-o.Time < earlyFor:
+		case l.now.Mono-o.Time < earlyFor, l.ports[o.Port].Up && o.Flags&observe.Virtual == 0:
 			rest = append(rest, o)
 		}
 	}

@@ -33,8 +33,7 @@ var quick = []string{
 	"--learn-backoff=500ms", "--learn-skew=500ms",
 }
 
-// patient are the default times, for tests in which nothing is to expire. With the quick ones an
-// announcement is forgotten if it cannot be stored within 400 ms.
+// patient are the default times, for tests in which nothing is to expire.
 var patient = []string{"--learn-report=30s", "--learn-refresh=60s", "--learn-probe=100s", "--learn-expiry=300s"}
 
 const quickExpiry, quickRefresh = 6 * time.Second, time.Second

@@ -1,0 +1,100 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package learner
+
+import (
+	"os"
+	"testing"
+
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
+)
+
+// startFrom makes the bench begin with the claims in a file.
+func (b *learnBench) startFrom(file string) *learnBench {
+	b.opts.ClaimsFile = file
+	b.tick()
+	b.load()
+	return b
+}
+
+// open lets everything in. The port has another ID than in earlier agents.
+func (b *learnBench) open() {
+	b.red(true)
+	b.endpoint()
+	b.port(benchPort+1, true)
+	b.MayWrite(true)
+}
+
+func TestClaimsOutliveTheAgent(t *testing.T) {
+	for name, first := range map[string]func(*learnBench){
+		"the writes have no result": (*learnBench).oneHost,
+		"the API server is down from the start": func(b *learnBench) {
+			b.port(benchPort, true)
+			b.all()
+			for range 2 * maxEarly {
+				b.frame(7)
+			}
+			b.post(func() { b.now.Mono += 100 * earlyFor; b.replay() })
+			if b.all(); len(b.early) != 1 {
+				b.t.Errorf("%d observations wait, want 1", len(b.early))
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			learnInBoth(t, func(t *testing.T, bench func() *learnBench) {
+				file := ClaimsPath(t.TempDir())
+				b := bench().startFrom(file)
+				first(b)
+				b.saveLast()
+				bench().startFrom(file).saveLast() // this agent never reaches the API server
+
+				b = bench().startFrom(file)
+				b.open()
+				b.all()
+				for _, w := range b.sink.writes {
+					b.store(w)
+				}
+				b.want("the third agent", b.both("create", 7)...)
+				b.save()
+				if _, err := os.Stat(file); err == nil {
+					t.Error("the file remains although all claims are stored")
+				}
+			})
+		})
+	}
+}
+
+func TestClaimsEndWithTheirEndpoint(t *testing.T) {
+	learnInBoth(t, func(t *testing.T, bench func() *learnBench) {
+		file := ClaimsPath(t.TempDir())
+		withUID := func(uid string) *learnBench {
+			b := bench().startFrom(file)
+			b.red(true)
+			e := model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: benchEndpoint, UID: uid}, Network: "red", Node: "node1"}
+			b.OnDesired(model.Delta{Endpoints: map[model.EndpointKey]*model.Endpoint{benchEndpoint: &e}}, map[string]bool{"red": true}, true)
+			b.port(benchPort, true)
+			b.MayWrite(true)
+			return b
+		}
+		b := withUID("old")
+		b.frame(7)
+		b.want("the first endpoint", b.both("create", 7)...)
+		b.saveLast()
+		withUID("new").want("another endpoint of that name")
+	})
+}
+
+func FuzzClaimsFile(f *testing.F) {
+	f.Add(`[{"Endpoint":{"Namespace":"default","Name":"vm"},"MAC":[2,0,0,0,0,7],"Class":3,"Time":-1}]`)
+	f.Add(`[{"Endpoint":{"Namespace":"default","Name":"vm"},"IP":{"Hi":1},"Flags":2,"Unconfirmed":true}]`)
+	f.Add(`[{"Endp`)
+	f.Fuzz(func(t *testing.T, text string) {
+		file := ClaimsPath(t.TempDir())
+		testnet.Must(t, os.WriteFile(file, []byte(text), 0o600))
+		b := newLearnBench(t).startFrom(file)
+		b.open()
+		b.all()
+		b.saveLast()
+	})
+}

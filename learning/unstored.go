@@ -1,0 +1,113 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package learning
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"picot.dev/picot/arpnd"
+	"picot.dev/picot/fastpath/observe"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+)
+
+// A host may announce itself only once. So the next agent must get everything that this Core knows about local hosts
+// and that the cluster does not store. Outside hosts are left out, because the next request finds them again.
+
+// Claim is a host's use of a MAC or an address that the cluster does not store.
+type Claim struct {
+	observe.Observation
+	// Unconfirmed is true if the host gets the binding only when it answers a probe. Time is then set only with the
+	// flag observe.ARPProbe.
+	Unconfirmed bool
+}
+
+// HasUnstored is a cheap test that returns false only if [Core.Unstored] would return nothing.
+func (c *Core) HasUnstored() bool { return len(c.wanted)+len(c.unconfirmed) > 0 }
+
+// Unstored returns the claims that another Core needs to continue this one's work, in the order for [Core.Restore].
+func (c *Core) Unstored() []Claim {
+	set := maps.Clone(c.unconfirmed)
+	for _, wanted := range c.wanted {
+		maps.Copy(set, wanted)
+	}
+	entries := slices.Collect(maps.Keys(set))
+	sortEntries(entries)
+	var certain, unconfirmed []Claim
+	ask := func(id table.PortID, mac packet.MAC, ip packet.IP, tags packet.Tags) {
+		p := c.ports[id]
+		if p == nil || p.Endpoint.IsExternal() {
+			return
+		}
+		o := observe.Observation{Port: id, MAC: mac, IP: ip, Tags: tags}
+		if until := p.probing[mac]; c.now.Mono < until {
+			o.Flags, o.Time = observe.ARPProbe, until-c.opt.ProbeQuiet.Nanoseconds()
+		}
+		unconfirmed = append(unconfirmed, Claim{Observation: o, Unconfirmed: true})
+	}
+	for _, e := range entries {
+		switch w, p := e.want, c.ports[e.want.port]; {
+		case p == nil || p.Endpoint.IsExternal():
+		case w.class == arpnd.Weak && e.key.IsNeighbor(): // no weak frame could create it again
+			ask(w.port, w.mac, e.key.IP, e.tags)
+		default:
+			certain = append(certain, Claim{Observation: w.observation(e.key)})
+		}
+		ask(e.tentative.port, e.tentative.mac, e.key.IP, e.tentative.tags)
+		if e.inquiry == nil {
+			continue
+		}
+		for _, x := range e.inquiry.claimants {
+			ask(x.port, x.mac, x.ip, x.tags)
+			for _, ip := range x.used {
+				ask(x.port, x.mac, ip, x.tags)
+			}
+		}
+	}
+	slices.SortStableFunc(certain, func(a, b Claim) int { return cmp.Compare(a.Time, b.Time) })
+	return append(certain, unconfirmed...)
+}
+
+// observation returns a frame that causes the claim w for the key k.
+func (w pendingClaim) observation(k model.Key) observe.Observation {
+	o := observe.Observation{Port: w.port, MAC: cmp.Or(k.MAC, w.mac), IP: k.IP, Class: w.class, Time: w.at, Tags: w.tags}
+	if w.router != model.RouterUnknown {
+		o.Flags = observe.Advert
+	}
+	if w.router == model.RouterYes {
+		o.Flags |= observe.AdvertRouter
+	}
+	return o
+}
+
+// Restore takes over a claim from an earlier agent. Its port and time must be this Core's, and the bindings of its
+// network must be known. All rules apply to it again, except the port's rate of changes, which it has passed once.
+func (c *Core) Restore(x Claim, now Now) {
+	c.now = now
+	p := c.ports[x.Port]
+	if p == nil || c.endpoints[p.Endpoint] == nil {
+		return
+	}
+	if !x.Unconfirmed {
+		changes := p.changes
+		c.Observe(x.Observation, now)
+		p.changes = changes
+		return
+	}
+	n := c.networks[c.endpoints[p.Endpoint].Network]
+	if n == nil {
+		return
+	}
+	s := observe.Signal{Kind: observe.Claim, Network: n.Name, Port: x.Port, MAC: x.MAC, IP: x.IP, Tags: x.Tags}
+	if x.Flags&observe.ARPProbe != 0 {
+		s.Kind = observe.Lease
+		p.noteProbing(x.MAC, x.Time, now.Mono, c.opt.ProbeQuiet.Nanoseconds())
+	}
+	c.Signal(s, now)
+	if x.IP != (packet.IP{}) {
+		c.noteTentative(p, n, &observe.Observation{IP: x.IP, MAC: x.MAC, Tags: x.Tags, Time: now.Mono})
+	}
+}

@@ -1,0 +1,62 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/lab/testnet"
+)
+
+// A guest announces itself once, while its agent cannot store the bindings. They are stored later, whatever happens
+// to that agent.
+func TestOneAnnouncementIsEnough(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]func(t *testing.T, l *learnLab, announce func()){
+		"upgrade with a silent connection": func(t *testing.T, l *learnLab, announce func()) {
+			l.way[1].Silence()
+			announce()
+			testnet.Must(t, l.n1.TakeOver(testnet.Within(t, time.Minute)))
+		},
+		"crash in an outage": func(t *testing.T, l *learnLab, announce func()) {
+			l.way[1].Cut()
+			announce()
+			l.eventually(10*time.Second, "the claims to be saved", func() error {
+				_, err := os.Stat(filepath.Join(l.n1.RunDir(), "learning.json"))
+				return err
+			})
+			testnet.Must(t, l.n1.Kill())
+			testnet.Must(t, l.n1.Start(testnet.Within(t, time.Minute)))
+			l.way[1].Restore()
+		},
+		"outage for longer than --learn-report": func(_ *testing.T, l *learnLab, announce func()) {
+			l.way[1].Cut()
+			announce()
+			time.Sleep(2 * time.Second) // the span is the test
+			l.way[1].Restore()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			l, guest := newLearnLab(t, "--learn-probe=100s", "--learn-expiry=300s"), hostN(1)
+			test(t, l, func() {
+				before, err := l.n1.Status(testnet.Within(t, time.Minute))
+				testnet.Must(t, err)
+				l.w1.send(guest.garp(t))
+				_, err = l.n1.WaitStatus(testnet.Within(t, time.Minute), func(s status.Status) error {
+					if s.Learning.Entries < before.Learning.Entries+2 {
+						return fmt.Errorf("learning %+v", s.Learning)
+					}
+					return nil
+				})
+				testnet.Must(t, err)
+			})
+			l.wantHolder(guest, "node1", guest.v4)
+		})
+	}
+}
