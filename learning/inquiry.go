@@ -228,6 +228,11 @@ func (c *Core) probeOwner(e *entry, n *model.Network, p *port) (sent bool) {
 	q, to := e.inquiry, e.mac()
 	if !e.key.IsNeighbor() {
 		all := sortedIPs(c.bound[e.key])
+		if len(all) == 0 {
+			// An outside MAC that has lost its addresses is like one that was never learned. The round only waits for
+			// its frames. A guest's MAC may never have had an address, and stays.
+			return p.Endpoint.IsExternal()
+		}
 		for _, ip := range all[:min(len(all), maxOwnerAddresses)] {
 			sent = c.now.Mono >= p.earliestProbe(n, ip, to) && c.tryProbe(p, ip, to, e.tags) || sent
 		}
