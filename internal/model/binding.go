@@ -98,10 +98,12 @@ func Revision(resourceVersion string) uint64 {
 type Binding struct {
 	Node     string // the node that manages the binding
 	Endpoint EndpointRef
-	Segment  uint32     // segment of the endpoint that owns the MAC; set only in an FDBEntry
-	MAC      packet.MAC // the MAC that a Neighbor's IP address resolves to; zero in an FDBEntry
-	Router   Router     // Router flag in the host's Neighbor Advertisements; set only in a Neighbor
-	Static   bool
+	// Profile and Segment are those of the endpoint that owns the MAC. Only an FDBEntry has them.
+	Profile Profile
+	Segment uint32
+	MAC     packet.MAC // the MAC that a Neighbor's IP address resolves to; zero in an FDBEntry
+	Router  Router     // Router flag in the host's Neighbor Advertisements; set only in a Neighbor
+	Static  bool
 	// Roles and AutoconfigureIPv6 repeat the endpoint's settings for other nodes; only a static FDBEntry has them.
 	Roles             Roles
 	AutoconfigureIPv6 bool

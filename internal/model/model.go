@@ -178,10 +178,14 @@ type Endpoint struct {
 	// Reservation is the name of the object in the endpoint's namespace that keeps the MAC and addresses
 	// after the endpoint is deleted. It is empty if they end with the endpoint.
 	Reservation string
-	Segment     uint32
-	Interface   string // name of the endpoint's device on its node; empty if the name is not known yet
-	MTU         int    // MTU of the workload's interface; 0 if it is that of the device on the node
-	Guest       Guest
+	// Segment is the number by which other nodes recognise the endpoint's frames. k8s/resolve assigns it. It is
+	// unique on the endpoint's node, and neither 0 nor [ExternalSegment].
+	Segment uint32
+	// Profile holds the workload's current labels and its named ports. In a [State] it is always known.
+	Profile   Profile
+	Interface string // name of the endpoint's device on its node; empty if the name is not known yet
+	MTU       int    // MTU of the workload's interface; 0 if it is that of the device on the node
+	Guest     Guest
 	// PodLabels are the labels by which the network's grants select the endpoint.
 	PodLabels map[string]string
 	// PortSecurity, Roles and Bandwidth follow from the network. They are set only in a [State].

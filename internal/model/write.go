@@ -11,7 +11,7 @@ const (
 	OpCreate   Op = iota + 1 // create the binding; fails if it already exists
 	OpRefresh                // update only the time at which a binding's host was last seen (lastObserved)
 	OpTakeOver               // move a learned binding from another owner to this node
-	OpUpdate                 // change the segment, endpoint, MAC or Router flag of this node's binding
+	OpUpdate                 // change the profile, endpoint, MAC or Router flag of this node's binding
 	OpRelease                // unfreeze a binding that had moved too often, and reset its move count
 	OpDelete
 	NumOps
