@@ -155,7 +155,7 @@ func (r *script) run(w []string) {
 			if _, err := fmt.Sscanf(pair, "%d>%d", &from, &to); err != nil {
 				r.t.Fatalf("segments %q: %v", pair, err)
 			}
-			n.Isolation.Rules = append(n.Isolation.Rules, model.IsolationRule{From: []uint32{from}, To: []uint32{to}})
+			n.Isolation.Rules = append(n.Isolation.Rules, model.IsolationRule{From: []model.IsolationPeer{{Segment: from}}, To: []model.IsolationPeer{{Segment: to}}})
 		}
 		s.setNetwork(n)
 	case "port":

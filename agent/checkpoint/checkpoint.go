@@ -54,7 +54,7 @@ type File struct {
 
 // format is the version of the file layout. Increase it for a change that gob cannot decode compatibly.
 // That includes a field of filePart or of package model that is renamed or moved: gob matches fields by name.
-const format = 3
+const format = 4
 
 const (
 	// writeInterval is the minimum time between two writes of the checkpoint file. A crash loses only the
@@ -82,6 +82,8 @@ type filePart struct {
 	Endpoints      []change[model.EndpointKey, model.Endpoint]
 	Nodes          []change[string, model.Node]
 	FDB, Neighbors []change[model.Key, model.Binding]
+	Policies       []change[model.PolicyKey, model.Policy]
+	Namespaces     []change[string, model.Namespace]
 }
 
 // change sets the object with a key, or deletes it if Value is nil.
@@ -273,8 +275,9 @@ func (c *File) replace(parts []*filePart) error {
 // partsOf splits the desired state into filePart values for the checkpoint file. It copies only pointers to
 // the bindings. Any goroutine may use the result.
 func partsOf(s model.State) []*filePart {
-	objects := partOf(model.Diff(model.State{}, model.State{Networks: s.Networks, Endpoints: s.Endpoints, Nodes: s.Nodes}))
-	parts := []*filePart{objects}
+	objects := s
+	objects.FDB, objects.Neighbors = nil, nil
+	parts := []*filePart{partOf(model.Diff(model.State{}, objects))}
 	for some := range slices.Chunk(listOf(s.FDB), maxPartBindings) {
 		parts = append(parts, &filePart{FDB: some})
 	}
@@ -285,13 +288,13 @@ func partsOf(s model.State) []*filePart {
 }
 
 func partOf(d model.Delta) *filePart {
-	return &filePart{listOf(d.Networks), listOf(d.Endpoints), listOf(d.Nodes), listOf(d.FDB), listOf(d.Neighbors)}
+	return &filePart{listOf(d.Networks), listOf(d.Endpoints), listOf(d.Nodes), listOf(d.FDB), listOf(d.Neighbors), listOf(d.Policies), listOf(d.Namespaces)}
 }
 
 func (p *filePart) delta() model.Delta {
 	return model.Delta{
 		Networks: mapOf(p.Networks), Endpoints: mapOf(p.Endpoints), Nodes: mapOf(p.Nodes),
-		FDB: mapOf(p.FDB), Neighbors: mapOf(p.Neighbors),
+		FDB: mapOf(p.FDB), Neighbors: mapOf(p.Neighbors), Policies: mapOf(p.Policies), Namespaces: mapOf(p.Namespaces),
 	}
 }
 

@@ -31,7 +31,7 @@ func testNode(t testing.TB, changes ...func(*table.Builder)) Node {
 	prefixes := []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24"), netip.MustParsePrefix("fd00:10::/64")}
 	red := model.Network{ID: 100, Name: "red", Prefixes: prefixes, LinkLocal: true, Learning: model.Learning{Enabled: true},
 		Gateway:   model.Gateway{MAC: packet.MAC{2, 0, 0, 0, 0, 0xfe}, Addresses: []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("fd00:10::1")}},
-		Isolation: model.Isolation{Rules: []model.IsolationRule{{From: []uint32{7}, To: []uint32{66}}}}}
+		Isolation: model.Isolation{Rules: []model.IsolationRule{{From: []model.IsolationPeer{{Segment: 7}}, To: []model.IsolationPeer{{Segment: 66}}}}}}
 	addr := netip.MustParseAddr
 	red.SetRoutes([]model.NetworkRoute{
 		{To: netip.MustParsePrefix("192.168.0.0/16"), Via: []netip.Addr{addr("10.0.0.13"), addr("10.0.0.15"), addr("10.0.0.200")}},

@@ -66,7 +66,8 @@ func compileIsolation(c *model.Isolation) (*isolation, error) {
 		if len(r.From) == 0 || len(r.To) == 0 {
 			return denyAll, fmt.Errorf("%w: isolation rule %d: name at least one segment in from and in to", ErrInvalid, i)
 		}
-		for _, s := range slices.Concat(r.From, r.To) {
+		for _, peer := range slices.Concat(r.From, r.To) {
+			s := peer.Segment
 			if s == 0 || Segment(s) > MaxSegment {
 				return denyAll, fmt.Errorf("%w: isolation rule %d: segment %d: want 1..%d", ErrInvalid, i, s, MaxSegment)
 			}
@@ -94,9 +95,9 @@ func compileIsolation(c *model.Isolation) (*isolation, error) {
 	}
 	for _, r := range c.Rules {
 		for _, from := range r.From {
-			row := x.class(Segment(from)) * x.classes
+			row := x.class(Segment(from.Segment)) * x.classes
 			for _, to := range r.To {
-				i := row + x.class(Segment(to))
+				i := row + x.class(Segment(to.Segment))
 				if c.DefaultDeny {
 					x.allowed[i/64] |= 1 << (i % 64)
 				} else {

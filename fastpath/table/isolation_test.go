@@ -5,7 +5,6 @@ package table
 import (
 	"errors"
 	"math/rand/v2"
-	"slices"
 	"testing"
 
 	"picot.dev/picot/internal/lab/testnet"
@@ -13,7 +12,7 @@ import (
 )
 
 func TestIsolation(t *testing.T) {
-	rule := model.IsolationRule{From: []uint32{1, 2}, To: []uint32{2, 3}}
+	rule := model.IsolationRule{From: []model.IsolationPeer{{Segment: 1}, {Segment: 2}}, To: []model.IsolationPeer{{Segment: 2}, {Segment: 3}}}
 	for _, test := range []struct {
 		name     string
 		c        model.Isolation
@@ -45,13 +44,13 @@ func TestIsolation(t *testing.T) {
 
 // Rules that do not compile close the network; they never leave it open.
 func TestIsolationThatDoesNotCompileIsClosed(t *testing.T) {
-	var many []uint32
+	var many []model.IsolationPeer
 	for i := range maxClasses {
-		many = append(many, uint32(i+1))
+		many = append(many, model.IsolationPeer{Segment: uint32(i + 1)})
 	}
 	for name, rule := range map[string]model.IsolationRule{
-		"empty from": {To: []uint32{1}}, "segment 0": {From: []uint32{0}, To: []uint32{1}},
-		"too big": {From: []uint32{1}, To: []uint32{uint32(MaxSegment) + 1}}, "too many": {From: many, To: []uint32{1}},
+		"empty from": {To: []model.IsolationPeer{{Segment: 1}}}, "segment 0": {From: []model.IsolationPeer{{Segment: 0}}, To: []model.IsolationPeer{{Segment: 1}}},
+		"too big": {From: []model.IsolationPeer{{Segment: 1}}, To: []model.IsolationPeer{{Segment: uint32(MaxSegment) + 1}}}, "too many": {From: many, To: []model.IsolationPeer{{Segment: 1}}},
 	} {
 		b := NewBuilder()
 		testnet.Must(t, b.SetNetwork(model.Network{ID: 1, Name: "a"}))
@@ -71,10 +70,10 @@ func TestIsolationThatDoesNotCompileIsClosed(t *testing.T) {
 
 func TestIsolationAgainstModel(t *testing.T) {
 	rng := rand.New(rand.NewPCG(7, 8))
-	pick := func() []uint32 {
-		var s []uint32
+	pick := func() []model.IsolationPeer {
+		var s []model.IsolationPeer
 		for range 1 + rng.IntN(5) {
-			s = append(s, uint32(1+rng.IntN(30)*559240))
+			s = append(s, model.IsolationPeer{Segment: uint32(1 + rng.IntN(30)*559240)})
 		}
 		return s
 	}
@@ -86,9 +85,8 @@ func TestIsolationAgainstModel(t *testing.T) {
 		x, err := compileIsolation(&c)
 		testnet.Must(t, err)
 		for range 500 {
-			from, to := pick()[0], pick()[0]
-			named := slices.ContainsFunc(c.Rules, func(r model.IsolationRule) bool { return slices.Contains(r.From, from) && slices.Contains(r.To, to) })
-			if got, want := x == nil || x.allows(Segment(from), Segment(to)), named == c.DefaultDeny; got != want {
+			from, to := pick()[0].Segment, pick()[0].Segment
+			if got, want := x == nil || x.allows(Segment(from), Segment(to)), c.Allowed(from, to); got != want {
 				t.Fatalf("%d -> %d under %+v: %v", from, to, c, got)
 			}
 		}

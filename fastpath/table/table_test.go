@@ -286,7 +286,7 @@ func TestEmptySnapshot(t *testing.T) {
 
 func TestLookupsDoNotAllocate(t *testing.T) {
 	b := NewBuilder()
-	testnet.Must(t, b.SetNetwork(model.Network{ID: 1, Name: "a", Isolation: model.Isolation{DefaultDeny: true, Rules: []model.IsolationRule{{From: []uint32{1}, To: []uint32{2}}}}}),
+	testnet.Must(t, b.SetNetwork(model.Network{ID: 1, Name: "a", Isolation: model.Isolation{DefaultDeny: true, Rules: []model.IsolationRule{{From: []model.IsolationPeer{{Segment: 1}}, To: []model.IsolationPeer{{Segment: 2}}}}}}),
 		b.SetNode(testNode(0)), b.SetFDB(1, FDBEntry{MAC: testMAC(1), Node: "n1"}))
 	s := b.Snapshot()
 	var keys [Batch]uint64

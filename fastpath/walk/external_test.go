@@ -272,7 +272,7 @@ func TestANodeAcceptsOutsideFramesFromOneHolderOnly(t *testing.T) {
 func TestSegmentRulesApplyToTheOutside(t *testing.T) {
 	x := newWire(t)
 	x.changeRed(func(n *model.Network) {
-		n.Isolation.Rules = []model.IsolationRule{{From: []uint32{7, 9}, To: []uint32{7, 9}}}
+		n.Isolation.Rules = []model.IsolationRule{{From: []model.IsolationPeer{{Segment: 7}, {Segment: 9}}, To: []model.IsolationPeer{{Segment: 7}, {Segment: 9}}}}
 	})
 	x.expect(x.fromOutside(datagram(t, MACA, macX, ipX, IPA)), "segment_denied")
 	x.expect(x.fromOutside(datagram(t, MACDeniedHere, macX, ipX, IPA)), "denied")

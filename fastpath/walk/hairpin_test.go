@@ -101,7 +101,7 @@ func TestARouterOutsideDoesNotLeadAroundTheIsolationRules(t *testing.T) {
 		a := uint32(x.Snapshot().Ports[x.PortA.Index()].Segment)
 		x.changeRed(func(n *model.Network) {
 			n.Isolation = model.Isolation{DefaultDeny: true, Rules: []model.IsolationRule{
-				{From: []uint32{a, other}, To: []uint32{outside}}, {From: []uint32{outside, a}, To: []uint32{a, other}},
+				{From: []model.IsolationPeer{{Segment: a}, {Segment: other}}, To: []model.IsolationPeer{{Segment: outside}}}, {From: []model.IsolationPeer{{Segment: outside}, {Segment: a}}, To: []model.IsolationPeer{{Segment: a}, {Segment: other}}},
 			}}
 		})
 		// The rules judge the real sender, whatever source address it uses.

@@ -36,7 +36,7 @@ func newTwins(t *testing.T) (*table.Snapshot, []twin) {
 		if i <= 24 {
 			x.id = srv6.MaxNetwork &^ (1 << i)
 		}
-		name, id, only := fmt.Sprint("twin", i), table.NetworkID(x.id), []uint32{x.segment}
+		name, id, only := fmt.Sprint("twin", i), table.NetworkID(x.id), []model.IsolationPeer{{Segment: x.segment}}
 		x.locator = MustLocator(fmt.Sprintf("2001:db8:1:%x::/64", i))
 		encap, err := srv6.NewEncap(srv6.EncapConfig{SrcMAC: UplinkMAC, DstMAC: RouterMAC, Source: SelfLocator, Dest: x.locator, Function: srv6.DefaultFunction})
 		n.Must(err)

@@ -10,15 +10,15 @@ import (
 
 // Loss counts the objects that a Delta deletes from a State.
 type Loss struct {
-	Networks, Endpoints, Nodes int
-	Bindings                   int // number of deleted FDBEntries and Neighbors
+	Networks, Endpoints, Nodes, Policies int
+	Bindings                             int // number of deleted FDBEntries and Neighbors
 }
 
 // Loss counts the objects that d would delete from s.
 func (s *State) Loss(d Delta) Loss {
 	return Loss{
 		Networks: lost(s.Networks, d.Networks), Endpoints: lost(s.Endpoints, d.Endpoints), Nodes: lost(s.Nodes, d.Nodes),
-		Bindings: lost(s.FDB, d.FDB) + lost(s.Neighbors, d.Neighbors),
+		Bindings: lost(s.FDB, d.FDB) + lost(s.Neighbors, d.Neighbors), Policies: lost(s.Policies, d.Policies),
 	}
 }
 
@@ -48,7 +48,7 @@ func (l Loss) String() string {
 	for _, x := range []struct {
 		n    int
 		kind string
-	}{{l.Networks, "Network"}, {l.Endpoints, "NetworkEndpoint"}, {l.Nodes, "SRv6Node"}, {l.Bindings, "binding"}} {
+	}{{l.Networks, "Network"}, {l.Endpoints, "NetworkEndpoint"}, {l.Nodes, "SRv6Node"}, {l.Bindings, "binding"}, {l.Policies, KindPolicy + " object"}} {
 		switch {
 		case x.n == 1:
 			parts = append(parts, "1 "+x.kind)
@@ -68,6 +68,7 @@ func (s *State) WithoutUnchanged(d Delta) Delta {
 	return Delta{
 		Networks: changing(s.Networks, d.Networks), Endpoints: changing(s.Endpoints, d.Endpoints), Nodes: changing(s.Nodes, d.Nodes),
 		FDB: changingShared(s.FDB, d.FDB), Neighbors: changingShared(s.Neighbors, d.Neighbors),
+		Policies: changing(s.Policies, d.Policies), Namespaces: changing(s.Namespaces, d.Namespaces),
 	}
 }
 

@@ -139,30 +139,6 @@ type Learning struct {
 	ObservationsPerSecond int
 }
 
-// Isolation defines which segments may send to which. The zero value allows all traffic. Each rule is an
-// exception to the default, and applies in one direction.
-type Isolation struct {
-	DefaultDeny bool
-	Rules       []IsolationRule
-}
-
-// IsolationRule matches traffic from any segment in From to any segment in To.
-type IsolationRule struct{ From, To []uint32 }
-
-// Restricts reports whether the isolation settings may deny traffic between some pair of segments.
-func (i *Isolation) Restricts() bool { return i.DefaultDeny || len(i.Rules) > 0 }
-
-// Allowed reports whether an endpoint in the first segment may send frames to an endpoint in the second. It
-// searches the rules linearly; the data path uses a compiled form instead.
-func (i *Isolation) Allowed(from, to uint32) bool {
-	for _, r := range i.Rules {
-		if slices.Contains(r.From, from) && slices.Contains(r.To, to) {
-			return i.DefaultDeny
-		}
-	}
-	return !i.DefaultDeny
-}
-
 // Endpoint is a workload's interface in a network.
 type Endpoint struct {
 	EndpointRef

@@ -15,32 +15,39 @@ type State struct {
 	Nodes     map[string]Node
 	FDB       map[Key]*Binding
 	Neighbors map[Key]*Binding
+	Policies  map[PolicyKey]Policy
+	// Namespaces may be empty while no selector needs their labels.
+	Namespaces map[string]Namespace
 }
 
 // NewState returns an empty state.
 func NewState() State {
 	return State{
-		Networks:  map[string]Network{},
-		Endpoints: map[EndpointKey]Endpoint{},
-		Nodes:     map[string]Node{},
-		FDB:       map[Key]*Binding{},
-		Neighbors: map[Key]*Binding{},
+		Networks:   map[string]Network{},
+		Endpoints:  map[EndpointKey]Endpoint{},
+		Nodes:      map[string]Node{},
+		FDB:        map[Key]*Binding{},
+		Neighbors:  map[Key]*Binding{},
+		Policies:   map[PolicyKey]Policy{},
+		Namespaces: map[string]Namespace{},
 	}
 }
 
 // Delta is a set of changes to a State, with the latest value for each key. A nil value deletes the key. The
 // zero Delta is empty and ready to use.
 type Delta struct {
-	Networks  map[string]*Network
-	Endpoints map[EndpointKey]*Endpoint
-	Nodes     map[string]*Node
-	FDB       map[Key]*Binding
-	Neighbors map[Key]*Binding
+	Networks   map[string]*Network
+	Endpoints  map[EndpointKey]*Endpoint
+	Nodes      map[string]*Node
+	FDB        map[Key]*Binding
+	Neighbors  map[Key]*Binding
+	Policies   map[PolicyKey]*Policy
+	Namespaces map[string]*Namespace
 }
 
 // Len returns the number of keys in d.
 func (d *Delta) Len() int {
-	return len(d.Networks) + len(d.Endpoints) + len(d.Nodes) + len(d.FDB) + len(d.Neighbors)
+	return len(d.Networks) + len(d.Endpoints) + len(d.Nodes) + len(d.FDB) + len(d.Neighbors) + len(d.Policies) + len(d.Namespaces)
 }
 
 // SetBinding records the new value of an FDBEntry or a Neighbor in the Delta. A nil value records a deletion.
@@ -62,6 +69,8 @@ func (d *Delta) Merge(later Delta) {
 	d.Nodes = merge(d.Nodes, later.Nodes)
 	d.FDB = merge(d.FDB, later.FDB)
 	d.Neighbors = merge(d.Neighbors, later.Neighbors)
+	d.Policies = merge(d.Policies, later.Policies)
+	d.Namespaces = merge(d.Namespaces, later.Namespaces)
 }
 
 func merge[K comparable, V any](into, from map[K]*V) map[K]*V {
@@ -79,6 +88,8 @@ func (s *State) Apply(d Delta) {
 	apply(s.Nodes, d.Nodes)
 	share(s.FDB, d.FDB)
 	share(s.Neighbors, d.Neighbors)
+	apply(s.Policies, d.Policies)
+	apply(s.Namespaces, d.Namespaces)
 }
 
 func share[K comparable, V any](s, d map[K]*V) {
@@ -104,11 +115,13 @@ func apply[K comparable, V any](s map[K]V, d map[K]*V) {
 // Diff returns the Delta that turns the first state into the second.
 func Diff(from, to State) Delta {
 	return Delta{
-		Networks:  diff(from.Networks, to.Networks),
-		Endpoints: diff(from.Endpoints, to.Endpoints),
-		Nodes:     diff(from.Nodes, to.Nodes),
-		FDB:       diffShared(from.FDB, to.FDB),
-		Neighbors: diffShared(from.Neighbors, to.Neighbors),
+		Networks:   diff(from.Networks, to.Networks),
+		Endpoints:  diff(from.Endpoints, to.Endpoints),
+		Nodes:      diff(from.Nodes, to.Nodes),
+		FDB:        diffShared(from.FDB, to.FDB),
+		Neighbors:  diffShared(from.Neighbors, to.Neighbors),
+		Policies:   diff(from.Policies, to.Policies),
+		Namespaces: diff(from.Namespaces, to.Namespaces),
 	}
 }
 

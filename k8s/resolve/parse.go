@@ -130,14 +130,14 @@ func (p *problems) isolation(i *v1alpha1.Isolation) model.Isolation {
 	return out
 }
 
-func (p *problems) segments(field string, in []v1alpha1.Segment) []uint32 {
+func (p *problems) segments(field string, in []v1alpha1.Segment) []model.IsolationPeer {
 	if len(in) == 0 {
 		p.invalid(field, "list at least one segment, or remove the rule", "the rule has no segments")
 	}
-	out := make([]uint32, 0, len(in))
+	out := make([]model.IsolationPeer, 0, len(in))
 	for i, s := range in {
 		// A rule cannot name segment 0, which means that an endpoint has no segment.
-		out = append(out, uint32(p.rangeOf(fmt.Sprintf("%s[%d]", field, i), int32(s), 1, v1alpha1.MaxSegment)))
+		out = append(out, model.IsolationPeer{Segment: uint32(p.rangeOf(fmt.Sprintf("%s[%d]", field, i), int32(s), 1, v1alpha1.MaxSegment))})
 	}
 	return out
 }

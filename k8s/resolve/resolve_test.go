@@ -353,7 +353,7 @@ func TestMergeIsLatestWins(t *testing.T) {
 }
 
 func TestIsolationRulesAreExceptions(t *testing.T) {
-	rules := []model.IsolationRule{{From: []uint32{1, 2}, To: []uint32{3}}}
+	rules := []model.IsolationRule{{From: []model.IsolationPeer{{Segment: 1}, {Segment: 2}}, To: []model.IsolationPeer{{Segment: 3}}}}
 	deny, allow := model.Isolation{DefaultDeny: true, Rules: rules}, model.Isolation{Rules: rules}
 	for _, c := range []struct {
 		from, to uint32

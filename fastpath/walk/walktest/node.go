@@ -143,7 +143,7 @@ func FullNode(t testing.TB) *Node {
 	n.SetRoutes(model.Network{
 		ID: uint32(Red), Name: "red", Prefixes: prefixes, LinkLocal: true,
 		Gateway:   model.Gateway{Addresses: []netip.Addr{GatewayIP, GatewayIP6}, MAC: GatewayMAC},
-		Isolation: model.Isolation{Rules: []model.IsolationRule{{From: []uint32{7}, To: []uint32{66}}}},
+		Isolation: model.Isolation{Rules: []model.IsolationRule{{From: []model.IsolationPeer{{Segment: 7}}, To: []model.IsolationPeer{{Segment: 66}}}}},
 	}, Route("192.168.0.0/16", IPD), Route("192.168.1.0/24", IPB), Route("192.168.2.0/24", IPA), Route("192.168.3.0/24", Addr("10.0.0.99")),
 		Route("2001:db8:9::/48", IP6B, IP6D))
 	n.Must(n.SetNode(table.Node{Name: "node3", Locator: MustLocator("2001:db8:0:3::/64"), UDPOnly: true}))

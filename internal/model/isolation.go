@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package model
+
+import "slices"
+
+// Isolation defines which hosts of a network may send to which. The zero value allows all traffic. Each rule is an
+// exception to the default, and applies in one direction.
+type Isolation struct {
+	DefaultDeny bool
+	Rules       []IsolationRule
+	// Closed is true if the Network's rules still name segment numbers. DefaultDeny is then true, without rules.
+	Closed bool
+}
+
+// IsolationRule matches the frames from any peer in From to any peer in To.
+type IsolationRule struct{ From, To []IsolationPeer }
+
+// IsolationPeer matches either the hosts behind the external port, or members.
+type IsolationPeer struct {
+	Outside bool
+	// SameNamespace narrows the selectors to the namespace of the member at the frame's other end.
+	SameNamespace    bool
+	Namespaces, Pods Selector
+	Segment          uint32 // the peer's number, for the rules that do not use selectors yet
+}
+
+// Restricts reports whether the isolation settings may deny any traffic.
+func (i *Isolation) Restricts() bool { return i.DefaultDeny || len(i.Rules) > 0 }
+
+// NeedsLabels reports whether a rule selects namespaces by more than their names.
+func (i *Isolation) NeedsLabels() bool {
+	needs := func(p IsolationPeer) bool { return p.Namespaces.NeedsLabels() }
+	return slices.ContainsFunc(i.Rules, func(r IsolationRule) bool {
+		return slices.ContainsFunc(r.From, needs) || slices.ContainsFunc(r.To, needs)
+	})
+}
+
+// Party is the sender or the receiver of a frame: an outside host, or a member with its namespace and labels.
+type Party struct {
+	Outside   bool
+	Namespace string
+	Label     func(key string) (string, bool)
+}
+
+// Allows reports whether one host may send to another. It searches the rules linearly; the data path uses a
+// compiled form instead.
+func (i *Isolation) Allows(from, to Party, namespaces map[string]Namespace) bool {
+	sameNamespace := !from.Outside && !to.Outside && from.Namespace == to.Namespace
+	names := func(peers []IsolationPeer, host Party) bool {
+		return slices.ContainsFunc(peers, func(p IsolationPeer) bool {
+			if p.Outside || host.Outside {
+				return p.Outside == host.Outside
+			}
+			matches, known := p.Namespaces.MatchesNamespace(host.Namespace, namespaces)
+			return (matches || !known && !i.DefaultDeny) && (sameNamespace || !p.SameNamespace) && p.Pods.Matches(host.Label)
+		})
+	}
+	return i.DefaultDeny == slices.ContainsFunc(i.Rules, func(r IsolationRule) bool { return names(r.From, from) && names(r.To, to) })
+}
+
+// Allowed reports whether an endpoint in the first segment may send frames to an endpoint in the second.
+func (i *Isolation) Allowed(from, to uint32) bool {
+	names := func(peers []IsolationPeer, segment uint32) bool {
+		return slices.ContainsFunc(peers, func(p IsolationPeer) bool { return p.Segment == segment })
+	}
+	return i.DefaultDeny == slices.ContainsFunc(i.Rules, func(r IsolationRule) bool { return names(r.From, from) && names(r.To, to) })
+}

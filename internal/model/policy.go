@@ -1,0 +1,58 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package model
+
+import "net/netip"
+
+// KindPolicy is the API kind of a [Policy].
+const KindPolicy = "MultiNetworkPolicy"
+
+// PolicyKey identifies a policy.
+type PolicyKey struct{ Namespace, Name string }
+
+// String returns "namespace/name".
+func (k PolicyKey) String() string { return k.Namespace + "/" + k.Name }
+
+// Ref returns the policy's API object.
+func (k PolicyKey) Ref() Ref { return Ref{Kind: KindPolicy, Namespace: k.Namespace, Name: k.Name} }
+
+// Policy is a MultiNetworkPolicy. It isolates some members of its namespace, and allows connections of those.
+type Policy struct {
+	PolicyKey
+	UID string
+	// For holds the entries of the annotation policy-for. Their Kind is empty, because each can name a
+	// NetworkAttachmentDefinition or a Network.
+	For []Ref
+	// Networks are the names of the networks in which the policy holds, sorted. They need not exist.
+	Networks        []string
+	Pods            Selector
+	Ingress, Egress Direction
+	// Invalid is true if the policy has a mistake and no earlier valid state. It then isolates, but has no rules.
+	Invalid bool
+}
+
+// Direction is the part of a policy about the connections to its members, or about those from its members.
+type Direction struct {
+	Isolates bool
+	Rules    []PolicyRule // in the order of the spec; empty unless Isolates is true
+}
+
+// PolicyRule allows connections with any of its peers, on any of its ports. An empty list matches everything.
+type PolicyRule struct {
+	Peers []Peer
+	Ports []PolicyPort
+}
+
+// Peer matches the other end of a connection: by its address if Block is valid, and otherwise by its labels.
+type Peer struct {
+	Block            netip.Prefix
+	Except           []netip.Prefix
+	Namespaces, Pods Selector
+}
+
+// PolicyPort matches the destination port of a connection.
+type PolicyPort struct {
+	Protocol    uint8  // the IP protocol number of TCP, UDP or SCTP
+	First, Last uint16 // the range of ports, if Name is empty
+	Name        string // a named port of the destination
+}
