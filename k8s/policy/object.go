@@ -1,0 +1,94 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package policy decodes and validates MultiNetworkPolicies, one at a time. k8s/resolve decides in which networks
+// each of them holds.
+//
+// The CRD may belong to another program. It sets no defaults and checks little, so this package repeats the defaults
+// and the validation of Kubernetes' NetworkPolicy. Any goroutine may call its functions.
+package policy
+
+import (
+	gojson "encoding/json"
+	"errors"
+	"fmt"
+
+	networkingv1 "k8s.io/api/networking/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"sigs.k8s.io/json"
+)
+
+const (
+	// APIVersion is the group and version of an [Object].
+	APIVersion = "k8s.cni.cncf.io/v1beta1"
+	// ForAnnotation lists the NetworkAttachmentDefinitions or Networks for which a policy holds.
+	ForAnnotation = "k8s.v1.cni.cncf.io/policy-for"
+)
+
+// Object is a MultiNetworkPolicy.
+type Object struct {
+	metav1.TypeMeta   `json:",inline"`
+	metav1.ObjectMeta `json:"metadata"`
+	Spec              networkingv1.NetworkPolicySpec `json:"spec"`
+
+	specError error // why Spec holds only a part of the stored spec
+}
+
+// UnmarshalJSON implements json.Unmarshaler. A mistake in the spec is no error here, because one tenant's policy must
+// not break the watch of all policies. [Parse] reports it.
+func (o *Object) UnmarshalJSON(text []byte) error {
+	var parts struct {
+		metav1.TypeMeta `json:",inline"`
+		Metadata        metav1.ObjectMeta `json:"metadata"`
+		Spec            gojson.RawMessage `json:"spec"`
+	}
+	err := json.UnmarshalCaseSensitivePreserveInts(text, &parts)
+	if *o = (Object{TypeMeta: parts.TypeMeta, ObjectMeta: parts.Metadata}); parts.Spec == nil {
+		return err
+	}
+	// An unknown field is a mistake too: without its misspelled "from", a rule would allow everyone.
+	unknown, specError := json.UnmarshalStrict(parts.Spec, &o.Spec)
+	if o.specError = specError; specError != nil {
+		o.Spec = salvage(parts.Spec)
+	} else if len(unknown) > 0 {
+		o.specError = unknown[0]
+	}
+	return err
+}
+
+// salvage returns the fields of an undecodable spec that say whom it isolates. If one of them is undecodable itself,
+// the result isolates more.
+func salvage(text []byte) (s networkingv1.NetworkPolicySpec) {
+	var fields map[string]gojson.RawMessage
+	both := []networkingv1.PolicyType{networkingv1.PolicyTypeIngress, networkingv1.PolicyTypeEgress}
+	decode := func(field string, into any) bool {
+		return fields[field] == nil || json.UnmarshalCaseSensitivePreserveInts(fields[field], into) == nil
+	}
+	if gojson.Unmarshal(text, &fields) != nil || !decode("policyTypes", &s.PolicyTypes) {
+		s.PolicyTypes = both
+	}
+	if !decode("podSelector", &s.PodSelector) {
+		s.PodSelector = metav1.LabelSelector{}
+	}
+	var egress []gojson.RawMessage
+	if len(s.PolicyTypes) == 0 && (!decode("egress", &egress) || len(egress) > 0) {
+		s.PolicyTypes = both
+	}
+	return s
+}
+
+// describe returns the field that an error of the spec's decoder concerns, and the mistake.
+func describe(err error) (field, reason string) {
+	if f := json.FieldError(nil); errors.As(err, &f) {
+		return fmt.Sprintf("spec.%.200s", f.FieldPath()), "the field is unknown or occurs twice"
+	}
+	if wrong, ok := errors.AsType[*gojson.UnmarshalTypeError](err); ok && wrong.Field != "" {
+		return fmt.Sprintf("spec.%.200s", wrong.Field), fmt.Sprintf("unexpected %.50s", wrong.Value)
+	}
+	return "spec", fmt.Sprintf("%.200s", err)
+}
+
+// DeepCopyObject implements runtime.Object.
+func (o *Object) DeepCopyObject() runtime.Object {
+	return &Object{o.TypeMeta, *o.ObjectMeta.DeepCopy(), *o.Spec.DeepCopy(), o.specError}
+}
