@@ -1,0 +1,241 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package rules
+
+import (
+	"slices"
+
+	"picot.dev/picot/internal/model"
+)
+
+// Member is a pod or virtual machine, as the rules see it.
+type Member struct {
+	Namespace string
+	Profile   model.Profile // a member whose profile is not known matches no selector
+	Router    bool          // true if the member has the role router, and so forwards the packets of others
+}
+
+// Class is the number of all equal members of a network. Class 0 stands for an unknown member.
+type Class uint32
+
+type class struct {
+	Member
+	id        Class
+	users     int
+	namespace *namespace
+	pods      bits // the terms whose pod selector matches; valid if evaluated is true
+	evaluated bool
+	port      *Port  // the last result of Compiler.Port
+	portAt    uint64 // the value of namespace.version when port was computed
+}
+
+// namespace exists while it has members or policies in the network.
+type namespace struct {
+	name      string
+	id        uint64
+	classes   map[Member]*class
+	policies  map[string]*policy
+	version   uint64 // counts the changes of policies, from 1
+	terms     bits   // the terms whose namespace selector matches; valid if evaluated is true
+	evaluated bool
+}
+
+// Compiler holds the rules and members of one network.
+type Compiler struct {
+	labels     map[string]model.Namespace
+	terms      terms
+	isolation  isolation
+	namespaces map[string]*namespace
+	lastID     uint64   // the ID of the newest namespace
+	classes    []*class // indexed by Class; nil if unused
+	free       []Class
+
+	view *Network
+	// These fields record the changes since view was compiled.
+	changedClasses    []Class
+	changedNamespaces []*namespace
+	changedIsolation  bool
+}
+
+// NewCompiler returns a Compiler without rules or members. It keeps reading the map of namespaces, so call
+// [Compiler.Relabel] after each change of that.
+func NewCompiler(namespaces map[string]model.Namespace) *Compiler {
+	return &Compiler{
+		labels: namespaces, terms: terms{byKey: map[termKey]*term{}}, namespaces: map[string]*namespace{},
+		classes: []*class{nil}, view: &Network{}, changedIsolation: true,
+	}
+}
+
+// Empty reports whether the network has neither members nor policies.
+func (c *Compiler) Empty() bool { return len(c.namespaces) == 0 }
+
+func (c *Compiler) namespace(name string) *namespace {
+	n := c.namespaces[name]
+	if n == nil {
+		c.lastID++
+		n = &namespace{name: name, id: c.lastID, classes: map[Member]*class{}, policies: map[string]*policy{}, version: 1}
+		c.namespaces[name], c.changedNamespaces = n, append(c.changedNamespaces, n)
+	}
+	return n
+}
+
+func (c *Compiler) dropIfEmpty(n *namespace) {
+	if len(n.classes)+len(n.policies) == 0 {
+		delete(c.namespaces, n.name)
+	}
+}
+
+// Relabel records that the labels of a namespace have changed, and reports whether that concerns this network.
+func (c *Compiler) Relabel(name string) bool {
+	n := c.namespaces[name]
+	if n != nil && n.evaluated {
+		n.evaluated, c.changedNamespaces = false, append(c.changedNamespaces, n)
+	}
+	return n != nil
+}
+
+// Join adds a member and returns its class, which is valid until the caller passes it to [Compiler.Leave].
+func (c *Compiler) Join(m Member) Class {
+	if m.Namespace == "" {
+		return 0
+	}
+	n := c.namespace(m.Namespace)
+	x := n.classes[m]
+	if x == nil {
+		x = &class{Member: m, id: Class(len(c.classes)), namespace: n}
+		if last := len(c.free) - 1; last >= 0 {
+			x.id, c.free = c.free[last], c.free[:last]
+		} else {
+			c.classes = append(c.classes, nil)
+		}
+		n.classes[m], c.classes[x.id], c.changedClasses = x, x, append(c.changedClasses, x.id)
+	}
+	x.users++
+	return x.id
+}
+
+// Leave undoes one call of [Compiler.Join].
+func (c *Compiler) Leave(id Class) {
+	x := c.classes[id]
+	if x == nil {
+		return
+	}
+	if x.users--; x.users == 0 {
+		c.classes[id], c.free = nil, append(c.free, id)
+		delete(x.namespace.classes, x.Member)
+		c.dropIfEmpty(x.namespace)
+	}
+}
+
+// Compile returns the current state. The result is the previous one if no change affects it.
+func (c *Compiler) Compile() *Network {
+	c.evaluateAddedTerms()
+	for _, n := range c.changedNamespaces {
+		c.evaluateNamespace(n, c.terms.all())
+		n.evaluated = true
+	}
+	c.changedNamespaces = nil
+	if len(c.changedClasses) == 0 && !c.changedIsolation {
+		return c.view
+	}
+	v := &Network{peers: make([]*Peer, len(c.classes)), outside: c.view.outside, defaultDeny: c.isolation.spec.DefaultDeny}
+	if c.changedIsolation {
+		v.peers[0], v.outside = c.isolation.unknown(), c.isolation.outside()
+	} else {
+		copy(v.peers, c.view.peers)
+		for _, id := range c.changedClasses {
+			v.peers[id] = nil
+		}
+	}
+	for id, p := range v.peers {
+		if p == nil {
+			v.peers[id] = c.compilePeer(c.classes[id], v.peers[0])
+		}
+	}
+	c.view, c.changedClasses, c.changedIsolation = v, nil, false
+	return v
+}
+
+// evaluateAddedTerms compares the new terms with the namespaces and classes that are not new themselves.
+func (c *Compiler) evaluateAddedTerms() {
+	added := c.terms.takeAdded()
+	if len(added.terms) == 0 {
+		return
+	}
+	for _, n := range c.namespaces {
+		if n.evaluated {
+			c.evaluateNamespace(n, added)
+		}
+	}
+	for _, x := range c.classes {
+		if x == nil || !x.evaluated {
+			continue
+		}
+		if pods, changed := added.update(x.pods, added.matchPod(x.Profile)); changed {
+			x.pods, c.changedClasses = pods, append(c.changedClasses, x.id)
+		}
+	}
+}
+
+func (c *Compiler) evaluateNamespace(n *namespace, terms *index) {
+	var changed bool
+	if n.terms, changed = terms.update(n.terms, terms.matchNamespace(n.name, c.labels)); changed {
+		for _, x := range n.classes {
+			c.changedClasses = append(c.changedClasses, x.id)
+		}
+	}
+}
+
+func (c *Compiler) compilePeer(x *class, unknown *Peer) *Peer {
+	if x == nil || !x.Profile.Known() {
+		return unknown
+	}
+	if !x.evaluated {
+		all := c.terms.all()
+		x.pods, _ = all.update(nil, all.matchPod(x.Profile))
+		x.evaluated = true
+	}
+	p := &Peer{pods: x.pods, namespaces: x.namespace.terms, namespace: x.namespace.id, member: x.Member}
+	p.ports = slices.Collect(x.Profile.Ports())
+	p.sides = c.isolation.sidesOf(func(end *isolationEnd) bool { return end.term != nil && p.matches(end.term) })
+	return p
+}
+
+// Network is the compiled form of a network's members and isolation rules.
+type Network struct {
+	peers       []*Peer // indexed by Class
+	outside     *Peer
+	defaultDeny bool
+}
+
+// Peer returns the members of a class.
+func (n *Network) Peer(c Class) *Peer { return n.peers[c] }
+
+// Outside returns the hosts behind the external port.
+func (n *Network) Outside() *Peer { return n.outside }
+
+// Peer is one end of a frame's way: a class of members, an unknown member, or the outside.
+type Peer struct {
+	// The peer matches the terms that are in both sets. They are separate because all classes of a namespace
+	// share the second.
+	pods, namespaces bits
+	namespace        uint64 // the ID of the namespace, or one of the constants below
+	sides            []sides
+	ports            []model.NamedPort
+	member           Member
+}
+
+const unknownNamespace, outsideNamespace = 0, 1<<64 - 1
+
+func (p *Peer) matches(t *term) bool { return p.pods.has(t.bit) && p.namespaces.has(t.bit) }
+
+// Member returns the peer's namespace and profile, or false for an unknown member and for the outside.
+func (p *Peer) Member() (Member, bool) { return p.member, p.member.Namespace != "" }
+
+// IsRouter reports whether the peer is a member with the role router.
+func (p *Peer) IsRouter() bool { return p.member.Router }
+
+// SameNamespace reports whether both peers are known members of one namespace.
+func (p *Peer) SameNamespace(o *Peer) bool {
+	return p.namespace == o.namespace && p.member.Namespace != ""
+}

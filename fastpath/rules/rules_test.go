@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package rules
+
+import (
+	"fmt"
+	"net/netip"
+	"testing"
+
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+)
+
+// portWith returns the port of a member with this profile, under one policy with the given ingress rules.
+func portWith(profile model.Profile, rules ...model.PolicyRule) *Port {
+	c := NewCompiler(nil)
+	c.SetPolicy(&model.Policy{PolicyKey: model.PolicyKey{Namespace: "x", Name: "p"}, Ingress: model.Direction{Isolates: true, Rules: rules}})
+	return c.Port(c.Join(Member{Namespace: "x", Profile: profile}))
+}
+
+func TestAnExceptedHostHasNoAliasInTheBlock(t *testing.T) {
+	for _, c := range []struct {
+		block, except, address string
+		want                   bool
+	}{
+		{"::/0", "", "fe80::1", true},
+		{"::/0", "", "10.0.0.1", false},
+		{"0.0.0.0/0", "", "::1", false},
+		{"0.0.0.0/0", "", "255.255.255.255", true},
+		{"::/0", "fd00::/64", "fe80::1", false},
+		{"::/0", "fd00::/64", "ff02::1", false},
+		{"::/0", "fd00::/64", "::", false},
+		{"::/0", "fd00::/64", "fd00:0:0:1::", true},
+		{"::/0", "fd00::/64", "fcff:ffff:ffff:ffff:ffff:ffff:ffff:ffff", true},
+		{"fe80::/10", "fe80::1/128", "fe80::2", true},
+		{"0.0.0.0/0", "10.0.0.0/8", "255.255.255.255", false},
+		{"0.0.0.0/0", "10.0.0.0/8", "224.0.0.1", false},
+		{"0.0.0.0/0", "10.0.0.0/8", "0.0.0.0", false},
+		{"0.0.0.0/0", "10.0.0.0/8", "169.254.169.254", true},
+	} {
+		peer := model.Peer{Block: netip.MustParsePrefix(c.block)}
+		if c.except != "" {
+			peer.Except = []netip.Prefix{netip.MustParsePrefix(c.except)}
+		}
+		p := portWith(model.NewProfile(nil, nil), model.PolicyRule{Peers: []model.Peer{peer}})
+		if got := p.Match(nil, &Query{Address: packet.IPFromAddr(netip.MustParseAddr(c.address))}); (got != Denied) != c.want {
+			t.Errorf("%+v: verdict %d", c, got)
+		}
+	}
+}
+
+func TestPortWithAnUnknownProfileIsClosed(t *testing.T) {
+	if p := portWith("", model.PolicyRule{}); !p.Isolates(Ingress) || p.Match(nil, &Query{}) != Denied {
+		t.Error("the port is open")
+	}
+}
+
+func TestRulesThatAreTooLargeAllowNothing(t *testing.T) {
+	for size, tooLarge := range map[int]bool{100: false, 1000: true} {
+		var r model.PolicyRule
+		for i := range size {
+			r.Ports = append(r.Ports, model.PolicyPort{Protocol: 6, First: uint16(i), Last: uint16(i)})
+			r.Peers = append(r.Peers, model.Peer{Block: netip.PrefixFrom(packet.IPFrom4(uint32(2*i)).Addr(), 32)})
+		}
+		e := portWith(model.NewProfile(nil, nil), r).Explain(nil, Query{Address: packet.IPFrom4(2), Service: PortService(6, 1)}, true)
+		if e.TooLarge != tooLarge || e.Allowed == tooLarge {
+			t.Errorf("%d peers and ports: %+v", size, e)
+		}
+	}
+}
+
+// Terms beyond the first word, and ranges that all overlap.
+func TestAThousandRulesStayApart(t *testing.T) {
+	const n = 1000
+	c := NewCompiler(nil)
+	p := &model.Policy{PolicyKey: model.PolicyKey{Namespace: "x", Name: "p"}, Egress: model.Direction{Isolates: true}}
+	var classes []Class
+	for i := range n {
+		p.Egress.Rules = append(p.Egress.Rules, model.PolicyRule{
+			Peers: []model.Peer{{Pods: model.Selector{{Key: "n", Operator: model.OpIn, Values: []string{fmt.Sprint(i)}}}}},
+			Ports: []model.PolicyPort{{Protocol: 6, First: uint16(1 + i), Last: uint16(n + i)}, {Protocol: 17, Name: "dns"}},
+		})
+		profile := model.NewProfile(map[string]string{"n": fmt.Sprint(i)}, []model.NamedPort{{Name: "dns", Protocol: 17, Port: 53}})
+		classes = append(classes, c.Join(Member{Namespace: "x", Profile: profile}))
+	}
+	c.SetPolicy(p)
+	network, port := c.Compile(), c.Port(classes[0])
+	allocs := testing.AllocsPerRun(1, func() {
+		for i, class := range classes {
+			allows := func(protocol uint8, number int) bool {
+				return port.Match(network.Peer(class), &Query{Direction: Egress, Service: PortService(protocol, uint16(number))}) == Allowed
+			}
+			if allows(6, i) || !allows(6, 1+i) || !allows(6, n+i) || allows(6, n+i+1) || !allows(17, 53) {
+				t.Fatalf("wrong verdict for member %d", i)
+			}
+		}
+	})
+	if allocs != 0 {
+		t.Errorf("%v allocations", allocs)
+	}
+}
