@@ -47,6 +47,7 @@ func (t *Tables) Apply(d model.Delta) Replaced {
 			t.setFailure(nodeRef(name), nil)
 		}
 	}
+	t.noteRules(&d)
 	t.members.apply(&d, &t.state)
 	t.state.Apply(d)
 	for _, v := range d.Networks {
@@ -69,6 +70,7 @@ func (t *Tables) Apply(d model.Delta) Replaced {
 			t.setNeighbor(k, v)
 		}
 	}
+	t.applyRules(&d)
 	t.dirty = t.dirty || d.Len() > 0
 	return replaced
 }
@@ -83,12 +85,15 @@ func (t *Tables) setNetwork(n model.Network) {
 	if errors.As(err, &conflict) {
 		return
 	}
-	t.ids[n.Name] = id
+	t.ids[n.Name], t.changedRules[n.Name] = id, true
 	if had && old == id {
 		return
 	}
-	// The network is new or has a new ID, so add its bindings and ports to the forwarding tables under that
-	// ID.
+	// The network is new or has a new ID, so add its policies, bindings and ports to the forwarding tables
+	// under that ID.
+	for _, p := range t.policies[n.Name] {
+		t.setPolicy(n.Name, p)
+	}
 	m := t.members[n.Name]
 	if m == nil {
 		return
@@ -118,6 +123,10 @@ func (t *Tables) dropNetwork(name string, id table.NetworkID) {
 			t.builder.DeleteNeighbor(id, ip.Addr())
 		}
 	}
+	for key := range t.policies[name] {
+		t.builder.DeletePolicy(id, key)
+	}
+	t.dropRoster(name)
 	t.builder.DeleteNetwork(id)
 	delete(t.ids, name)
 	t.setFailure(NetworkRef(name), nil)

@@ -3,6 +3,8 @@
 package tables
 
 import (
+	"fmt"
+	"picot.dev/picot/fastpath/rules"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -39,6 +41,17 @@ func (t *Tables) Findings() (list finding.List) {
 			Cause:  "the forwarding tables refuse it: " + err.Error(),
 			Remedy: "correct or delete the object",
 		})
+	}
+	for key := range t.ports {
+		for _, d := range []rules.Direction{rules.Ingress, rules.Egress} {
+			if t.Policies(key).TooLarge(d) {
+				list = append(list, finding.Finding{
+					Code: finding.NotProgrammed, Object: PortRef(key), Severity: finding.Problem,
+					Cause:  fmt.Sprintf("the %s rules of its policies are too large together, so they allow nothing", d),
+					Remedy: "name fewer peers or ports in the policies that select it",
+				})
+			}
+		}
 	}
 	return list
 }

@@ -26,6 +26,11 @@ func (t *Tables) FreePort(id table.PortID) {
 // SetPort adds an attached port to the forwarding tables. It also adds the FDB entries that refer to the
 // port's endpoint.
 func (t *Tables) SetPort(key model.EndpointKey, p table.Port) {
+	// A port that outlives its endpoint keeps its policies.
+	p.Member = t.ports[key].Member
+	if e, ok := t.state.Endpoints[key]; ok {
+		p.Member = memberOf(&e)
+	}
 	t.ports[key] = p
 	if id, ok := t.ids[t.state.Endpoints[key].Network]; ok {
 		p.Network = id

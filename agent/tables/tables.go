@@ -40,6 +40,10 @@ type Tables struct {
 	bound   map[model.EndpointKey]map[model.Key]bool
 	members members
 
+	policies     map[string]map[model.PolicyKey]*model.Policy // by network name
+	rosters      map[string]*roster                           // by network name
+	changedRules map[string]bool                              // the networks that may have got their first rule, or lost their last
+
 	dirty    bool
 	failures map[subject]error // the error for each object that could not be added to the forwarding tables
 	last     *table.Snapshot   // the snapshot of the forwarding tables that was last given to the workers
@@ -53,6 +57,7 @@ func New(c Config) *Tables {
 		ids: map[string]table.NetworkID{}, ports: map[model.EndpointKey]table.Port{},
 		paths: map[string]Path{}, liveness: map[string]Liveness{}, pathMTUs: map[string]int{}, native: map[string]bool{},
 		bound: map[model.EndpointKey]map[model.Key]bool{}, members: members{}, failures: map[subject]error{},
+		policies: map[string]map[model.PolicyKey]*model.Policy{}, rosters: map[string]*roster{}, changedRules: map[string]bool{},
 	}
 }
 

@@ -19,7 +19,7 @@ func TestTraceNamesTheExternalPort(t *testing.T) {
 			s := b.Snapshot()
 			i, _ := s.NetworkByID(100)
 			red := s.Networks[i].Network
-			red.External = model.External{Device: "eth1", Segment: 9}
+			red.External = model.External{Device: "eth1"}
 			testnet.Must(t, b.SetNetwork(red))
 			testnet.Must(t, b.SetHolder(100, table.Holder{Node: holder}))
 			testnet.Must(t, b.SetFDB(100, table.FDBEntry{MAC: packet.MAC{2, 0, 0, 0, 9, 1}, External: true}))

@@ -170,8 +170,11 @@ func (x *run) explainIsolation(net table.NetIndex, t table.Target) {
 	if k := t.Kind(); int(net) >= len(x.snap.Networks) || !x.snap.Networks[net].Isolated() || k != table.KindLocal && k != table.KindRemote {
 		return
 	}
+	if x.trace.Reason == walk.ReasonNotLocal {
+		return
+	}
 	may := "may not"
-	if x.snap.Allowed(net, x.from, t.Segment()) {
+	if x.trace.Reason != walk.ReasonSegment {
 		may = "may"
 	}
 	x.step("segments", "%d %s send to %d", x.segmentOf(net, x.from), may, t.Segment())

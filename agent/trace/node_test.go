@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"testing"
 
+	"picot.dev/picot/fastpath/rules"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
@@ -29,9 +30,15 @@ func testNode(t testing.TB, changes ...func(*table.Builder)) Node {
 	self := locator(t, "2001:db8:0:1::/64")
 	b.SetSelf(self, srv6.DefaultFunction, packet.HashKey{1, 2})
 	prefixes := []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24"), netip.MustParsePrefix("fd00:10::/64")}
+	in := func(namespace string) []model.IsolationPeer {
+		return []model.IsolationPeer{{Namespaces: model.NamespaceNamed(namespace)}}
+	}
+	members := map[table.Segment]rules.Member{
+		7: {Namespace: "default", Profile: model.NewProfile(nil, nil)}, 66: {Namespace: "closed", Profile: model.NewProfile(nil, nil)},
+	}
 	red := model.Network{ID: 100, Name: "red", Prefixes: prefixes, LinkLocal: true, Learning: model.Learning{Enabled: true},
 		Gateway:   model.Gateway{MAC: packet.MAC{2, 0, 0, 0, 0, 0xfe}, Addresses: []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("fd00:10::1")}},
-		Isolation: model.Isolation{Rules: []model.IsolationRule{{From: []model.IsolationPeer{{Segment: 7}}, To: []model.IsolationPeer{{Segment: 66}}}}}}
+		Isolation: model.Isolation{Rules: []model.IsolationRule{{From: in("default"), To: in("closed")}, {From: in("mute"), To: in("default")}}}}
 	addr := netip.MustParseAddr
 	red.SetRoutes([]model.NetworkRoute{
 		{To: netip.MustParsePrefix("192.168.0.0/16"), Via: []netip.Addr{addr("10.0.0.13"), addr("10.0.0.15"), addr("10.0.0.200")}},
@@ -62,7 +69,7 @@ func testNode(t testing.TB, changes ...func(*table.Builder)) Node {
 		testnet.Must(t, err)
 		mac := packet.MAC{2, 0, 0, 0, 0, byte(0xa + i)}
 		ips := []netip.Addr{netip.AddrFrom4([4]byte{10, 0, 0, byte(10 + i)}), netip.MustParseAddr("fd00:10::" + p.name)}
-		testnet.Must(t, b.SetPort(table.Port{ID: id, Name: "v" + p.name, Network: p.net, MAC: mac, Addresses: ips, Segment: 7, Security: p.sec, MTU: 1500}))
+		testnet.Must(t, b.SetPort(table.Port{ID: id, Name: "v" + p.name, Network: p.net, MAC: mac, Addresses: ips, Segment: 7, Member: members[7], Security: p.sec, MTU: 1500}))
 		testnet.Must(t, b.SetFDB(p.net, table.FDBEntry{MAC: mac, Port: id, Segment: 7, Static: true}))
 		for _, ip := range ips {
 			testnet.Must(t, b.SetNeighbor(p.net, table.NeighborEntry{IP: ip, MAC: mac, Static: true}))
@@ -74,7 +81,7 @@ func testNode(t testing.TB, changes ...func(*table.Builder)) Node {
 		segment table.Segment
 	}{{"node2", 7}, {"node2", 66}, {"node3", 7}} {
 		mac := packet.MAC{2, 0, 0, 0, 0, byte(0xd + i)}
-		testnet.Must(t, b.SetFDB(100, table.FDBEntry{MAC: mac, Node: s.node, Segment: s.segment}))
+		testnet.Must(t, b.SetFDB(100, table.FDBEntry{MAC: mac, Node: s.node, Segment: s.segment}), b.SetMember(100, s.node, s.segment, members[s.segment]))
 		for _, ip := range []netip.Addr{netip.AddrFrom4([4]byte{10, 0, 0, byte(13 + i)}), netip.MustParseAddr("fd00:10::" + string(rune('d'+i)))} {
 			testnet.Must(t, b.SetNeighbor(100, table.NeighborEntry{IP: ip, MAC: mac}))
 		}

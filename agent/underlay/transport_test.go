@@ -160,7 +160,7 @@ func TestNativeIsAcceptedOnlyFromNativeNodes(t *testing.T) {
 		t.Helper()
 		p.after(after)
 		l, _ := srv6.LocatorFrom(p.peer.Locator)
-		if udpOnly, _ := p.tables.Last().Sender(l.Hi); udpOnly == want {
+		if _, udpOnly := p.tables.Last().Sender(l.Hi); udpOnly == want {
 			t.Errorf("%s: accepted is %t", when, !want)
 		}
 	}

@@ -40,6 +40,10 @@ type Builder struct {
 	neighbor4 *dictionary[uint64]
 	neighbor6 *dictionary[key6]
 	ids       *dictionary[uint64]
+	members   *dictionary[uint64] // the class of each member on another node, by memberKey
+
+	namespaces map[string]model.Namespace
+	dirtyRules map[*network]struct{} // the networks whose rules or members changed since the last snapshot
 
 	// These fields hold the ports, networks, nodes and locators of the last snapshot. The next snapshot
 	// reuses those that have not changed. The "dirty" fields record what has changed.
@@ -58,10 +62,11 @@ func NewBuilder() *Builder {
 		seed:     seed{rand.Uint64(), rand.Uint64() | 1},
 		networks: map[NetworkID]*network{}, names: map[string]*network{},
 		nodes: map[string]*node{}, locators: map[srv6.Locator]*node{}, claims: map[PortID]map[claimKey]struct{}{},
+		namespaces: map[string]model.Namespace{}, dirtyRules: map[*network]struct{}{},
 		portsDirty: true, nodesDirty: true, sourcesDirty: true,
 	}
 	b.fdb, b.neighbor4, b.ids = newDictionary(b.seed.hash1), newDictionary(b.seed.hash1), newDictionary(b.seed.hash1)
-	b.neighbor6 = newDictionary(b.seed.hash6)
+	b.neighbor6, b.members = newDictionary(b.seed.hash6), newDictionary(b.seed.hash1)
 	return b
 }
 
@@ -98,6 +103,7 @@ func (b *Builder) Snapshot() *Snapshot {
 	if b.sourcesDirty {
 		b.sources = compileSources(b.nodeView, b.self)
 	}
+	b.compileRules()
 	if len(b.dirtyNetworks) > 0 || b.networkView == nil {
 		b.networkView = b.compileNetworks()
 	}
@@ -109,7 +115,7 @@ func (b *Builder) Snapshot() *Snapshot {
 		Version: b.version, Self: b.self, Function: b.function, HashKey: b.hashKey,
 		Uplinks: b.uplinks, Ports: b.portView, Networks: b.networkView, Nodes: b.nodeView, FitsAllPaths: b.fitsAllPaths,
 		seed: b.seed, fdb: b.fdb.publish(), neighbor4: b.neighbor4.publish(), neighbor6: b.neighbor6.publish(),
-		ids: b.ids.publish(), sources: b.sources,
+		ids: b.ids.publish(), members: b.members.publish(), sources: b.sources,
 		Answers: b.answers.publish(),
 	}
 }
@@ -132,9 +138,9 @@ func (b *Builder) compileNetworks() []NetworkView {
 		switch {
 		case n.known:
 			view[n.index] = NetworkView{
-				Network: n.spec, Known: true, Outside: n.external, prefixes: n.prefixes, isolation: n.isolation, Recipients: n.compileRecipients(),
+				Network: n.spec, Known: true, Outside: n.external, prefixes: n.prefixes, Recipients: n.compileRecipients(),
 				server4: packet.IPFromAddr(n.spec.ServerLinkLocal4()), server6: packet.IPFromAddr(n.spec.ServerLinkLocal6()),
-				routes: n.routes, routers: n.compileRouters(),
+				routes: n.routes, routers: n.compileRouters(), index: n.index, rules: n.rulesView, isolated: n.spec.Isolation.Restricts(),
 			}
 		case b.networks[n.id] == n:
 			view[n.index] = NetworkView{Network: model.Network{ID: uint32(n.id)}}
@@ -153,7 +159,7 @@ func (b *Builder) compilePorts() []Port {
 			continue
 		}
 		view[i] = p.spec
-		view[i].Net = 0
+		view[i].Net, view[i].Policies = 0, b.Policies(p.spec.ID)
 		if p.network.known {
 			view[i].Net = p.network.index
 		}

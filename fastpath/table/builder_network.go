@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"picot.dev/picot/fastpath/rules"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 )
@@ -17,11 +18,13 @@ type network struct {
 	known bool // true if SetNetwork added the network, false if only ports or entries refer to it
 	ports int  // the number of ports in the network
 
-	spec      model.Network
-	prefixes  []prefix
-	isolation *isolation
-	routes    *routeTable
-	routers   []Router // the next hops that SetRouters passed
+	spec     model.Network
+	prefixes []prefix
+	routes   *routeTable
+	routers  []Router // the next hops that SetRouters passed
+
+	rules     *rules.Compiler
+	rulesView *rules.Network // the last result of rules.Compile
 
 	fdb       map[uint64]claim
 	neighbors map[packet.IP]Neighbor
@@ -46,6 +49,7 @@ func (b *Builder) network(id NetworkID) (*network, error) {
 		return nil, err
 	}
 	n := &network{id: id, index: NetIndex(i), fdb: map[uint64]claim{}, neighbors: map[packet.IP]Neighbor{}}
+	n.rules = rules.NewCompiler(b.namespaces)
 	b.networks[id] = n
 	b.dirtyNetworks = append(b.dirtyNetworks, n)
 	return n, nil
@@ -53,18 +57,18 @@ func (b *Builder) network(id NetworkID) (*network, error) {
 
 // dropNetwork frees a network and its index if it is deleted and nothing refers to it.
 func (b *Builder) dropNetwork(n *network) {
-	if n.known || n.ports > 0 || len(n.fdb) > 0 || len(n.neighbors) > 0 || n.holder != (claim{}) {
+	if n.known || n.ports > 0 || len(n.fdb) > 0 || len(n.neighbors) > 0 || n.holder != (claim{}) || !n.rules.Empty() {
 		return
 	}
 	delete(b.networks, n.id)
+	delete(b.dirtyRules, n)
 	b.netIndex.release(uint16(n.index), b.version)
 	b.dirtyNetworks = append(b.dirtyNetworks, n)
 }
 
 // SetNetwork adds or changes a network. Its errors wrap [ErrInvalid] or [ErrFull], or are a
-// [NetworkConflictError]. In two cases it returns an error but still sets the network. If the isolation rules
-// are invalid, the network denies all traffic between segments. If a static FDB entry has the gateway's MAC
-// ([ErrConflict]), that entry is ignored.
+// [NetworkConflictError]. If a static FDB entry has the gateway's MAC, it returns [ErrConflict] but still sets the
+// network, and that entry is ignored.
 func (b *Builder) SetNetwork(c model.Network) error {
 	if err := checkNetwork(&c); err != nil {
 		return err
@@ -91,17 +95,17 @@ func (b *Builder) SetNetwork(c model.Network) error {
 	}
 	n.known, n.spec = true, c
 	n.prefixes = compilePrefixes(c.Prefixes)
-	n.isolation, err = compileIsolation(&c.Isolation)
+	b.changeRules(n).SetIsolation(c.Isolation)
 	b.names[c.Name] = n
 	b.dirtyNetworks = append(b.dirtyNetworks, n)
 	b.ids.set(uint64(n.id), uint64(n.index))
 	b.compileGateway(n, old)
 	b.compileGateway(n, c.Gateway)
 	b.compileExternal(n)
-	if e, ok := n.fdb[c.Gateway.MAC.Uint64()]; ok && e.static && err == nil {
-		err = macConflict(id, c.Gateway.MAC, b.owner(e.nodeName(), e.port), "the gateway")
+	if e, ok := n.fdb[c.Gateway.MAC.Uint64()]; ok && e.static {
+		return macConflict(id, c.Gateway.MAC, b.owner(e.nodeName(), e.port), "the gateway")
 	}
-	return err
+	return nil
 }
 
 // DeleteNetwork deletes a network. Its ports and entries remain, but have no effect until the network is
@@ -112,7 +116,7 @@ func (b *Builder) DeleteNetwork(id NetworkID) {
 		return
 	}
 	old := n.spec
-	n.known, n.spec, n.prefixes, n.isolation = false, model.Network{}, nil, nil
+	n.known, n.spec, n.prefixes = false, model.Network{}, nil
 	n.routes, n.routers = nil, nil
 	delete(b.names, old.Name)
 	b.ids.remove(uint64(id))

@@ -15,7 +15,7 @@ type node struct {
 	name   string
 	index  NodeIndex
 	known  bool // true if SetNode added the node, false if only FDB entries refer to it
-	claims int  // the number of FDB entries that refer to the node
+	claims int  // the number of FDB entries and members that refer to the node
 	spec   Node
 }
 

@@ -74,6 +74,10 @@ func (b *Builder) SetPort(c Port) error {
 			c.Questions, c.Hairpins = &Questions{}, &Hairpins{seed: maphash.MakeSeed()}
 		}
 	}
+	c.class = b.changeRules(n).Join(c.Member)
+	if old != nil {
+		old.rules.Leave(p.spec.class)
+	}
 	p.present, p.spec, p.network = true, c, n
 	b.portsDirty = true
 	b.compileExternal(n)
@@ -93,6 +97,7 @@ func (b *Builder) DeletePort(id PortID) {
 		return
 	}
 	n := p.network
+	n.rules.Leave(p.spec.class)
 	*p = portState{last: id, version: b.version}
 	b.portsDirty = true
 	b.compileClaims(id)

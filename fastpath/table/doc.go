@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package table holds the tables that the data path reads: ports, networks, nodes, the FDB, neighbours,
-// routes and segment rules.
+// routes, and the members that isolation rules and policies name.
 //
 // A [Snapshot] is immutable, so any goroutine may read it for any length of time. A [Builder] keeps the state
 // from which snapshots are made, and only one goroutine may use it. [Builder.Snapshot] shares all unchanged

@@ -5,7 +5,6 @@ package table
 import "picot.dev/picot/internal/model"
 
 // ExternalSegment is the segment of every external port, and so the source segment of its frames in the underlay.
-// The isolation rules treat it as the segment that the Network gives to the outside hosts.
 const ExternalSegment Segment = model.ExternalSegment
 
 // Holder locates the external port of a network: on a local Port or, if Port is 0, on a remote Node. The zero
@@ -66,5 +65,5 @@ func (b *Builder) externalTarget(n *network) Target {
 	} else if n.holder.node != nil {
 		index = int(n.holder.node.index)
 	}
-	return newTarget(kind, index, Segment(n.spec.External.Segment), false) | targetExternal
+	return newTarget(kind, index, ExternalSegment, false) | targetExternal
 }

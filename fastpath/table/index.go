@@ -240,6 +240,13 @@ func (s *shard[K]) find(h uint64, k K) int {
 	return i
 }
 
+// get returns the value of k, or 0.
+func (d *dictionary[K]) get(k K) uint64 {
+	h := d.hash(k)
+	s := d.dir[d.at(h)]
+	return s.at(s.find(h, k)).val
+}
+
 // set stores val under k. val must not be 0.
 func (d *dictionary[K]) set(k K, val uint64) {
 	h := d.hash(k)

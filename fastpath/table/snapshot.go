@@ -5,12 +5,13 @@ package table
 import (
 	"iter"
 
+	"picot.dev/picot/fastpath/rules"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 )
 
-// NetworkView is a network with the compiled prefixes and isolation rules that the data path needs.
+// NetworkView is a network with the compiled prefixes and rules that the data path needs.
 type NetworkView struct {
 	model.Network
 	// Known is true if the network exists. It is false for an unused element of Snapshot.Networks, and for a
@@ -21,7 +22,9 @@ type NetworkView struct {
 	Outside    Target
 	Recipients Recipients
 	prefixes   []prefix
-	isolation  *isolation
+	isolated   bool // true if the network has isolation rules
+	index      NetIndex
+	rules      *rules.Network
 	// server4 and server6 are the link-local addresses of picot's DHCP server.
 	server4, server6 packet.IP
 	routes           *routeTable // nil if the network has no routes
@@ -50,9 +53,6 @@ func (v *NetworkView) Contains(ip packet.IP) bool {
 	}
 	return v.LinkLocal && ip.IsLinkLocal6()
 }
-
-// Isolated reports whether the network has isolation rules.
-func (v *NetworkView) Isolated() bool { return v.isolation != nil }
 
 // NodeView is a node as it appears in a snapshot.
 type NodeView struct {
@@ -84,6 +84,7 @@ type Snapshot struct {
 	neighbor4 index[uint64]
 	neighbor6 index[key6]
 	ids       index[uint64]
+	members   index[uint64]
 	sources   []sourceTable
 }
 
@@ -194,37 +195,14 @@ func (s *Snapshot) NodeBySource(hi uint64) (NodeIndex, bool) {
 	return 0, false
 }
 
-// Sender is like NodeBySource, but returns the node's field UDPOnly in place of its index.
-func (s *Snapshot) Sender(hi uint64) (udpOnly, known bool) {
+// Sender is like NodeBySource, but also returns the node's field UDPOnly. The index is 0 for an unknown node.
+func (s *Snapshot) Sender(hi uint64) (_ NodeIndex, udpOnly bool) {
 	for i := range s.sources {
 		if n, udpOnly := s.sources[i].get(hi); n != 0 {
-			return udpOnly, true
+			return n, udpOnly
 		}
 	}
-	return false, false
-}
-
-// Allows reports whether segment from may send to segment to. In a network with isolation rules, the unknown
-// segment 0 may neither send nor receive.
-func (v *NetworkView) Allows(from, to Segment) bool {
-	return v.isolation == nil || v.isolationAllows(from, to)
-}
-
-// isolationAllows must stay a call. Otherwise Allows is too large to be inlined, and each frame of a network
-// without isolation rules pays for a call.
-//
-//go:noinline
-func (v *NetworkView) isolationAllows(from, to Segment) bool {
-	if from == ExternalSegment {
-		from = v.Outside.Segment()
-	}
-	return v.isolation.allows(from, to)
-}
-
-// Allowed reports whether segment from may send to segment to in the network with index net. It returns false
-// for an unknown network.
-func (s *Snapshot) Allowed(net NetIndex, from, to Segment) bool {
-	return int(net) < len(s.Networks) && s.Networks[net].Known && s.Networks[net].Allows(from, to)
+	return 0, false
 }
 
 // AllFDB iterates over the FDB entries in unspecified order.

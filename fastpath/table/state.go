@@ -5,6 +5,7 @@ package table
 import (
 	"net/netip"
 
+	"picot.dev/picot/fastpath/rules"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
@@ -26,6 +27,9 @@ type Port struct {
 	Segment  Segment
 	Security model.PortSecurity
 	Roles    model.Roles
+	// Policies holds the policies that select the port's Member, and is nil if there are none. The Builder sets it.
+	Policies *rules.Port
+	class    rules.Class
 	// Bandwidth holds the port's rate limits. The Builder sets Ingress and Egress, which enforce them. Each
 	// is nil if its direction has no limit.
 	Bandwidth       model.Bandwidth
@@ -49,6 +53,8 @@ type Port struct {
 	Hairpins  *Hairpins
 	// Guest holds the settings that the port gets by DHCP and Router Advertisements.
 	Guest model.Guest
+	// Member is the port's workload, as the isolation rules and policies see it.
+	Member rules.Member
 }
 
 // NextHop is one path to a remote node: an uplink, and the outer headers to use on it.

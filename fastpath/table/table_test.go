@@ -273,7 +273,7 @@ func TestNetworkContains(t *testing.T) {
 
 func TestEmptySnapshot(t *testing.T) {
 	s := NewBuilder().Snapshot()
-	if _, ok := s.NetworkByID(1); ok || s.FDB(1, 1) != 0 || s.Allowed(0, 1, 1) || s.Allowed(9, 1, 1) {
+	if _, ok := s.NetworkByID(1); ok || s.FDB(1, 1) != 0 {
 		t.Error("something is there")
 	}
 	if _, ok := s.NodeBySource(1); ok {
@@ -286,7 +286,7 @@ func TestEmptySnapshot(t *testing.T) {
 
 func TestLookupsDoNotAllocate(t *testing.T) {
 	b := NewBuilder()
-	testnet.Must(t, b.SetNetwork(model.Network{ID: 1, Name: "a", Isolation: model.Isolation{DefaultDeny: true, Rules: []model.IsolationRule{{From: []model.IsolationPeer{{Segment: 1}}, To: []model.IsolationPeer{{Segment: 2}}}}}}),
+	testnet.Must(t, b.SetNetwork(model.Network{ID: 1, Name: "a", Isolation: model.Isolation{DefaultDeny: true, Rules: make([]model.IsolationRule, 1)}}),
 		b.SetNode(testNode(0)), b.SetFDB(1, FDBEntry{MAC: testMAC(1), Node: "n1"}))
 	s := b.Snapshot()
 	var keys [Batch]uint64
@@ -297,7 +297,7 @@ func TestLookupsDoNotAllocate(t *testing.T) {
 		s.FDBBatch(&keys, Batch, &out)
 		s.Neighbor(net, packet.IP{Hi: 1})
 		s.NodeBySource(testNode(0).Locator.Hi)
-		s.Allowed(net, 1, 2)
+		s.Allows(&s.Networks[net], RemoteSender(1, 1), RemoteSender(1, 2))
 		s.Networks[net].Contains(packet.IP{})
 	}); n != 0 {
 		t.Errorf("%v allocations", n)

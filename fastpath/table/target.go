@@ -7,7 +7,7 @@ import "picot.dev/picot/internal/packet"
 // NetworkID is the 24-bit ID that identifies a network in SIDs. Zero is not a valid ID.
 type NetworkID uint32
 
-// Segment is the 24-bit number that groups endpoints for the isolation rules. Zero means that the segment is
+// Segment is the 24-bit number that identifies an endpoint on its node. Zero means that the endpoint is
 // unknown.
 type Segment uint32
 

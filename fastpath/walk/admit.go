@@ -24,7 +24,7 @@ func (w *Walk) admit(s *table.Snapshot, from *table.Port, f *Frame, b []byte, ta
 		f.Drop(ReasonSamePort)
 		return
 	}
-	if !in.network.Allows(in.segment, target.Segment()) {
+	if !s.Allows(in.network, in.sender, target) {
 		f.Drop(ReasonSegment)
 		return
 	}

@@ -29,7 +29,7 @@ func (w *Walk) deliver(s *table.Snapshot, p *table.Port, f *Frame, b []byte, in 
 		w.deliverUnknown(s, p, f, in)
 		return
 	}
-	if !in.network.Allows(p.Segment, target.Segment()) {
+	if !s.Allows(in.network, in.sender, target) {
 		f.Drop(ReasonSegment)
 		return
 	}

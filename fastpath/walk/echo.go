@@ -53,7 +53,7 @@ func (w *Walk) answerProbe(s *table.Snapshot, f *Frame, o *srv6.Outer) {
 			f.Drop(ReasonOuterRate)
 			return
 		}
-		udpOnly, _ := s.Sender(o.Src.Hi())
+		_, udpOnly := s.Sender(o.Src.Hi())
 		n, ok = srv6.QueryReply(b, o, a.Token, s.Answers, udpOnly)
 	case !w.peers.Take(w.Now):
 		f.Drop(ReasonOuterRate)

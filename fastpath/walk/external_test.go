@@ -39,7 +39,7 @@ type wire struct {
 func newWire(t testing.TB) wire {
 	x := wire{scene: newScene(t)}
 	x.changeRed(func(n *model.Network) {
-		n.External, n.Learning.Enabled, n.MTU = model.External{Device: "eth1", Segment: 9}, true, 1446
+		n.External, n.Learning.Enabled, n.MTU = model.External{Device: "eth1"}, true, 1446
 	})
 	var err error
 	x.port, err = x.NewPortID()
@@ -269,10 +269,11 @@ func TestANodeAcceptsOutsideFramesFromOneHolderOnly(t *testing.T) {
 	x.expect(x.fromOutside(datagram(t, MACA, macX, ipX, IPA)), "external_not_active")
 }
 
-func TestSegmentRulesApplyToTheOutside(t *testing.T) {
+func TestIsolationRulesApplyToTheOutside(t *testing.T) {
 	x := newWire(t)
 	x.changeRed(func(n *model.Network) {
-		n.Isolation.Rules = []model.IsolationRule{{From: []model.IsolationPeer{{Segment: 7}, {Segment: 9}}, To: []model.IsolationPeer{{Segment: 7}, {Segment: 9}}}}
+		both := append(Apps("open"), model.IsolationPeer{Outside: true})
+		n.Isolation.Rules = []model.IsolationRule{{From: both, To: both}}
 	})
 	x.expect(x.fromOutside(datagram(t, MACA, macX, ipX, IPA)), "segment_denied")
 	x.expect(x.fromOutside(datagram(t, MACDeniedHere, macX, ipX, IPA)), "denied")

@@ -32,7 +32,7 @@ func (w *Walk) noteHairpin(s *table.Snapshot, to *table.Port, b []byte) DropReas
 	}
 	switch member := s.FDB(to.Net, n.MAC48()); {
 	case !isInside(member):
-	case member.Kind() != table.KindGateway && !w.ingress.network.Allows(w.ingress.segment, member.Segment()):
+	case member.Kind() != table.KindGateway && !s.Allows(w.ingress.network, w.ingress.sender, member):
 		return ReasonSegment
 	default:
 		w.noteFlow(to, b)

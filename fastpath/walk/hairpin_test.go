@@ -97,11 +97,12 @@ func TestAnErrorAboutAReturnedPacketReturnsToo(t *testing.T) {
 func TestARouterOutsideDoesNotLeadAroundTheIsolationRules(t *testing.T) {
 	inBothFamilies(t, func(t *testing.T, f outsideFamily) {
 		x := newWire(t)
-		const other, outside = 77, 9
-		a := uint32(x.Snapshot().Ports[x.PortA.Index()].Segment)
+		const a, other = 7, 77
+		x.Must(x.SetMember(Red, "node2", other, Member("other")))
+		outside := []model.IsolationPeer{{Outside: true}}
 		x.changeRed(func(n *model.Network) {
 			n.Isolation = model.Isolation{DefaultDeny: true, Rules: []model.IsolationRule{
-				{From: []model.IsolationPeer{{Segment: a}, {Segment: other}}, To: []model.IsolationPeer{{Segment: outside}}}, {From: []model.IsolationPeer{{Segment: outside}, {Segment: a}}, To: []model.IsolationPeer{{Segment: a}, {Segment: other}}},
+				{From: Apps("open", "other"), To: outside}, {From: append(Apps("open"), outside...), To: Apps("open", "other")},
 			}}
 		})
 		// The rules judge the real sender, whatever source address it uses.

@@ -19,7 +19,7 @@ import (
 )
 
 // twin is one of many networks that have the same MACs and addresses. Its hosts A and B are on this node, and D is on
-// a node of its own. All three are in one segment, which may reach only itself.
+// a node of its own. All three have one segment and one label, which may reach only itself.
 type twin struct {
 	id, segment uint32
 	a, b        table.PortID
@@ -36,7 +36,7 @@ func newTwins(t *testing.T) (*table.Snapshot, []twin) {
 		if i <= 24 {
 			x.id = srv6.MaxNetwork &^ (1 << i)
 		}
-		name, id, only := fmt.Sprint("twin", i), table.NetworkID(x.id), []model.IsolationPeer{{Segment: x.segment}}
+		name, id, only := fmt.Sprint("twin", i), table.NetworkID(x.id), Apps(fmt.Sprint(i))
 		x.locator = MustLocator(fmt.Sprintf("2001:db8:1:%x::/64", i))
 		encap, err := srv6.NewEncap(srv6.EncapConfig{SrcMAC: UplinkMAC, DstMAC: RouterMAC, Source: SelfLocator, Dest: x.locator, Function: srv6.DefaultFunction})
 		n.Must(err)
@@ -45,10 +45,12 @@ func newTwins(t *testing.T) (*table.Snapshot, []twin) {
 			ID: x.id, Name: name, Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24"), netip.MustParsePrefix("fd00:10::/64")},
 			Isolation: model.Isolation{DefaultDeny: true, Rules: []model.IsolationRule{{From: only, To: only}}},
 		}))
-		segment := table.Segment(x.segment)
+		segment, member := table.Segment(x.segment), Member(fmt.Sprint(i))
+		n.Must(n.SetMember(id, name, segment, member))
+		n.Must(n.SetMember(id, "node2", segment, member)) // the sender of the frames that Outer makes
 		port := func(mac packet.MAC) table.PortID {
 			p := n.AddEndpoint(name+mac.String(), id, mac)
-			n.Must(n.SetPort(table.Port{ID: p, Name: name + mac.String(), Network: id, MAC: mac, Segment: segment, MTU: 1500}))
+			n.Must(n.SetPort(table.Port{ID: p, Name: name + mac.String(), Network: id, MAC: mac, Segment: segment, Member: member, MTU: 1500}))
 			n.Must(n.SetFDB(id, table.FDBEntry{MAC: mac, Port: p, Segment: segment, Static: true}))
 			return p
 		}

@@ -43,8 +43,8 @@ type outboundLimits struct {
 }
 
 // mayAskOutside reports whether the network of port p has an external port to which p may send.
-func mayAskOutside(p *table.Port, n *table.NetworkView) bool {
-	return n.Outside != 0 && n.Allows(p.Segment, n.Outside.Segment())
+func mayAskOutside(s *table.Snapshot, p *table.Port, n *table.NetworkView) bool {
+	return n.Outside != 0 && s.Allows(n, p.Target(), n.Outside)
 }
 
 // claimsOutside reports whether a workload's ARP or ND message claims the address of a learned outside host. The
@@ -57,7 +57,7 @@ func claimsOutside(s *table.Snapshot, p *table.Port, m *arpnd.Message) bool {
 // askOutside sends an ARP or ND request for an unknown address to the external port. It returns false and sets no
 // verdict if the request cannot go there.
 func (w *Walk) askOutside(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) bool {
-	if !mayAskOutside(p, in.network) || in.message.Unicast || in.layout.Tags != 0 || w.retrying {
+	if !mayAskOutside(s, p, in.network) || in.message.Unicast || in.layout.Tags != 0 || w.retrying {
 		return false
 	}
 	if claimsStatic(s, p, &in.message) {
@@ -82,7 +82,7 @@ func (w *Walk) sendOutside(s *table.Snapshot, p *table.Port, f *Frame, in *ingre
 // the packet, and rewrites it into a request for the outside. Learning stores the answer, so a later packet
 // arrives. It returns false and sets no verdict if the sender should get an ICMP error instead.
 func (w *Walk) resolveForGateway(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, ip packet.IP) bool {
-	if !mayAskOutside(p, in.network) || len(f.Buf)-f.Off < arpnd.ProbeLen {
+	if !mayAskOutside(s, p, in.network) || len(f.Buf)-f.Off < arpnd.ProbeLen {
 		return false
 	}
 	limits := &w.limitsOf(p).outbound

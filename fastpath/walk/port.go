@@ -30,7 +30,7 @@ func (w *Walk) FromPort(s *table.Snapshot, p *table.Port, frames []Frame) {
 	}
 	s.FDBBatch(&w.keys, len(frames), &w.targets)
 	in := &w.ingress
-	in.network, in.segment, in.portMAC, in.outerTOS = nil, p.Segment, p.MAC.Uint64(), 0
+	in.network, in.sender, in.portMAC, in.outerTOS = nil, p.Target(), p.MAC.Uint64(), 0
 	if int(p.Net) < len(s.Networks) && s.Networks[p.Net].Known {
 		in.network = &s.Networks[p.Net]
 	}

@@ -113,7 +113,7 @@ func (w *Walk) relayToEach(s *table.Snapshot, p *table.Port, f *Frame, to []pack
 
 // relayRequest relays a DHCP request or Router Solicitation to the given servers, and to the external port.
 func (w *Walk) relayRequest(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, servers []packet.MAC) {
-	if !mayAskOutside(p, in.network) || in.layout.Tags != 0 {
+	if !mayAskOutside(s, p, in.network) || in.layout.Tags != 0 {
 		w.relayToEach(s, p, f, servers, ReasonNoServer)
 	} else if w.queueCopies(s, p, f, servers) {
 		w.sendOutside(s, p, f, in)
@@ -139,7 +139,7 @@ func (w *Walk) queueCopies(s *table.Snapshot, p *table.Port, f *Frame, others []
 // skipUnreachable returns the part of the list that begins with the first MAC to which port p may send.
 func skipUnreachable(s *table.Snapshot, p *table.Port, list []packet.MAC) []packet.MAC {
 	for i, mac := range list {
-		if t := s.FDB(p.Net, mac.Uint64()); mac != p.MAC && t != 0 && s.Allowed(p.Net, p.Segment, t.Segment()) {
+		if t := s.FDB(p.Net, mac.Uint64()); mac != p.MAC && t != 0 && p.Net != 0 && s.Allows(&s.Networks[p.Net], p.Target(), t) {
 			return list[i:]
 		}
 	}

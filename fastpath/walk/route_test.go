@@ -286,7 +286,7 @@ func TestNextHopMayPassOnErrorsAboutItsOwnRoutes(t *testing.T) {
 	}
 }
 
-func TestSegmentRulesApplyToTheNextHop(t *testing.T) {
+func TestIsolationRulesApplyToTheNextHop(t *testing.T) {
 	n := FullNode(t)
 	for _, mac := range []packet.MAC{MACDenied, MACDeniedHere} {
 		n.SetRouters(Red, []table.Router{{Address: IPD, MAC: mac, Alive: true}})

@@ -69,7 +69,7 @@ func (w *Walk) signalOnce(s *table.Snapshot, p *table.Port, b []byte, v observe.
 // outside host cannot make picot ask another outside host.
 func (w *Walk) mayDoubt(s *table.Snapshot, p *table.Port, n table.Neighbor) bool {
 	owner := s.FDB(p.Net, n.MAC48())
-	return owner == 0 || !(p.External && owner.External()) && w.ingress.network.Allows(p.Segment, owner.Segment())
+	return owner == 0 || !(p.External && owner.External()) && s.Allows(w.ingress.network, p.Target(), owner)
 }
 
 // signalRouted signals that the gateway has the packet b for ip, whose neighbour n is movable.

@@ -23,7 +23,7 @@ func (w *Walk) FromUplink(s *table.Snapshot, uplink int, frames []Frame) {
 	mac, native := s.UplinkMAC(uplink), uplink < len(s.Uplinks)
 	n := min(len(frames), table.Batch)
 	for i := range frames[:n] {
-		w.keys[i], w.reasons[i] = checkOuter(s, mac, native, &frames[i], &w.outers[i])
+		w.keys[i], w.reasons[i] = checkOuter(s, mac, native, &frames[i], &w.outers[i], &w.nodes[i])
 	}
 	s.FDBBatch(&w.keys, n, &w.targets)
 	for i := range frames[:n] {
@@ -33,6 +33,7 @@ func (w *Walk) FromUplink(s *table.Snapshot, uplink int, frames []Frame) {
 			w.answerOuter(s, f, &w.outers[i])
 			continue
 		}
+		w.ingress.sender = table.RemoteSender(w.nodes[i], table.Segment(w.outers[i].Arg))
 		w.deliverInner(s, uplink, f, &w.outers[i], w.targets[i], table.NetIndex(w.keys[i]>>48))
 	}
 }
@@ -46,8 +47,8 @@ func (w *Walk) Decapsulated(i int) (inner int, network table.NetworkID) {
 	return w.outers[i].Inner, table.NetworkID(w.outers[i].Network)
 }
 
-// checkOuter checks the outer headers and returns the FDB key of the inner frame.
-func checkOuter(s *table.Snapshot, uplinkMAC uint64, native bool, f *Frame, o *srv6.Outer) (uint64, DropReason) {
+// checkOuter checks the outer headers, stores the node that sent them, and returns the FDB key of the inner frame.
+func checkOuter(s *table.Snapshot, uplinkMAC uint64, native bool, f *Frame, o *srv6.Outer, node *table.NodeIndex) (uint64, DropReason) {
 	b := f.Bytes()
 	// Drop frames that are not addressed to the uplink's MAC. An uplink in promiscuous mode receives frames
 	// for other hosts when a switch floods them (RFC 894, IEEE 802.3 section 3.2.4).
@@ -57,7 +58,8 @@ func checkOuter(s *table.Snapshot, uplinkMAC uint64, native bool, f *Frame, o *s
 	if r := srv6.Decap(b, s.Self, s.Function, o); r != srv6.OK {
 		return 0, outerReasons[r]
 	}
-	if udpOnly, known := s.Sender(o.Src.Hi()); !known {
+	var udpOnly bool
+	if *node, udpOnly = s.Sender(o.Src.Hi()); *node == 0 {
 		return 0, ReasonOuterSource
 	} else if udpOnly && native {
 		return 0, ReasonOuterNotNative
@@ -99,7 +101,7 @@ func (w *Walk) deliverInner(s *table.Snapshot, uplink int, f *Frame, o *srv6.Out
 		}
 	}
 	in := &w.ingress
-	in.network, in.segment, in.outerTOS = &s.Networks[net], table.Segment(o.Arg), o.TOS
+	in.network, in.outerTOS = &s.Networks[net], o.TOS
 	w.admit(s, nil, f, b, target)
 	switch {
 	case f.Verdict == Local && s.Ports[f.Port].MTU > s.FitsAllPaths:

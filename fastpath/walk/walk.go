@@ -119,6 +119,7 @@ type Walk struct {
 	targets [table.Batch]table.Target
 	owners  [table.Batch]table.Neighbor // for each ARP or ND request in the batch, the neighbour entry of its target address
 	outers  [table.Batch]srv6.Outer
+	nodes   [table.Batch]table.NodeIndex // the node that sent each packet from an uplink
 	reasons [table.Batch]DropReason
 	ingress ingress
 
@@ -149,9 +150,9 @@ type ingress struct {
 
 	// The following fields describe the sender. They are the same for all frames of a batch from a port.
 	network  *table.NetworkView // the sender's network, or nil if that network is unknown
-	segment  table.Segment
-	portMAC  uint64 // set only for a frame from a port
-	outerTOS uint8  // the traffic class of the outer header; 0 for a frame from a port
+	sender   table.Target       // the port, or the node and segment
+	portMAC  uint64             // set only for a frame from a port
+	outerTOS uint8              // the traffic class of the outer header; 0 for a frame from a port
 }
 
 type portLimits struct {

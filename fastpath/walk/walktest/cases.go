@@ -243,9 +243,9 @@ func UplinkCases(t testing.TB) []Case {
 		{Name: "remote target", Frame: Outer(t, inner(MACDenied), nil, uint32(Red), 7), Reason: walk.ReasonNotLocal},
 		{Name: "unknown target", Frame: Outer(t, inner(MACUnknown), nil, uint32(Red), 7), Reason: walk.ReasonNotLocal},
 		{Name: "target down", Frame: Outer(t, inner(MACDown), nil, uint32(Red), 7), Reason: walk.ReasonPortDown},
-		{Name: "segment closed", Frame: Outer(t, inner(MACA), nil, uint32(Red), 0), Reason: walk.ReasonSegment},
+		{Name: "unknown segment", Frame: Outer(t, inner(MACA), nil, uint32(Red), 0), Reason: walk.ReasonSegment},
 		{Name: "decapsulated, v6", Frame: Outer(t, inner6(MACA), nil, uint32(Red), 7), Verdict: walk.Local},
-		{Name: "segment closed, v6", Frame: Outer(t, inner6(MACA), nil, uint32(Red), 0), Reason: walk.ReasonSegment},
+		{Name: "unknown segment, v6", Frame: Outer(t, inner6(MACA), nil, uint32(Red), 0), Reason: walk.ReasonSegment},
 		{Name: "too big for the port", Frame: Outer(t, DontFragment(UDPFrame(MACA, MACD, false, 1, 1490)), nil, uint32(Red), 7), Reason: walk.ReasonTooBig, Reply: true},
 	}
 }

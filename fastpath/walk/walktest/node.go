@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"testing"
 
+	"picot.dev/picot/fastpath/rules"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/lab/testnet"
@@ -53,6 +54,16 @@ func MustLocator(s string) srv6.Locator {
 	return l
 }
 
+// Member returns a member of the namespace "default" whose label "app" has the given value. Hosts A to D have "open".
+func Member(app string) rules.Member {
+	return rules.Member{Namespace: "default", Profile: model.NewProfile(map[string]string{"app": app}, nil)}
+}
+
+// Apps returns the side of an isolation rule that selects each given [Member].
+func Apps(apps ...string) []model.IsolationPeer {
+	return []model.IsolationPeer{{Pods: model.Selector{{Key: "app", Operator: model.OpIn, Values: apps}}}}
+}
+
 type Node struct {
 	*table.Builder
 	T                   testing.TB
@@ -77,6 +88,7 @@ func NewNode(t testing.TB) *Node {
 	n.PortB = n.AddEndpoint("b", Red, MACB, IPB, IP6B)
 	n.PortC = n.AddEndpoint("c", Blue, MACA, IPA, IP6A)
 	n.Must(n.SetFDB(Red, table.FDBEntry{MAC: MACD, Node: "node2", Segment: 7, Static: true}))
+	n.Must(n.SetMember(Red, "node2", 7, Member("open")))
 	for _, ip := range []netip.Addr{IPD, IP6D} {
 		n.Must(n.SetNeighbor(Red, table.NeighborEntry{IP: ip, MAC: MACD, Static: true}))
 	}
@@ -99,7 +111,7 @@ func (n *Node) AddEndpoint(name string, network table.NetworkID, mac packet.MAC,
 	n.T.Helper()
 	id, err := n.NewPortID()
 	n.Must(err)
-	n.Must(n.SetPort(table.Port{ID: id, Name: name, Network: network, MAC: mac, Addresses: ips, Segment: 7, MTU: 1500}))
+	n.Must(n.SetPort(table.Port{ID: id, Name: name, Network: network, MAC: mac, Addresses: ips, Segment: 7, Member: Member("open"), MTU: 1500}))
 	n.Must(n.SetFDB(network, table.FDBEntry{MAC: mac, Port: id, Segment: 7, Static: true}))
 	for _, ip := range ips {
 		n.Must(n.SetNeighbor(network, table.NeighborEntry{IP: ip, MAC: mac, Static: true}))
@@ -143,14 +155,19 @@ func FullNode(t testing.TB) *Node {
 	n.SetRoutes(model.Network{
 		ID: uint32(Red), Name: "red", Prefixes: prefixes, LinkLocal: true,
 		Gateway:   model.Gateway{Addresses: []netip.Addr{GatewayIP, GatewayIP6}, MAC: GatewayMAC},
-		Isolation: model.Isolation{Rules: []model.IsolationRule{{From: []model.IsolationPeer{{Segment: 7}}, To: []model.IsolationPeer{{Segment: 66}}}}},
+		Isolation: model.Isolation{Rules: []model.IsolationRule{{From: Apps("open"), To: Apps("closed")}, {From: Apps("mute"), To: Apps("open")}}},
 	}, Route("192.168.0.0/16", IPD), Route("192.168.1.0/24", IPB), Route("192.168.2.0/24", IPA), Route("192.168.3.0/24", Addr("10.0.0.99")),
 		Route("2001:db8:9::/48", IP6B, IP6D))
 	n.Must(n.SetNode(table.Node{Name: "node3", Locator: MustLocator("2001:db8:0:3::/64"), UDPOnly: true}))
 	down := n.AddEndpoint("down", Red, MACDown, Addr("10.0.0.40"), Addr("fd00:10::40"))
-	p := table.Port{ID: down, Name: "down", Network: Red, MAC: MACDown, Segment: 7, Down: true}
+	p := table.Port{ID: down, Name: "down", Network: Red, MAC: MACDown, Segment: 7, Member: Member("open"), Down: true}
 	n.Must(n.SetPort(p))
 	denied := n.AddEndpoint("denied", Red, MACDeniedHere, Addr("10.0.0.41"), Addr("fd00:10::41"))
+	p = *n.Snapshot().PortByID(denied)
+	p.Segment, p.Member = 66, Member("closed")
+	n.Must(n.SetPort(p))
+	n.Must(n.SetMember(Red, "node2", 66, Member("closed")))
+	n.Must(n.SetMember(Red, "node3", 7, Member("open")))
 	for _, e := range []table.FDBEntry{
 		{MAC: MACDeniedHere, Port: denied, Segment: 66},
 		{MAC: MACDead, Node: "node3", Segment: 7}, {MAC: MACDenied, Node: "node2", Segment: 66},

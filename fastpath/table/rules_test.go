@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package table
+
+import (
+	"net/netip"
+	"testing"
+
+	"picot.dev/picot/fastpath/rules"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+)
+
+func TestWhichAddressesCountForLabelsAndBlocks(t *testing.T) {
+	addr, prefix := netip.MustParseAddr, netip.MustParsePrefix
+	b, id := NewBuilder(), NewPortID(1, 1)
+	network := model.Network{ID: 1, Name: "a", Prefixes: []netip.Prefix{prefix("10.0.0.0/24"), prefix("fd00::/64")}, LinkLocal: true}
+	network.SetRoutes([]model.NetworkRoute{
+		{To: prefix("192.168.0.0/16"), Via: []netip.Addr{addr("10.0.0.4")}}, {To: prefix("fe80::a9fe/128"), Via: []netip.Addr{addr("10.0.0.4")}},
+	})
+	member := rules.Member{Namespace: "x", Profile: model.NewProfile(nil, nil)}
+	router, stranger := member, member
+	router.Router, stranger.Namespace = true, "y"
+	testnet.Must(t, b.SetNetwork(network), b.SetPort(Port{ID: id, Network: 1, Segment: 1, Member: member}))
+	b.SetRouters(1, []Router{{Address: addr("10.0.0.4"), MAC: testMAC(4)}})
+	for i, m := range []rules.Member{member, member, router, member, stranger} {
+		n := i + 1
+		testnet.Must(t, b.SetMember(1, "n1", Segment(n), m), b.SetFDB(1, FDBEntry{MAC: testMAC(n), Node: "n1", Segment: Segment(n)}),
+			b.SetNeighbor(1, NeighborEntry{IP: netip.AddrFrom4([4]byte{10, 0, 0, byte(n)}), MAC: testMAC(n)}))
+	}
+	byLabel := model.PolicyRule{Peers: []model.Peer{{}}, Ports: []model.PolicyPort{{Protocol: 6, First: 1, Last: 1}}}
+	byBlock := model.PolicyRule{Peers: []model.Peer{{Block: prefix("0.0.0.0/0")}, {Block: prefix("::/0")}}, Ports: []model.PolicyPort{{Protocol: 6, First: 2, Last: 2}}}
+	testnet.Must(t, b.SetNeighbor(1, NeighborEntry{IP: addr("10.0.0.100"), MAC: testMAC(2), Static: true, Virtual: true}),
+		b.SetPolicy(1, &model.Policy{PolicyKey: model.PolicyKey{Namespace: "x", Name: "p"}, Ingress: model.Direction{Isolates: true, Rules: []model.PolicyRule{byLabel, byBlock}}}))
+	s := b.Snapshot()
+	p, node := s.PortByID(id), NodeIndex(s.FDB(1, testMAC(1).Uint64()).Index())
+	for name, c := range map[string]struct {
+		host          Target
+		address       string
+		labels, block bool
+	}{
+		"own address":                   {RemoteSender(node, 1), "10.0.0.1", true, true},
+		"link-local address":            {RemoteSender(node, 1), "fe80::1", true, true},
+		"another member's address":      {RemoteSender(node, 1), "10.0.0.2", true, false},
+		"a local port with that":        {p.Target(), "10.0.0.1", true, false},
+		"broadcast address":             {RemoteSender(node, 1), "10.0.0.255", true, false},
+		"virtual address":               {RemoteSender(node, 1), "10.0.0.100", true, true},
+		"that of another namespace":     {RemoteSender(node, 5), "10.0.0.100", true, false},
+		"routed address":                {RemoteSender(node, 1), "192.168.0.1", false, false},
+		"next hop, routed address":      {RemoteSender(node, 4), "192.168.0.1", false, true},
+		"next hop, routed link-local":   {RemoteSender(node, 4), "fe80::a9fe", false, true},
+		"next hop, address not routed":  {RemoteSender(node, 4), "172.16.0.1", false, false},
+		"router, own address":           {RemoteSender(node, 3), "10.0.0.3", true, true},
+		"router, a member's address":    {RemoteSender(node, 3), "10.0.0.1", false, true},
+		"router, address not routed":    {RemoteSender(node, 3), "2001:db8::1", false, true},
+		"outside, a member's address":   {RemoteSender(node, ExternalSegment), "10.0.0.1", false, true},
+		"unknown segment":               {RemoteSender(node, 9), "10.0.0.1", false, false},
+		"known segment of another node": {RemoteSender(node+1, 1), "10.0.0.1", false, false},
+	} {
+		for port, want := range map[uint16]bool{1: c.labels, 2: c.block} {
+			q := rules.Query{Service: rules.PortService(6, port), Address: packet.IPFromAddr(addr(c.address))}
+			if got, e := s.Permits(p, c.host, q), s.Explain(p, c.host, q); got != want || e.Allowed != want || want && e.Rule != int(port)-1 {
+				t.Errorf("%s, port %d: %v, want %v: %+v", name, port, got, want, e)
+			}
+			if n := testing.AllocsPerRun(1, func() { s.Permits(p, c.host, q) }); n != 0 {
+				t.Errorf("%s, port %d: %v allocations", name, port, n)
+			}
+		}
+	}
+}
+
+func TestAnIsolationRuleAffectsOnlyWhatItNames(t *testing.T) {
+	in := func(namespace string) []model.IsolationPeer {
+		return []model.IsolationPeer{{Namespaces: model.NamespaceNamed(namespace)}}
+	}
+	b := NewBuilder()
+	for i, namespace := range []string{"a", "b", "c"} {
+		testnet.Must(t, b.SetMember(1, "n1", Segment(i+1), rules.Member{Namespace: namespace, Profile: model.NewProfile(nil, nil)}))
+	}
+	const a, other, unnamed, unknown = 1, 2, 3, 4
+	for _, c := range []struct {
+		from, to        Segment
+		byAllow, byDeny bool
+	}{
+		{a, other, false, true}, {other, a, true, false}, {unnamed, other, true, false}, {ExternalSegment, other, true, false},
+		{unknown, other, false, false}, {a, unknown, false, false}, {unknown, unnamed, true, false}, {unnamed, unknown, true, false},
+	} {
+		for deny, want := range map[bool]bool{false: c.byAllow, true: c.byDeny} {
+			isolation := model.Isolation{DefaultDeny: deny, Rules: []model.IsolationRule{{From: in("a"), To: in("b")}}}
+			testnet.Must(t, b.SetNetwork(model.Network{ID: 1, Name: "a", Isolation: isolation}))
+			if s := b.Snapshot(); s.Allows(&s.Networks[1], RemoteSender(1, c.from), RemoteSender(1, c.to)) != want {
+				t.Errorf("default deny %v, from %d to %d: want %v", deny, c.from, c.to, want)
+			}
+		}
+	}
+}
