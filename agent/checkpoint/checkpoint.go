@@ -45,6 +45,7 @@ type File struct {
 
 	created  bool        // true once this process has written a checkpoint file that it can append to
 	rewrite  bool        // true if the next write must replace the whole checkpoint file
+	urgent   bool        // true if the next write must not wait for writeInterval
 	changes  model.Delta // the changes of the desired state that the next write appends to the checkpoint file
 	appended int         // the number of changes appended to the checkpoint file since it was last rewritten
 
@@ -57,9 +58,11 @@ type File struct {
 const format = 4
 
 const (
-	// writeInterval is the minimum time between two writes of the checkpoint file. A crash loses only the
+	// writeInterval is the minimum time between two writes of bindings and nodes. A crash loses only the
 	// changes made since the last write.
 	writeInterval = 2 * time.Second
+	// urgentPoll is how often an urgent write checks whether the write before it has ended.
+	urgentPoll = 20 * time.Millisecond
 	// retryInterval is how long to wait before writing the checkpoint file again after a write has failed.
 	retryInterval = 30 * time.Second
 	// maxPartBindings is the maximum number of bindings in one record (filePart) of the checkpoint file. It
@@ -152,6 +155,8 @@ func (c *File) Note(d model.Delta, s *model.State) {
 	if n == 0 {
 		return
 	}
+	// A crash must not bring back rules that allow more. Rewrites are rare, so these writes are small.
+	c.urgent = c.urgent || len(d.Policies)+len(d.Namespaces)+len(d.Networks)+len(d.Endpoints) > 0
 	c.appended += n
 	if c.rewrite || !c.created || c.appended > max(minAppendLimit, len(s.FDB)+len(s.Neighbors)) {
 		c.rewrite, c.changes = true, model.Delta{}
@@ -172,16 +177,19 @@ func (c *File) Sync(now time.Time, s model.State) (next time.Time) {
 				c.next = now.Add(retryInterval)
 			}
 		default:
+			if c.urgent {
+				return now.Add(urgentPoll)
+			}
 			return now.Add(writeInterval)
 		}
 	}
 	if !c.rewrite && c.changes.Len() == 0 {
 		return time.Time{}
 	}
-	if now.Before(c.next) {
+	if now.Before(c.next) && (!c.urgent || c.failure != nil) {
 		return c.next
 	}
-	c.next = now.Add(writeInterval)
+	c.next, c.urgent = now.Add(writeInterval), false
 	write := c.write(s)
 	c.writing = make(chan error, 1)
 	go func(done chan<- error) { done <- write() }(c.writing)

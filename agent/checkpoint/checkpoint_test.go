@@ -289,3 +289,26 @@ func TestCheckpointKeepsPublicKeysAndIsPrivate(t *testing.T) {
 		t.Errorf("the checkpoint has mode %v", info.Mode())
 	}
 }
+
+// An agent that crashes just after a policy has taken effect must find it again.
+func TestPolicyIsWrittenAtOnce(t *testing.T) {
+	dir := t.TempDir()
+	c, s := testCheckpoint(dir), model.NewState()
+	c.change(t, &s, manyEntries(0, 1))
+	key := model.PolicyKey{Namespace: "shop", Name: "db"}
+	rule := model.PolicyRule{Peers: []model.Peer{{}, {Block: netip.MustParsePrefix("::/0")}, {Pods: model.NamespaceNamed("x")}}}
+	d := model.Delta{
+		Policies:   map[model.PolicyKey]*model.Policy{key: {PolicyKey: key, Ingress: model.Direction{Isolates: true, Rules: []model.PolicyRule{{}, rule}}}},
+		Namespaces: map[string]*model.Namespace{"shop": {Labels: map[string]string{"team": ""}}, "bare": {}},
+	}
+	c.Note(d, &s)
+	s.Apply(d)
+	if c.Sync(time.Now(), s); c.writing == nil {
+		t.Fatal("the write waits")
+	}
+	c.finishWrite(<-c.writing)
+	if lost := model.Diff(s, mustLoad(t, dir)); lost.Len() > 0 {
+		t.Errorf("the checkpoint differs: %+v", lost)
+	}
+	testnet.Must(t, c.Flush(s))
+}
