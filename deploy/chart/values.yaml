@@ -52,6 +52,11 @@ cni:
   # Set this to true if Multus runs picot's plugin. Otherwise picot chains it behind the cluster's own plugin.
   multus: false
 
+multiNetworkPolicy:
+  # Installs the CRD of MultiNetworkPolicy, unless the cluster has it from another program. "helm template" cannot check
+  # that. An uninstall keeps the CRD and the policies.
+  installCRD: false
+
 # Lets picot's pods use the SecurityContextConstraints "privileged", and gives the agents the SELinux type spc_t.
 openshift: false
 

@@ -27,7 +27,8 @@ func TestRightsOfTheAgent(t *testing.T) {
 	}
 	everywhere := []string{
 		"events create patch", "namespaces get list watch", "nodes list watch", "pods get list watch", "pods/status patch",
-		"network-attachment-definitions.k8s.cni.cncf.io get", "ipamclaims.k8s.cni.cncf.io get", "ipamclaims.k8s.cni.cncf.io/status patch",
+		"multi-networkpolicies.k8s.cni.cncf.io list watch", "network-attachment-definitions.k8s.cni.cncf.io get list watch",
+		"ipamclaims.k8s.cni.cncf.io get", "ipamclaims.k8s.cni.cncf.io/status patch",
 		"virtualmachines.kubevirt.io get", "virtualmachineinstances.kubevirt.io get",
 		"fdbentries create delete get list patch watch", "neighbors create delete get list patch watch",
 		"networkendpoints create delete get list patch watch", "networkendpoints/status patch",
@@ -35,6 +36,9 @@ func TestRightsOfTheAgent(t *testing.T) {
 	}
 	for _, name := range []string{"fdbentries", "neighbors", "networkendpoints", "networks", "srv6nodes"} {
 		everywhere = append(everywhere, "customresourcedefinitions.apiextensions.k8s.io "+min(name, "get")+" "+max(name, "get"))
+	}
+	for _, name := range []string{"multi-networkpolicies", "network-attachment-definitions"} {
+		everywhere = append(everywhere, "customresourcedefinitions.apiextensions.k8s.io get "+name+".k8s.cni.cncf.io watch")
 	}
 	for namespace, more := range map[string][]string{
 		"kube-system":  nil,

@@ -9,9 +9,12 @@ rules:
 - apiGroups: [picot.dev]
   resources: [networks, networkendpoints, fdbentries, neighbors, srv6nodes]
   verbs: [get, list, watch]
+- apiGroups: [k8s.cni.cncf.io]
+  resources: [multi-networkpolicies]
+  verbs: [get, list, watch]
 ---
 # A user who may edit a namespace may release its reservations. The policy picot-interface protects
-# the other endpoints.
+# the other endpoints. That user may also write MultiNetworkPolicies, like NetworkPolicies.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -22,6 +25,9 @@ rules:
 - apiGroups: [picot.dev]
   resources: [networkendpoints]
   verbs: [delete]
+- apiGroups: [k8s.cni.cncf.io]
+  resources: [multi-networkpolicies]
+  verbs: [create, update, patch, delete, deletecollection]
 ---
 # All that "kubectl picot status" needs. It shows every tenant, so it is not part of the role view.
 apiVersion: rbac.authorization.k8s.io/v1

@@ -37,6 +37,14 @@ rules:
   resources: [customresourcedefinitions]
   resourceNames: [networks.picot.dev, networkendpoints.picot.dev, fdbentries.picot.dev, neighbors.picot.dev, srv6nodes.picot.dev]
   verbs: [get]
+# The policies, and the definitions that they can name. While one of these CRDs is absent, the agent watches for it.
+- apiGroups: [k8s.cni.cncf.io]
+  resources: [multi-networkpolicies, network-attachment-definitions]
+  verbs: [list, watch]
+- apiGroups: [apiextensions.k8s.io]
+  resources: [customresourcedefinitions]
+  resourceNames: [multi-networkpolicies.k8s.cni.cncf.io, network-attachment-definitions.k8s.cni.cncf.io]
+  verbs: [get, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role

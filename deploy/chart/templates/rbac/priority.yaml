@@ -40,6 +40,10 @@ spec:
       verbs: ["*"]
       clusterScope: true
       namespaces: ["*"]
+    - apiGroups: [k8s.cni.cncf.io]
+      resources: [multi-networkpolicies, network-attachment-definitions]
+      verbs: [list, watch]
+      clusterScope: true
 ---
 apiVersion: flowcontrol.apiserver.k8s.io/v1
 kind: FlowSchema
