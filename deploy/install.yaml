@@ -67,6 +67,14 @@ rules:
   resources: [customresourcedefinitions]
   resourceNames: [networks.picot.dev, networkendpoints.picot.dev, fdbentries.picot.dev, neighbors.picot.dev, srv6nodes.picot.dev]
   verbs: [get]
+# The policies, and the definitions that they can name. While one of these CRDs is absent, the agent watches for it.
+- apiGroups: [k8s.cni.cncf.io]
+  resources: [multi-networkpolicies, network-attachment-definitions]
+  verbs: [list, watch]
+- apiGroups: [apiextensions.k8s.io]
+  resources: [customresourcedefinitions]
+  resourceNames: [multi-networkpolicies.k8s.cni.cncf.io, network-attachment-definitions.k8s.cni.cncf.io]
+  verbs: [get, watch]
 ---
 # Source: picot/templates/rbac/cni.yaml
 # What an agent may do besides for the CNI plugin: make and delete the
@@ -168,10 +176,13 @@ rules:
 - apiGroups: [picot.dev]
   resources: [networks, networkendpoints, fdbentries, neighbors, srv6nodes]
   verbs: [get, list, watch]
+- apiGroups: [k8s.cni.cncf.io]
+  resources: [multi-networkpolicies]
+  verbs: [get, list, watch]
 ---
 # Source: picot/templates/users.yaml
 # A user who may edit a namespace may release its reservations. The policy picot-interface protects
-# the other endpoints.
+# the other endpoints. That user may also write MultiNetworkPolicies, like NetworkPolicies.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -182,6 +193,9 @@ rules:
 - apiGroups: [picot.dev]
   resources: [networkendpoints]
   verbs: [delete]
+- apiGroups: [k8s.cni.cncf.io]
+  resources: [multi-networkpolicies]
+  verbs: [create, update, patch, delete, deletecollection]
 ---
 # Source: picot/templates/users.yaml
 # All that "kubectl picot status" needs. It shows every tenant, so it is not part of the role view.
@@ -621,6 +635,10 @@ spec:
       verbs: ["*"]
       clusterScope: true
       namespaces: ["*"]
+    - apiGroups: [k8s.cni.cncf.io]
+      resources: [multi-networkpolicies, network-attachment-definitions]
+      verbs: [list, watch]
+      clusterScope: true
 ---
 # Source: picot/templates/rbac/priority.yaml
 apiVersion: flowcontrol.apiserver.k8s.io/v1
