@@ -148,7 +148,8 @@ func (k *kube) run(ctx context.Context, send func(update)) {
 		u.findings = k.source.WatchFindings(opened)
 		for _, list := range k.source.Problems() {
 			for _, p := range list {
-				u.findings, u.rejected = append(u.findings, findingOf(p, k.source.Endpoint)), true
+				u.findings = append(u.findings, findingOf(p, k.source.Endpoint))
+				u.rejected = u.rejected || p.Object.Kind != model.KindPolicy
 			}
 		}
 		u.findings = u.findings.Sorted()
@@ -278,8 +279,13 @@ func (b *portStates) closed(k model.EndpointKey) bool {
 
 // findingOf converts the problem of an object. A starting pod that asks for a MAC or address that it cannot have
 // harms only itself. A running pod's endpoint is kept, and only a change by someone else gives it a problem.
+// A policy is a tenant's too.
 func findingOf(p model.Problem, endpoint func(model.EndpointKey) (resolve.Endpoint, bool)) finding.Finding {
 	f := finding.Of(p)
+	if p.Object.Kind == model.KindPolicy {
+		f.Severity = finding.Workload
+		return f
+	}
 	if f.Code == finding.ObjectConflict || f.Code == finding.AddressOutsideNetwork || f.Code == finding.ObjectInvalid {
 		if e, _ := endpoint(model.EndpointKey{Namespace: p.Object.Namespace, Name: p.Object.Name}); e.Attachment != "" && !e.Kept {
 			f.Severity = finding.Workload

@@ -20,6 +20,8 @@ func (a *Agent) recordEvent(f finding.Finding) {
 		uid = a.podReport().UIDs[o]
 	case v1alpha1.KindNetwork:
 		uid = a.kube.source.NetworkUID(o.Name)
+	case model.KindPolicy:
+		uid = a.kube.source.PolicyUID(model.PolicyKey{Namespace: o.Namespace, Name: o.Name})
 	case v1alpha1.KindNetworkEndpoint:
 		e, _ := a.kube.source.Endpoint(model.EndpointKey{Namespace: o.Namespace, Name: o.Name})
 		uid = e.UID
@@ -31,9 +33,12 @@ func (a *Agent) recordEvent(f finding.Finding) {
 }
 
 // noEvent reports whether this agent records no Event for a finding. All nodes reject the same objects, so an
-// agent records that only for its own endpoints and bindings. An API server that comes back is spared an Event
-// from every node.
+// agent records that only for its own endpoints and bindings, and one agent for the policies. An API server that
+// comes back is spared an Event from every node.
 func (k *kube) noEvent(f finding.Finding) bool {
+	if f.Object.Kind == model.KindPolicy {
+		return !k.source.IsFirstNode()
+	}
 	if f.Code.Rejected() && f.Object.Kind != v1alpha1.KindNetworkEndpoint {
 		_, own := k.source.Refused(source.Object{Kind: f.Object.Kind, Name: f.Object.Name})
 		return !own

@@ -90,7 +90,7 @@ func (c costCluster) measure(phase string, per float64) (requests, events float6
 			}
 			events += float64(cost.Events)
 		}
-		if open := n.link.Watches(); open > 8 {
+		if open := n.link.Watches(); open > 9 {
 			c.t.Errorf("%s: %s has %d watches", phase, n.name, open)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -107,12 +108,13 @@ func (a *Agent) follow(ctx context.Context) error {
 	}
 	last, listed := model.NewState(), false
 	return manifests.Watch(ctx, a.config.Manifests, func(s manifests.State, errs []manifests.Error) {
-		// Report the objects as completely listed only once the manifest directory itself could be read.
+		// Report the objects as completely listed only once the manifest directory itself could be read,
+		// and no policy is missing.
 		u := update{delta: model.Diff(last, s.State), positions: s.Positions, truncated: s.Cut}
 		u.synced, u.rejected = true, len(errs) > 0
 		for _, e := range errs {
 			f := e.Finding()
-			if e.File == a.config.Manifests && !listed {
+			if !listed && (e.File == a.config.Manifests || slices.Contains(s.HiddenPolicies, e.File)) {
 				u.synced, f.Severity = false, finding.Unready
 			}
 			u.findings = append(u.findings, f)

@@ -4,11 +4,13 @@ package manifests
 
 import (
 	"bytes"
+	"cmp"
 	gojson "encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -19,6 +21,7 @@ import (
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/policy"
 )
 
 // content is the result of decoding one file.
@@ -30,6 +33,10 @@ type content struct {
 	// that seem to have disappeared from the file are then not deleted, because the unreadable document could
 	// define any of them.
 	unreadable bool
+	// closed holds the invalid policies, which take effect unless they have an earlier valid state.
+	closed []object
+	// hidesPolicy is true if a document that seems to be a policy is too broken to tell whom it isolates.
+	hidesPolicy bool
 }
 
 // decoder decodes one file and collects the result in c.
@@ -47,12 +54,21 @@ func decode(file string, data []byte) content {
 	var sep *separatorError
 	if errors.As(err, &sep) {
 		d.unreadable(sep.line, "write nothing but a comment after ---", "%v", sep)
+		d.c.hidesPolicy = looksLikePolicy(data)
 		return d.c
 	}
 	for _, doc := range docs {
+		before, understood := len(d.c.errors), len(d.c.closed)
 		d.document(doc)
+		if len(d.c.errors) > before && len(d.c.closed) == understood && looksLikePolicy(doc.text) {
+			d.c.hidesPolicy, d.c.unreadable = true, true
+		}
 	}
 	return d.c
+}
+
+func looksLikePolicy(text []byte) bool {
+	return bytes.Contains(text, []byte(model.KindPolicy)) || bytes.Contains(text, []byte(policy.ForAnnotation))
 }
 
 // The method unreadable records an error for a YAML document from which the object's kind or name could not
@@ -147,7 +163,7 @@ func (d *decoder) objectOrList(raw []byte, node *yaml.Node, line int, item bool)
 		d.unreadable(line, "write an object with apiVersion, kind and metadata", "not an object: %s", jsonReason(err))
 		return
 	}
-	if !item && strings.HasSuffix(head.Kind, "List") && (head.APIVersion == "v1" || head.APIVersion == v1alpha1.APIVersion) {
+	if !item && strings.HasSuffix(head.Kind, "List") && (head.APIVersion == "v1" || head.APIVersion == v1alpha1.APIVersion || head.APIVersion == policy.APIVersion) {
 		_, items := resolvedChild(node, "items")
 		for i, raw := range head.Items {
 			var at *yaml.Node
@@ -187,16 +203,16 @@ func (d *decoder) object(raw []byte, node *yaml.Node, line int, tm metav1.TypeMe
 			ref.Namespace = metav1.NamespaceDefault
 		}
 	}
-	if tm.APIVersion != v1alpha1.APIVersion {
+	if want := cmp.Or(k.apiVersion, v1alpha1.APIVersion); tm.APIVersion != want {
 		d.c.refused[ref] = true
 		d.fail(at("apiVersion"), model.Problem{
 			Object: ref, Field: "apiVersion", Reason: fmt.Sprintf("%q is not supported", tm.APIVersion),
-			Remedy: "write " + v1alpha1.APIVersion + ", or move the object out of this directory", Is: model.ErrUnknown,
+			Remedy: "write " + want + ", or move the object out of this directory", Is: model.ErrUnknown,
 		})
 		return
 	}
 	if !ours {
-		d.unreadable(at("kind"), "write Network, NetworkEndpoint, FDBEntry, Neighbor or SRv6Node", "kind: %q is not supported", tm.Kind)
+		d.unreadable(at("kind"), "write Network, NetworkEndpoint, FDBEntry, Neighbor, SRv6Node, MultiNetworkPolicy or Namespace", "kind: %q is not supported", tm.Kind)
 		return
 	}
 	if name == "" {
@@ -213,8 +229,11 @@ func (d *decoder) object(raw []byte, node *yaml.Node, line int, tm metav1.TypeMe
 	for _, p := range problems {
 		d.fail(at(p.Field), p)
 	}
-	if len(problems) > 0 {
+	if slices.ContainsFunc(problems, func(p model.Problem) bool { return !p.Kept }) {
 		d.c.refused[ref] = true
+		if o.policy != nil && len(o.policy.For) > 0 {
+			d.c.closed = append(d.c.closed, o)
+		}
 		return
 	}
 	d.c.objects = append(d.c.objects, o)

@@ -3,24 +3,31 @@
 package manifests
 
 import (
+	"encoding/json"
+
 	"go.yaml.in/yaml/v3"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/policy"
 	"picot.dev/picot/k8s/resolve"
 )
 
-// object is one valid object of a file. Exactly one of network, srv6Node, endpoint and binding is set.
+// object is one valid object of a file. Exactly one of the pointers to its value is set.
 type object struct {
 	ref   model.Ref
 	pos   Position
 	index int        // the position of this object among the objects of its manifest file
 	node  *yaml.Node // the object's parsed YAML, which has the line numbers of its fields; may be nil
 
-	network  *model.Network
-	srv6Node *model.Node
-	endpoint *model.Endpoint
-	binding  *resolve.Explicit
+	network   *model.Network
+	srv6Node  *model.Node
+	endpoint  *model.Endpoint
+	binding   *resolve.Explicit
+	policy    *model.Policy
+	namespace *model.Namespace
 }
 
 // line returns the line number of one of the object's fields.
@@ -28,6 +35,7 @@ func (o *object) line(field string) int { return max(lineOf(o.node, field), o.po
 
 // kind describes how to decode one API kind.
 type kind struct {
+	apiVersion string // empty for picot's own
 	namespaced bool
 	parse      func(raw []byte, ref model.Ref, o *object) []model.Problem
 }
@@ -39,6 +47,8 @@ func kinds() map[string]kind {
 		v1alpha1.KindSRv6Node:        {parse: parseNode},
 		v1alpha1.KindFDBEntry:        {parse: parseFDB},
 		v1alpha1.KindNeighbor:        {parse: parseNeighbor},
+		model.KindPolicy:             {parse: parsePolicy, namespaced: true, apiVersion: policy.APIVersion},
+		resolve.KindNamespace:        {parse: parseNamespace, apiVersion: "v1"},
 	}
 }
 
@@ -74,6 +84,32 @@ func parseNode(raw []byte, ref model.Ref, o *object) []model.Problem {
 	}
 	v, p := resolve.ParseNode(&in)
 	o.srv6Node = &v
+	return p
+}
+
+// parsePolicy sets o.policy even if the policy is invalid, because it then isolates its pods.
+func parsePolicy(raw []byte, ref model.Ref, o *object) []model.Problem {
+	var in policy.Object
+	var envelope struct {
+		metav1.TypeMeta `json:",inline"`
+		Metadata        metav1.ObjectMeta `json:"metadata"`
+		Spec            json.RawMessage   `json:"spec"`
+	}
+	list := append(strict(raw, ref, &envelope), strict(raw, ref, &in)...)
+	in.Namespace, in.Name = ref.Namespace, ref.Name
+	v, p := policy.Parse(&in)
+	if len(list) > 0 {
+		p = list[:1]
+		v.Invalid, v.Ingress.Rules, v.Egress.Rules = true, nil, nil
+	}
+	o.policy = &v
+	return p
+}
+
+func parseNamespace(raw []byte, ref model.Ref, o *object) []model.Problem {
+	var in corev1.Namespace
+	p := strict(raw, ref, &in)
+	o.namespace = &model.Namespace{Labels: in.Labels}
 	return p
 }
 

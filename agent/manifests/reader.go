@@ -32,6 +32,8 @@ type State struct {
 	// read, and now lack objects or the end of their text. Files that were deleted or replaced by a rename
 	// are not listed.
 	Cut []string
+	// HiddenPolicies lists the files with a policy that is too broken to tell whom it isolates.
+	HiddenPolicies []string
 }
 
 // At returns the position of an object as "file:line", or "" if the position is unknown.
@@ -77,12 +79,15 @@ func (r *reader) read() (State, []Error) {
 	if dirErr != nil {
 		errs = append(errs, ioError(r.dir, dirErr, "create the directory, or give another; objects read before remain in effect"))
 	}
-	var shorter []string
+	var shorter, hidden []string
 	for _, name := range r.names() {
 		path := filepath.Join(r.dir, name)
 		cut, err := r.files[name].update(path)
 		if cut {
 			shorter = append(shorter, path)
+		}
+		if r.files[name].content.hidesPolicy {
+			hidden = append(hidden, path)
 		}
 		if err != nil && dirErr == nil { // an unreadable directory explains its files
 			errs = append(errs, ioError(path, err, "make it readable; objects read before remain in effect"))
@@ -92,7 +97,7 @@ func (r *reader) read() (State, []Error) {
 	objects, clashes := r.unique()
 	errs = append(errs, clashes...)
 	state, problems := r.resolve(objects)
-	state.Cut = shorter
+	state.Cut, state.HiddenPolicies = shorter, hidden
 	r.last = state
 	for _, p := range problems {
 		o := objects[p.Object]
@@ -208,12 +213,19 @@ func readBounded(path string) (text []byte, inode uint64, err error) {
 
 // keep returns the objects of a file that are in effect after the file was read again. These are its valid
 // objects, plus the previous version of each object that has become invalid. If a YAML document in the file
-// cannot be parsed, objects that seem to be missing are also kept in their previous version.
+// cannot be parsed, objects that seem to be missing are also kept in their previous version. An invalid policy
+// without a valid previous version is in effect itself.
 func keep(c content, before []object) []object {
 	good := slices.Clip(c.objects)
 	there := refs(good)
+	closed := refs(c.closed)
 	for _, o := range before {
-		if !there[o.ref] && (c.unreadable || c.refused[o.ref]) {
+		if !there[o.ref] && (c.unreadable || c.refused[o.ref]) && !(closed[o.ref] && o.policy.Invalid) {
+			good, there[o.ref] = append(good, o), true
+		}
+	}
+	for _, o := range c.closed {
+		if !there[o.ref] {
 			good = append(good, o)
 		}
 	}
@@ -246,11 +258,11 @@ func (r *reader) unique() (map[model.Ref]*object, []Error) {
 	return objects, list
 }
 
-// refusedNetworks returns the names of the Networks that are invalid and have no earlier valid state.
-func (r *reader) refusedNetworks(objects map[model.Ref]*object) (names []string) {
+// refused returns the names of the objects of a kind that are invalid and have no earlier valid state.
+func (r *reader) refused(kind string, objects map[model.Ref]*object) (names []string) {
 	for _, f := range r.files {
 		for ref := range f.content.refused {
-			if ref.Kind == v1alpha1.KindNetwork && objects[ref] == nil {
+			if ref.Kind == kind && objects[ref] == nil {
 				names = append(names, ref.Name)
 			}
 		}
@@ -266,7 +278,10 @@ func (r *reader) resolve(objects map[model.Ref]*object) (State, []model.Problem)
 	slices.SortFunc(order, func(a, b *object) int {
 		return cmp.Or(strings.Compare(a.pos.File, b.pos.File), a.index-b.index, strings.Compare(a.ref.String(), b.ref.String()))
 	})
-	c := resolve.Candidates{Refused: r.refusedNetworks(objects)}
+	c := resolve.Candidates{Refused: r.refused(v1alpha1.KindNetwork, objects), Namespaces: map[string]*model.Namespace{}}
+	for _, name := range r.refused(resolve.KindNamespace, objects) {
+		c.Namespaces[name] = nil
+	}
 	state := State{Positions: make(map[model.Ref]Position, len(objects))}
 	for _, o := range order {
 		switch {
@@ -276,6 +291,10 @@ func (r *reader) resolve(objects map[model.Ref]*object) (State, []model.Problem)
 			c.Nodes = append(c.Nodes, *o.srv6Node)
 		case o.endpoint != nil:
 			c.Endpoints = append(c.Endpoints, *o.endpoint)
+		case o.policy != nil:
+			c.Policies = append(c.Policies, *o.policy)
+		case o.namespace != nil:
+			c.Namespaces[o.ref.Name] = o.namespace
 		case o.binding != nil:
 			c.Bindings = append(c.Bindings, *o.binding)
 		}

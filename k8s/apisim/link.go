@@ -179,7 +179,7 @@ func (l *Link) serve(r *http.Request) (_ io.ReadCloser, err error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case at.resource == "customresourcedefinitions": // the simulated CRDs are never deleted
+	case at.resource == "customresourcedefinitions" && strings.HasSuffix(at.name, v1alpha1.Group): // picot's CRDs are never deleted
 		out = encode(metav1.PartialObjectMetadata{TypeMeta: metav1.TypeMeta{APIVersion: "meta.k8s.io/v1", Kind: "PartialObjectMetadata"}})
 	case c == nil:
 		return nil, apierrors.NewNotFound(schema.GroupResource{Resource: at.resource}, at.name)

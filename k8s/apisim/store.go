@@ -110,6 +110,7 @@ func New() *Server {
 	add("pods", "v1", "Pod", &corev1.Pod{})
 	add("namespaces", "v1", "Namespace", &corev1.Namespace{})
 	add("events", "v1", "Event", &corev1.Event{})
+	add("customresourcedefinitions", "meta.k8s.io/v1", "PartialObjectMetadata", &metav1.PartialObjectMetadata{})
 	return s
 }
 

@@ -42,6 +42,9 @@ func (c *collection) watch(ctx context.Context, l *Link, cause Cause, selected f
 		for _, o := range c.list(selected) {
 			w.add("ADDED", o.json)
 		}
+		if !query.Has("sendInitialEvents") {
+			break
+		}
 		w.add("BOOKMARK", encode(metav1.PartialObjectMetadata{TypeMeta: c.kind, ObjectMeta: metav1.ObjectMeta{
 			ResourceVersion: c.server.version(), Annotations: map[string]string{metav1.InitialEventsAnnotationKey: "true"}}}))
 	case from < c.server.started:

@@ -33,6 +33,16 @@ func (s *Server) install(t testing.TB) {
 	s.waitPolicies(t)
 }
 
+// Policies is the API path of the MultiNetworkPolicies in the default namespace.
+const Policies = "/apis/k8s.cni.cncf.io/v1beta1/namespaces/default/multi-networkpolicies/"
+
+// InstallPolicies creates the chart's CRD of MultiNetworkPolicy, and waits until the server serves it.
+func (s *Server) InstallPolicies(t testing.TB) {
+	t.Helper()
+	s.Apply(t, Manifest(t, "options/multi-networkpolicy.yaml"))
+	s.waitServed(t, Policies)
+}
+
 // picotPaths returns the API paths of the collections of picot's kinds.
 func picotPaths() (paths []string) {
 	for _, name := range []string{v1alpha1.ResourceNetworks, v1alpha1.ResourceNetworkEndpoints, v1alpha1.ResourceFDBEntries, v1alpha1.ResourceNeighbors, v1alpha1.ResourceSRv6Nodes} {
@@ -193,12 +203,18 @@ func pathOf(o *metav1.PartialObjectMetadata) string {
 	if base, ok := strings.CutSuffix(plural, "ys"); ok {
 		plural = base + "ies"
 	}
+	switch o.Kind {
+	case "MultiNetworkPolicy":
+		plural = client.ResourcePolicies
+	case "NetworkAttachmentDefinition":
+		plural = client.ResourceDefinitions
+	}
 	root := "/apis/" + o.APIVersion
 	if !strings.Contains(o.APIVersion, "/") {
 		root = "/api/" + o.APIVersion
 	}
 	namespaced := o.Kind == "ServiceAccount" || o.Kind == "ConfigMap" || o.Kind == "Secret" || o.Kind == "Pod" || o.Kind == "StatefulSet" || o.Kind == "Lease" || o.Kind == "Role" || o.Kind == "RoleBinding" || o.Kind == v1alpha1.KindNetworkEndpoint ||
-		o.Kind == "IPAMClaim" || strings.HasPrefix(o.APIVersion, "kubevirt.io/")
+		strings.HasPrefix(o.APIVersion, client.CNIGroup) || strings.HasPrefix(o.APIVersion, "kubevirt.io/")
 	if !namespaced {
 		return root + "/" + plural
 	}

@@ -144,16 +144,39 @@ func (r Resource) selection(req *rest.Request, opts *metav1.ListOptions) *rest.R
 	return r.address(req).Timeout(limit).VersionedParams(opts, metav1.ParameterCodec)
 }
 
-// ResourceNamespaces is the only built-in Kubernetes resource that [Client.List] and [Client.Watch] support.
-const ResourceNamespaces = "namespaces"
+// These are the resources outside picot's API group that [Client.List] and [Client.Stream] support.
+const (
+	ResourceNamespaces  = "namespaces"
+	ResourcePolicies    = "multi-networkpolicies"
+	ResourceDefinitions = "network-attachment-definitions"
+)
+
+// CNIGroup is the API group of ResourcePolicies and ResourceDefinitions.
+const CNIGroup = "k8s.cni.cncf.io"
+
+// FullName returns the name of a resource with its API group, which is also the name of its CRD.
+func FullName(resource string) string {
+	switch resource {
+	case ResourceNamespaces:
+		return resource
+	case ResourcePolicies, ResourceDefinitions:
+		return resource + "." + CNIGroup
+	}
+	return resource + "." + v1alpha1.Group
+}
 
 // read begins a list or watch request for a collection.
 func (c *Client) read(r Resource, opts *metav1.ListOptions) *rest.Request {
-	group := c.rest
-	if r.Name == ResourceNamespaces {
-		group = c.core.rest
+	req := c.rest.Get()
+	switch r.Name {
+	case ResourceNamespaces:
+		req = c.core.rest.Get()
+	case ResourcePolicies:
+		req.AbsPath("/apis", CNIGroup, "v1beta1")
+	case ResourceDefinitions:
+		req.AbsPath("/apis", CNIGroup, "v1")
 	}
-	return r.selection(group.Get(), opts)
+	return r.selection(req, opts)
 }
 
 // List reads the objects of a resource into out, which must be the kind's list type.

@@ -7,7 +7,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/policy"
 )
 
 // Finding records a warning Event about the finding's object, with the code as its reason. uid is that object's
@@ -20,6 +22,8 @@ func (r *Recorder) Finding(f finding.Finding, uid string) {
 	case "Node", "Pod":
 	case v1alpha1.KindNetwork, v1alpha1.KindNetworkEndpoint, v1alpha1.KindSRv6Node, v1alpha1.KindFDBEntry, v1alpha1.KindNeighbor:
 		ref.APIVersion = v1alpha1.APIVersion
+	case model.KindPolicy:
+		ref.APIVersion = policy.APIVersion
 	default:
 		ref.Kind, ref.Namespace, ref.Name, message = "Node", "", r.node, f.String()
 	}

@@ -103,8 +103,9 @@ func rarelyUsed(program string) []string {
 	list := map[string][]string{
 		"agent": {
 			"get fdbentries", "get neighbors",
-			"get customresourcedefinitions", // when an object in use is deleted
-			"watch leases", "watch nodes",   // for external ports
+			"list multi-networkpolicies", "watch multi-networkpolicies", // for policies
+			"list network-attachment-definitions", "watch network-attachment-definitions",
+			"watch leases", "watch nodes", // for external ports
 			"patch srv6nodes/status", // for the underlay, which this test lacks
 			"get networkendpoints",   // for the CNI plugin
 		},

@@ -4,7 +4,6 @@ package resolve
 
 import (
 	"fmt"
-	"maps"
 
 	corev1 "k8s.io/api/core/v1"
 	apimeta "k8s.io/apimachinery/pkg/api/meta"
@@ -80,8 +79,8 @@ func (r *Resolver) selects(n *networkRow, namespace string) (selected, known boo
 	for _, x := range requirements {
 		if x.Key() != corev1.LabelMetadataName {
 			r.needsLabels = true
-			set, known := r.namespaces[namespace]
-			return known && n.selector.Matches(set), known
+			stored, known := r.state.Namespaces[namespace]
+			return known && n.selector.Matches(labels.Set(stored.Labels)), known
 		}
 	}
 	return n.selector.Matches(labels.Set{corev1.LabelMetadataName: namespace}), true
@@ -168,22 +167,20 @@ func beingDeleted(network string) model.Problem {
 // KindNamespace is the API kind of a Namespace.
 const KindNamespace = "Namespace"
 
-// NeedsLabels reports whether the Resolver needs the labels of Namespaces, because the network of some
-// endpoint selects namespaces by a label other than their name. While it returns false, the caller need not
-// call SetNamespace.
+// NeedsLabels reports whether the Resolver needs the labels of Namespaces, because an isolation rule or the
+// network of some endpoint selects namespaces by a label other than their name. While it returns false, only a
+// caller of SetPolicy must call SetNamespace.
 func (r *Resolver) NeedsLabels() bool { return r.needsLabels }
 
 // SetNamespace stores the labels of a Namespace, or deletes them if o is nil. The labels decide which
 // networks the namespace's endpoints may join. If they have changed, SetNamespace returns these endpoints.
 func (r *Resolver) SetNamespace(name string, o *corev1.Namespace) (affected []model.EndpointKey) {
-	old, had := r.namespaces[name]
-	switch {
-	case o == nil:
-		delete(r.namespaces, name)
-	case had && maps.Equal(old, o.Labels):
+	var next *model.Namespace
+	if o != nil {
+		next = &model.Namespace{Labels: o.Labels}
+	}
+	if !publish(r.state.Namespaces, &r.delta.Namespaces, name, next) {
 		return nil
-	default:
-		r.namespaces[name] = o.Labels
 	}
 	for k, e := range r.endpoints {
 		if k.Namespace == name {

@@ -18,6 +18,7 @@
 //	MAC, IP     the NetworkEndpoint that the static binding names      endpoints.go
 //	namespace   the Network must select it                             admission.go
 //	rights      the Network's grants                                   endpoints.go
+//	policy-for  a NetworkAttachmentDefinition, else a Network          policies.go
 //	bad edit    the object keeps its last valid state                  lastvalid.go
 //
 // The order in which objects arrive does not matter, except for the last valid state. The cost of

@@ -20,7 +20,8 @@ import (
 // Resolver first sees it, the Resolver uses the object's state from the previous agent instead. Call Remember
 // before the Set methods.
 func (r *Resolver) Remember(last model.State) {
-	r.previous = model.State{Networks: maps.Clone(last.Networks), Endpoints: maps.Clone(last.Endpoints), Nodes: maps.Clone(last.Nodes)}
+	r.previous = model.State{Networks: maps.Clone(last.Networks), Endpoints: maps.Clone(last.Endpoints), Nodes: maps.Clone(last.Nodes),
+		Policies: maps.Clone(last.Policies)}
 }
 
 // ForgetPrevious discards the objects of one kind that Remember received from the previous agent process.
@@ -29,7 +30,12 @@ func (r *Resolver) Remember(last model.State) {
 func (r *Resolver) ForgetPrevious(kind string) {
 	switch {
 	case kind == v1alpha1.KindNetwork:
+		for name := range r.previous.Networks {
+			r.policies.changed(name)
+		}
 		r.previous.Networks = nil
+	case kind == model.KindPolicy:
+		r.previous.Policies = nil
 	case kind == v1alpha1.KindNetworkEndpoint:
 		r.previous.Endpoints = nil
 	case kind == v1alpha1.KindSRv6Node && r.previous.Nodes != nil:

@@ -66,6 +66,8 @@ func (r *Resolver) SetNetwork(name string, o *v1alpha1.Network) {
 // putNetwork stores n as the named network and updates the index of IDs. If n is nil, it deletes the network.
 func (r *Resolver) putNetwork(name string, n *networkRow) {
 	r.ids.changed = append(r.ids.changed, name)
+	r.policies.changed(name)
+	r.needsLabels = r.needsLabels || n != nil && n.Isolation.NeedsLabels()
 	if old := r.networks[name]; old.claimsID() {
 		r.ids.set(old.ID, name, false)
 	}

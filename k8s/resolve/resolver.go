@@ -9,7 +9,6 @@ import (
 	"reflect"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -26,12 +25,12 @@ type Resolver struct {
 	previous model.State
 
 	// These maps hold the objects that the caller has passed to the Resolver.
-	networks   map[string]*networkRow
-	nodes      map[string]*nodeRow
-	endpoints  map[model.EndpointKey]*endpointRow
-	objects    map[model.EndpointKey]*v1alpha1.NetworkEndpoint
-	kept       map[model.EndpointKey]keptEndpoint
-	namespaces map[string]labels.Set
+	networks  map[string]*networkRow
+	nodes     map[string]*nodeRow
+	endpoints map[model.EndpointKey]*endpointRow
+	objects   map[model.EndpointKey]*v1alpha1.NetworkEndpoint
+	kept      map[model.EndpointKey]keptEndpoint
+	policies  policies
 
 	// The following indexes let the Resolver find the objects that it must resolve again after a change.
 	ids      idClaims
@@ -45,7 +44,7 @@ type Resolver struct {
 	members map[string]map[model.EndpointKey]bool // for each network, the endpoints that name it
 	dirty   map[model.EndpointKey]bool            // the endpoints whose state must be computed again after a change
 
-	// The field state holds the networks, nodes and endpoints that are in effect. It omits the bindings,
+	// The field state holds the objects that are in effect. It omits the bindings,
 	// because the caller already stores them, and a second copy would waste memory.
 	state       model.State
 	delta       model.Delta
@@ -57,24 +56,25 @@ type Resolver struct {
 // Neighbors from bindings.
 func New(node string, bindings Bindings) *Resolver {
 	return &Resolver{
-		node:       node,
-		bindings:   bindings,
-		networks:   map[string]*networkRow{},
-		nodes:      map[string]*nodeRow{},
-		endpoints:  map[model.EndpointKey]*endpointRow{},
-		objects:    map[model.EndpointKey]*v1alpha1.NetworkEndpoint{},
-		kept:       map[model.EndpointKey]keptEndpoint{},
-		namespaces: map[string]labels.Set{},
-		ids:        idClaims{names: map[uint32]map[string]bool{}, dirty: map[uint32]bool{}},
-		locators:   locatorClaims{names: map[netip.Prefix]map[string]bool{}, dirty: map[netip.Prefix]bool{}},
-		links:      map[link]map[string]bool{},
-		blocked:    map[string]model.Node{},
-		claimed:    map[model.Key][]model.EndpointKey{},
-		devices:    map[device][]model.EndpointKey{},
-		members:    map[string]map[model.EndpointKey]bool{},
-		dirty:      map[model.EndpointKey]bool{},
-		state:      model.NewState(),
-		problems:   map[model.Ref][]model.Problem{},
+		node:      node,
+		bindings:  bindings,
+		networks:  map[string]*networkRow{},
+		nodes:     map[string]*nodeRow{},
+		endpoints: map[model.EndpointKey]*endpointRow{},
+		objects:   map[model.EndpointKey]*v1alpha1.NetworkEndpoint{},
+		kept:      map[model.EndpointKey]keptEndpoint{},
+		policies: policies{rows: map[model.PolicyKey]*policyRow{}, definitions: map[model.Ref]string{},
+			byName: map[string]map[model.PolicyKey]bool{}, dirty: map[model.PolicyKey]bool{}},
+		ids:      idClaims{names: map[uint32]map[string]bool{}, dirty: map[uint32]bool{}},
+		locators: locatorClaims{names: map[netip.Prefix]map[string]bool{}, dirty: map[netip.Prefix]bool{}},
+		links:    map[link]map[string]bool{},
+		blocked:  map[string]model.Node{},
+		claimed:  map[model.Key][]model.EndpointKey{},
+		devices:  map[device][]model.EndpointKey{},
+		members:  map[string]map[model.EndpointKey]bool{},
+		dirty:    map[model.EndpointKey]bool{},
+		state:    model.NewState(),
+		problems: map[model.Ref][]model.Problem{},
 	}
 }
 
@@ -86,14 +86,14 @@ func (r *Resolver) Take() model.Delta {
 	return d
 }
 
-// State returns the networks, nodes and endpoints that are in effect, without bindings. The
+// State returns the objects that are in effect, without bindings. The
 // caller must not change the maps, which belong to the Resolver.
 func (r *Resolver) State() model.State {
 	r.resolve()
 	return r.state
 }
 
-// Problems returns the problems of all Networks, SRv6Nodes and NetworkEndpoints.
+// Problems returns the problems of all objects but the bindings.
 func (r *Resolver) Problems() map[model.Ref][]model.Problem {
 	r.resolve()
 	return maps.Clone(r.problems)
@@ -102,6 +102,7 @@ func (r *Resolver) Problems() map[model.Ref][]model.Problem {
 func (r *Resolver) resolve() {
 	r.ResolveNetworks()
 	r.resolveNodes()
+	r.resolvePolicies()
 	for k := range r.dirty {
 		r.resolveEndpoint(k)
 	}
@@ -116,8 +117,12 @@ func (r *Resolver) Stored(kind string) []model.Ref {
 		return refs(r.nodes, nodeRef)
 	case v1alpha1.KindNetworkEndpoint:
 		return refs(r.endpoints, endpointRef)
+	case model.KindPolicy:
+		return refs(r.policies.rows, model.PolicyKey.Ref)
+	case KindDefinition:
+		return refs(r.policies.definitions, func(k model.Ref) model.Ref { return model.Ref{Kind: kind, Namespace: k.Namespace, Name: k.Name} })
 	case KindNamespace:
-		return refs(r.namespaces, func(name string) model.Ref { return model.Ref{Kind: kind, Name: name} })
+		return refs(r.state.Namespaces, func(name string) model.Ref { return model.Ref{Kind: kind, Name: name} })
 	}
 	return nil
 }

@@ -22,6 +22,10 @@ type Candidates struct {
 	Nodes     []model.Node
 	Endpoints []model.Endpoint
 	Bindings  []Explicit
+	Policies  []model.Policy
+	// Namespaces has the labels of the namespaces that have a manifest, and nil if that is invalid. Any other
+	// namespace has no label but its name.
+	Namespaces map[string]*model.Namespace
 }
 
 // Explicit is a binding that is written as an FDBEntry or Neighbor manifest, instead of being derived from an
@@ -90,6 +94,10 @@ func (s *Standalone) Resolve(c Candidates) (model.State, []model.Problem) {
 		r.putEndpoint(e.EndpointKey, &endpointRow{Endpoint: e,
 			age: age(identity{object: endpointRef(e.EndpointKey), network: e.Network, mac: e.MAC, device: e.device()})})
 	}
+	for _, p := range c.Policies {
+		r.putPolicy(p.PolicyKey, &policyRow{Policy: p})
+	}
+	r.addNamespaces(&c)
 	r.bindEndpoints(s.last.Neighbors)
 	var ofBindings []model.Problem
 	for _, x := range c.Bindings {
@@ -100,6 +108,23 @@ func (s *Standalone) Resolve(c Candidates) (model.State, []model.Problem) {
 	state, list := r.result()
 	s.last = state
 	return state, append(slices.DeleteFunc(list, func(p model.Problem) bool { return p.Is == nil }), ofBindings...)
+}
+
+// addNamespaces stores the labels of all namespaces that the candidates mention.
+func (s *Snapshot) addNamespaces(c *Candidates) {
+	add := func(name string) {
+		n, written := c.Namespaces[name]
+		if !written && name != "" {
+			n = &model.Namespace{}
+		}
+		publish(s.state.Namespaces, &s.delta.Namespaces, name, n)
+	}
+	for i := range c.Endpoints {
+		add(c.Endpoints[i].Namespace)
+	}
+	for i := range c.Bindings {
+		add(c.Bindings[i].Binding.Endpoint.Namespace)
+	}
 }
 
 // inEffect reports whether the last call of Resolve accepted a Network, SRv6Node or NetworkEndpoint.

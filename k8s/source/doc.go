@@ -5,8 +5,9 @@
 //
 //	API server --reflectors--> Resolver and binding cache --Take--> model.Delta
 //
-// A Source watches all Networks and SRv6Nodes, and the NetworkEndpoints of its node. It watches Namespaces
-// only once the network of a local endpoint selects them by label.
+// A Source watches all Networks and SRv6Nodes, and the NetworkEndpoints of its node. If the cluster has
+// the CRD of MultiNetworkPolicy, it also watches all policies, NetworkAttachmentDefinitions and Namespaces. Otherwise
+// it watches for that CRD, and watches Namespaces only once a Network selects them by label.
 //
 // It watches FDBEntries and Neighbors twice. One watch selects the hosted networks, which have or recently
 // had an endpoint on this node. The other selects the bindings that this node manages, in any network. A

@@ -5,8 +5,10 @@ package source
 import (
 	"context"
 	"fmt"
+	"sync"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -17,6 +19,7 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/policy"
 	"picot.dev/picot/k8s/resolve"
 )
 
@@ -38,6 +41,8 @@ type sink[T runtime.Object] struct {
 	synced  func()
 	decode  client.Decode           // decodes the object in a watch event; if it is nil, client-go's decoder is used
 	convert func(obj any) (T, bool) // converts an object from a list response to the cached type T; may be nil
+	// notFound, if set, is called when the API server does not know the resource. It must end the watch.
+	notFound context.CancelFunc
 
 	*connection
 	first bool // true until the reflector's first list of objects has been applied to the cache
@@ -122,7 +127,11 @@ func (s *sink[T]) Transformer() cache.TransformFunc {
 	return func(obj any) (any, error) {
 		if o, ok := obj.(metav1.Object); ok {
 			o.SetManagedFields(nil)
-			o.SetAnnotations(only(o.GetAnnotations(), v1alpha1.AllowDisruptionAnnotation))
+			annotation := v1alpha1.AllowDisruptionAnnotation
+			if _, ok := obj.(*policy.Object); ok {
+				annotation = policy.ForAnnotation
+			}
+			o.SetAnnotations(only(o.GetAnnotations(), annotation))
 			o.SetOwnerReferences(nil)
 			if _, ok := obj.(*corev1.Namespace); ok {
 				return obj, nil
@@ -166,13 +175,20 @@ func reflectOnce[T runtime.Object](ctx context.Context, s *Source, example T, to
 		o.LabelSelector, o.FieldSelector = l.selector.label, l.selector.field
 		return o
 	}
+	record := func(ctx context.Context, r request, err error) {
+		if to.notFound != nil && apierrors.IsNotFound(err) {
+			to.notFound()
+			return
+		}
+		s.recordResult(ctx, r, err)
+	}
 	lw := &cache.ListWatch{
 		ListWithContextFunc: func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
 			l.prepare(&o)
 			out := l.list()
 			err := s.opts.Client.List(ctx, r, narrow(o), out)
 			l.failed = l.failed || err != nil
-			s.recordResult(ctx, request{v, false}, err)
+			record(ctx, request{v, false}, err)
 			return out, err
 		},
 		WatchFuncWithContext: func(ctx context.Context, o metav1.ListOptions) (w watch.Interface, err error) {
@@ -181,7 +197,7 @@ func reflectOnce[T runtime.Object](ctx context.Context, s *Source, example T, to
 				w, err = to.watch(ctx, r, narrow(o))
 			}
 			l.watched(o, err)
-			s.recordResult(ctx, request{v, true}, err)
+			record(ctx, request{v, true}, err)
 			return w, err
 		},
 	}
@@ -232,16 +248,20 @@ func (s *Source) followEndpoints(ctx context.Context) {
 		}))
 }
 
-// followNamespaces watches the Namespaces, but starts only once the Resolver needs their labels. If all
-// Networks select namespaces by name, the watch is never opened.
+// followNamespaces watches the Namespaces, but starts only once their labels are needed. If all
+// Networks select namespaces by name and the policies have no CRD, the watch is never opened.
 func (s *Source) followNamespaces(ctx context.Context) {
 	select {
 	case <-s.needsLabels:
 	case <-ctx.Done():
 		return
 	}
+	synced := sync.OnceFunc(func() {
+		s.markSynced(resolve.KindNamespace)
+		close(s.namespacesListed)
+	})
 	follow(ctx, s, client.ResourceNamespaces, selector{}, &corev1.Namespace{}, func() runtime.Object { return &corev1.NamespaceList{} },
-		resolverSink(resolve.KindNamespace, nil, func(p *projection, _, name string, o *corev1.Namespace) (keys []Object) {
+		resolverSink(resolve.KindNamespace, synced, func(p *projection, _, name string, o *corev1.Namespace) (keys []Object) {
 			signal(s.hosted)
 			for _, k := range p.SetNamespace(name, o) {
 				keys = append(keys, p.endpointObjects(k)...)

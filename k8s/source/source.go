@@ -14,6 +14,7 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/resolve"
 )
 
 // Options configures a Source. Client and Node are required.
@@ -53,6 +54,8 @@ type Gates struct {
 	Networks  bool
 	Nodes     bool
 	Endpoints bool
+	// Policies is true once the Source has the policies, and the Namespaces if any selector needs their labels.
+	Policies bool
 	// Own is true once the Source has listed the bindings whose status.managingNode is this node.
 	Own bool
 	// Hosted is the set of networks for which the first list of FDBEntries and Neighbors has been received.
@@ -61,9 +64,9 @@ type Gates struct {
 	Held bool
 }
 
-// Open reports whether the fields Networks, Nodes, Endpoints and Own are all true. It ignores the
+// Open reports whether the fields Networks, Nodes, Endpoints, Policies and Own are all true. It ignores the
 // fields Hosted and Held.
-func (g *Gates) Open() bool { return g.Networks && g.Nodes && g.Endpoints && g.Own }
+func (g *Gates) Open() bool { return g.Networks && g.Nodes && g.Endpoints && g.Policies && g.Own }
 
 // Source watches the API server and caches the objects that concern one node. Create it with New.
 type Source struct {
@@ -72,7 +75,8 @@ type Source struct {
 	changed  chan struct{} // signalled when Source.Take may return new changes of the desired state
 	hosted   chan struct{} // signalled when the set of networks with endpoints on this node may have changed
 	// needsLabels is signalled when the labels of Namespaces are needed, which starts their watch.
-	needsLabels chan struct{}
+	needsLabels      chan struct{}
+	namespacesListed chan struct{} // closed after the first list of Namespaces
 
 	mu    sync.Mutex
 	p     *projection
@@ -86,6 +90,8 @@ type Source struct {
 	watchErrors map[request]failing // the list and watch requests whose last attempt failed
 	// deletedCRDs is true for a resource from the deletion of its CRD until its requests fail or the CRD returns.
 	deletedCRDs map[string]bool
+	// policiesListed is false from the discovery of the policies' CRD until their list.
+	policiesListed bool
 }
 
 // New returns a Source. The Source sends no request until Run is called.
@@ -93,17 +99,18 @@ func New(o Options) *Source {
 	o.KeepWatching = cmp.Or(o.KeepWatching, 5*time.Minute)
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	s := &Source{
-		opts:        o,
-		changed:     make(chan struct{}, 1),
-		hosted:      make(chan struct{}, 1),
-		needsLabels: make(chan struct{}, 1),
-		p:           newProjection(o.Node),
-		epoch:       &epoch{over: make(chan struct{})},
-		synced:      map[string]bool{},
-		gates:       Gates{Hosted: map[string]bool{}},
-		held:        map[string]bool{},
-		deletedCRDs: map[string]bool{},
-		watchErrors: map[request]failing{},
+		opts:             o,
+		changed:          make(chan struct{}, 1),
+		hosted:           make(chan struct{}, 1),
+		needsLabels:      make(chan struct{}, 1),
+		namespacesListed: make(chan struct{}),
+		p:                newProjection(o.Node),
+		epoch:            &epoch{over: make(chan struct{})},
+		synced:           map[string]bool{},
+		gates:            Gates{Hosted: map[string]bool{}},
+		held:             map[string]bool{},
+		deletedCRDs:      map[string]bool{},
+		watchErrors:      map[request]failing{},
 	}
 	s.p.feedback = o.Feedback
 	return s
@@ -128,6 +135,7 @@ func (s *Source) Run(ctx context.Context) {
 	run(s.followNodes)
 	run(s.followEndpoints)
 	run(s.followNamespaces)
+	run(s.followPolicies)
 	run(func(ctx context.Context) {
 		s.p.fdb.follow(ctx, s, byNode, s.ownSelector(), s.ownSynced(v1alpha1.KindFDBEntry))
 	})
@@ -147,6 +155,8 @@ func (s *Source) Changes() <-chan struct{} { return s.changed }
 func (s *Source) Take() (model.Delta, Gates) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.gates.Policies = s.gates.Policies ||
+		s.synced[model.KindPolicy] && s.gates.Networks && (s.synced[resolve.KindNamespace] || !s.p.NeedsLabels())
 	g := s.gates
 	g.Hosted = maps.Clone(g.Hosted)
 	g.Held = !slices.ContainsFunc(s.heldNetworks(), func(name string) bool { return !g.Hosted[name] })
@@ -165,14 +175,16 @@ func (s *Source) Relists() uint64 {
 	return s.relists
 }
 
-// Problems returns the problems of all cached objects. It omits endpoints until the Networks have been
-// listed, because until then every endpoint's network appears to be missing.
+// Problems returns the problems of all cached objects. It omits endpoints and policies until the Networks have been
+// listed, because until then every network appears to be missing.
 func (s *Source) Problems() map[model.Ref][]model.Problem {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := s.p.allProblems()
 	if !s.gates.Networks {
-		maps.DeleteFunc(out, func(ref model.Ref, _ []model.Problem) bool { return ref.Kind == v1alpha1.KindNetworkEndpoint })
+		maps.DeleteFunc(out, func(ref model.Ref, _ []model.Problem) bool {
+			return ref.Kind == v1alpha1.KindNetworkEndpoint || ref.Kind == model.KindPolicy
+		})
 	}
 	return out
 }

@@ -15,7 +15,6 @@ import (
 
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
-	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 )
 
@@ -56,11 +55,8 @@ func (s *Source) WatchFindings(listed bool) (all finding.List) {
 		}
 	}
 	for r, f := range failures {
-		code, name := watchFinding(f.err).Code, r.resource
-		if name != client.ResourceNamespaces {
-			name += "." + v1alpha1.Group
-		}
-		resources[code] = append(resources[code], name)
+		code := watchFinding(f.err).Code
+		resources[code] = append(resources[code], client.FullName(r.resource))
 		if other, ok := oldest[code]; !ok || f.since.Before(other.since) {
 			oldest[code] = f
 		}
@@ -89,6 +85,8 @@ func watchFinding(err error) finding.Finding {
 	switch {
 	case errors.Is(err, errCRDDeleted):
 		return finding.Finding{Code: finding.CRDMissing, Cause: err.Error(), Remedy: "remove the finalizers of its last objects, and install picot's CRDs again"}
+	case errors.Is(err, errNotServed):
+		return finding.Finding{Code: finding.CRDMissing, Cause: err.Error(), Remedy: "let the CRD serve v1beta1 of MultiNetworkPolicy, or v1 of NetworkAttachmentDefinition"}
 	case apierrors.IsNotFound(err):
 		return finding.Finding{Code: finding.CRDMissing, Cause: "the API server does not know this kind", Remedy: "install picot's CRDs with its chart or with data.yaml"}
 	case apierrors.IsForbidden(err):

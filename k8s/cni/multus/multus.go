@@ -74,18 +74,9 @@ func ReadNetwork(ctx context.Context, api *client.Client, name types.NamespacedN
 	} else if err != nil {
 		return "", fmt.Errorf("read NetworkAttachmentDefinition %s: %w", name, err)
 	}
-	type plugin struct{ Type, Network string }
-	var object struct{ Spec struct{ Config string } }
-	var config struct {
-		plugin
-		Plugins []plugin
-	}
-	if json.Unmarshal(body, &object) == nil && json.Unmarshal([]byte(object.Spec.Config), &config) == nil {
-		for _, p := range append(config.Plugins, config.plugin) {
-			if p.Type == "picot" && cniapi.IsNetworkName(p.Network) {
-				network = p.Network
-			}
-		}
+	var d Definition
+	if json.Unmarshal(body, &d) == nil {
+		network, _ = d.Network()
 	}
 	return network, nil
 }

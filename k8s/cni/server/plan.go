@@ -8,9 +8,11 @@ import (
 	"crypto/sha256"
 	"net/netip"
 	"slices"
+	"time"
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/internal/retry"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/multus"
 )
@@ -35,6 +37,9 @@ func (s *Server) asks(ctx context.Context, r *cniapi.Request) (bool, error) {
 // for a pod that is refused.
 func (s *Server) plan(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachment, error) {
 	if err := s.available(); err != nil {
+		return nil, err
+	}
+	if err := s.awaitPolicies(ctx); err != nil {
 		return nil, err
 	}
 	objects, err := s.objects(ctx, r, cniapi.PathPlan)
@@ -168,4 +173,15 @@ func macOf(network, namespace, name string) packet.MAC {
 	mac := packet.MAC(sum[:6])
 	mac[0] = mac[0]&^1 | 2
 	return mac
+}
+
+// awaitPolicies keeps a pod waiting while the agent might lack a policy for it. After an outage of the API server each
+// watch returns by itself, within ten seconds.
+func (s *Server) awaitPolicies(ctx context.Context) error {
+	for end := time.Now().Add(10 * time.Second); !s.o.Source.PoliciesCurrent(); {
+		if time.Now().After(end) || !retry.Sleep(ctx, 50*time.Millisecond) {
+			return retryLater("agent of node %s cannot watch the MultiNetworkPolicies in the API server", s.o.Node)
+		}
+	}
+	return nil
 }

@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package manifests
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"picot.dev/picot/internal/model"
+)
+
+const dbPolicy = `apiVersion: k8s.cni.cncf.io/v1beta1
+kind: MultiNetworkPolicy
+metadata:
+  name: db
+  annotations: {k8s.v1.cni.cncf.io/policy-for: red}
+spec:
+  ingress:
+  - ports: [{port: 5432}]
+`
+
+func TestNoMistakeInAManifestLiftsAPolicy(t *testing.T) {
+	edit := func(from, to string) string { return strings.Replace(dbPolicy, from, to, 1) }
+	const allows, closed, hidden = "isolates true, rules 1, hidden 0", "isolates true, rules 0, hidden 0", "isolates false, rules 0, hidden 1"
+	for _, c := range []struct{ name, text, want string }{
+		{"a wrong value", edit("5432", "0"), closed},
+		{"an unknown field in a rule", edit("ports", "port"), closed},
+		{"a misspelled spec", edit("spec", "specs"), closed},
+		{"a misspelled annotation", edit("policy-for", "policyfor"), hidden},
+		{"a misspelled kind", edit("MultiNetworkPolicy", "MultiNetworkPolicies"), hidden},
+		{"another version", edit("v1beta1", "v1"), hidden},
+		{"broken YAML", edit("}]", "]"), hidden},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			dir := t.TempDir()
+			r := newReader(dir)
+			read := func(text, want string) {
+				t.Helper()
+				write(t, dir, "lab.yaml", lab, "policy.yaml", text)
+				s, errs := r.read()
+				d := s.Policies[model.PolicyKey{Namespace: "default", Name: "db"}].Ingress
+				got := fmt.Sprintf("isolates %t, rules %d, hidden %d", d.Isolates, len(d.Rules), len(s.HiddenPolicies))
+				if !strings.HasPrefix(got, want) || (len(errs) == 0) != (text == dbPolicy) {
+					t.Errorf("%s, errors %v; want %s", got, errs, want)
+				}
+			}
+			read(c.text, c.want)
+			read(dbPolicy, allows)
+			read(c.text, "isolates true, rules 1")
+		})
+	}
+}
+
+func TestLabelsOfNamespaces(t *testing.T) {
+	const namespace = "{apiVersion: v1, kind: Namespace, metadata: {name: default, labels: {team: %s}}}"
+	notA := model.Selector{{Key: "team", Operator: model.OpNotIn, Values: []string{"a"}}}
+	for text, want := range map[string]string{
+		"": "true true", fmt.Sprintf(namespace, "a"): "false true", fmt.Sprintf(namespace, "b"): "true true", fmt.Sprintf(namespace, "[a]"): "false false",
+	} {
+		dir := t.TempDir()
+		write(t, dir, "lab.yaml", lab, "namespace.yaml", text)
+		s, _ := Load(dir)
+		if got := fmt.Sprint(notA.MatchesNamespace("default", s.Namespaces)); got != want {
+			t.Errorf("%q: matches and known: %s, want %s", text, got, want)
+		}
+	}
+}

@@ -1,0 +1,162 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resolve
+
+import (
+	"fmt"
+	"slices"
+
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/policy"
+)
+
+// A policy holds for each Network that an entry of its annotation policy-for leads to. An entry names a
+// NetworkAttachmentDefinition, or else a Network. Pods stay attached when their definition is changed or deleted, so a
+// policy also keeps the Networks that it had, until its annotation changes or it is recreated.
+
+// KindDefinition is the API kind of Multus' NetworkAttachmentDefinitions.
+const KindDefinition = "NetworkAttachmentDefinition"
+
+// policies holds the MultiNetworkPolicies and the objects that they name.
+type policies struct {
+	rows map[model.PolicyKey]*policyRow
+	// definitions has the Network of each NetworkAttachmentDefinition, or "" for that of another plugin. As in
+	// [model.Policy.For], the keys have no Kind.
+	definitions map[model.Ref]string
+	// byName has the policies that depend on a Network or on a NetworkAttachmentDefinition, by that object's name.
+	byName map[string]map[model.PolicyKey]bool
+	dirty  map[model.PolicyKey]bool
+}
+
+// policyRow is a stored policy. Its Networks are those in which it has held so far.
+type policyRow struct {
+	model.Policy
+	mistakes []model.Problem
+}
+
+// SetPolicy stores a MultiNetworkPolicy, or deletes it if o is nil.
+func (r *Resolver) SetPolicy(k model.PolicyKey, o *policy.Object) {
+	if o == nil {
+		r.putPolicy(k, nil)
+		return
+	}
+	last, had := r.previous.Policies[k]
+	if old := r.policies.rows[k]; old != nil {
+		last, had = old.Policy, true
+	}
+	v, mistakes := policy.Parse(o)
+	switch v.Networks = nil; {
+	case !had || last.UID != v.UID:
+	case v.Invalid && !last.Invalid:
+		v, mistakes = last, markKept(mistakes)
+	case slices.Equal(last.For, v.For):
+		v.Networks = last.Networks
+	}
+	r.putPolicy(k, &policyRow{v, mistakes})
+}
+
+// PolicyUID returns the UID of a stored policy, or "".
+func (r *Resolver) PolicyUID(k model.PolicyKey) string {
+	if row := r.policies.rows[k]; row != nil {
+		return row.UID
+	}
+	return ""
+}
+
+func (r *Resolver) putPolicy(k model.PolicyKey, row *policyRow) {
+	r.policies.index(r.policies.rows[k], false)
+	if delete(r.policies.rows, k); row != nil {
+		r.policies.rows[k] = row
+	}
+	r.policies.index(row, true)
+	r.policies.dirty[k] = true
+}
+
+// index adds a policy to byName, or removes it. row may be nil.
+func (p *policies) index(row *policyRow, add bool) {
+	if row == nil {
+		return
+	}
+	for _, target := range row.For {
+		setMember(p.byName, target.Name, row.PolicyKey, add)
+	}
+	for _, name := range row.Networks {
+		setMember(p.byName, name, row.PolicyKey, add)
+	}
+}
+
+// changed marks the policies that depend on an object with this name.
+func (p *policies) changed(name string) {
+	for k := range p.byName[name] {
+		p.dirty[k] = true
+	}
+}
+
+// SetDefinition stores the Network to which a NetworkAttachmentDefinition attaches pods, which is "" if it uses another
+// plugin. If exists is false, it deletes the definition.
+func (r *Resolver) SetDefinition(namespace, name, network string, exists bool) {
+	k := model.Ref{Namespace: namespace, Name: name}
+	if delete(r.policies.definitions, k); exists {
+		r.policies.definitions[k] = network
+	}
+	r.policies.changed(name)
+}
+
+func (r *Resolver) resolvePolicies() {
+	for k := range r.policies.dirty {
+		var next *model.Policy
+		var list []model.Problem
+		if row := r.policies.rows[k]; row != nil {
+			r.policies.index(row, false)
+			row.Networks, list = r.networksOf(&row.Policy)
+			r.policies.index(row, true)
+			if len(row.Networks) > 0 {
+				next = new(row.Policy)
+			}
+			// The mistakes of a policy that is only for other plugins' networks are not picot's to report.
+			if len(row.Networks) > 0 || len(row.For) == 0 {
+				list = append(list, row.mistakes...)
+			}
+		}
+		r.setProblems(k.Ref(), list)
+		publish(r.state.Policies, &r.delta.Policies, k, next)
+	}
+	clear(r.policies.dirty)
+}
+
+// networksOf returns the names of the networks in which a policy holds, and the problems of its annotation.
+func (r *Resolver) networksOf(p *model.Policy) (names []string, list []model.Problem) {
+	problem := func(remedy, format string, args ...any) {
+		list = append(list, model.Problem{Object: p.Ref(), Field: policy.ForField, Is: model.ErrUnknown, Kept: true,
+			Reason: fmt.Sprintf(format, args...), Remedy: remedy})
+	}
+	for _, target := range p.For {
+		switch network, defined := r.policies.definitions[target]; {
+		case !defined:
+			if names = append(names, target.Name); !r.hasNetwork(target.Name) {
+				problem("correct the name, or create the object", "policy-for names %s, which is neither a %s in %s nor a Network",
+					target.Name, KindDefinition, target.Namespace)
+			}
+		case network != "":
+			names = append(names, network)
+		case r.hasNetwork(target.Name) && !slices.Contains(p.Networks, target.Name):
+			problem("rename the definition if the policy is meant for the Network", "policy-for names the %s %s/%s of another plugin, and not Network %[3]s",
+				KindDefinition, target.Namespace, target.Name)
+		}
+	}
+	for _, name := range p.Networks {
+		if !slices.Contains(names, name) && r.hasNetwork(name) {
+			names = append(names, name)
+			problem("add the Network to policy-for before this node restarts, or recreate the policy to end this",
+				"policy-for no longer leads to Network %s; the policy still holds there, because pods may still be attached", name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names), list
+}
+
+// hasNetwork reports whether a Network exists. Until the Networks are listed, those of the previous agent count.
+func (r *Resolver) hasNetwork(name string) bool {
+	_, remembered := r.previous.Networks[name]
+	return remembered || r.networks[name] != nil
+}

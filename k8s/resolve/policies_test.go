@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resolve
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	networkingv1 "k8s.io/api/networking/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/policy"
+)
+
+func TestWhereAPolicyHolds(t *testing.T) {
+	key := model.PolicyKey{Namespace: "shop", Name: "db"}
+	type step func(*Resolver) *Resolver
+	do := func(f func(*Resolver)) step { return func(r *Resolver) *Resolver { f(r); return r } }
+	write := func(uid, targets string, directions ...networkingv1.PolicyType) step {
+		return do(func(r *Resolver) {
+			r.SetPolicy(key, &policy.Object{
+				ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "db", UID: types.UID(uid), Annotations: map[string]string{policy.ForAnnotation: targets}},
+				Spec:       networkingv1.NetworkPolicySpec{Ingress: []networkingv1.NetworkPolicyIngressRule{{}}, PolicyTypes: directions},
+			})
+		})
+	}
+	network := func(name string) step {
+		return do(func(r *Resolver) {
+			r.SetNetwork(name, &v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.NetworkSpec{ID: int32(name[0])}})
+		})
+	}
+	define := func(namespace, name, network string) step {
+		return do(func(r *Resolver) { r.SetDefinition(namespace, name, network, true) })
+	}
+	undefine := do(func(r *Resolver) { r.SetDefinition("shop", "net", "", false) })
+	restart := func(old *Resolver) *Resolver {
+		r := NewSnapshot("n1").Resolver
+		r.Remember(old.State())
+		return r
+	}
+	net, typo := define("shop", "net", "red"), write("1", "blue", "typo")
+	for _, c := range []struct {
+		name          string
+		steps         []step
+		want, problem string
+	}{
+		{"a Network", []step{write("1", "red, other/blue")}, "[blue red] 1", ""},
+		{"a definition", []step{net, write("1", "net")}, "[red] 1", ""},
+		{"a definition before a Network", []step{define("shop", "blue", "red"), write("1", "blue")}, "[red] 1", ""},
+		{"another namespace's definition", []step{define("infra", "net", "red"), write("1", "infra/net")}, "[red] 1", ""},
+		{"a later definition", []step{write("1", "net"), net}, "[red] 1", ""},
+		{"a later Network", []step{write("1", "green"), network("green")}, "[green] 1", ""},
+		{"nothing of that name", []step{define("infra", "net", "red"), write("1", "net")}, "[net] 1", "neither"},
+		{"another plugin's", []step{define("shop", "net", ""), write("1", "net", "typo")}, "[] 0", ""},
+		{"another plugin's, named like a Network", []step{define("shop", "red", ""), write("1", "red")}, "[] 0", "another plugin"},
+		{"such a definition comes later", []step{write("1", "red"), define("shop", "red", "")}, "[red] 1", "still holds"},
+		{"the definition is deleted", []step{net, write("1", "net"), undefine}, "[net red] 1", "still holds"},
+		{"and the agent restarts", []step{net, write("1", "net"), undefine, restart, write("1", "net")}, "[net red] 1", "still holds"},
+		{"and the policy is recreated", []step{net, write("1", "net"), undefine, write("2", "net")}, "[net] 1", "neither"},
+		{"the definition is changed", []step{net, write("1", "net"), define("shop", "net", "blue")}, "[blue red] 1", "still holds"},
+		{"the annotation is changed", []step{write("1", "red"), write("1", "blue")}, "[blue] 1", ""},
+		{"no annotation", []step{write("1", "")}, "[] 0", "missing"},
+		{"new and invalid", []step{typo}, "[blue] 0", "typo"},
+		{"invalid twice", []step{write("1", "red", "typo"), typo}, "[blue] 0", "typo"},
+		{"an invalid edit", []step{write("1", "red"), typo, typo}, "[red] 1", "last valid state"},
+		{"an invalid edit and a restart", []step{write("1", "red"), restart, typo}, "[red] 1", "last valid state"},
+		{"recreated and invalid", []step{write("0", "red"), typo}, "[blue] 0", "typo"},
+		{"deleted", []step{typo, do(func(r *Resolver) { r.SetPolicy(key, nil) })}, "[] 0", ""},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			r, state := network("red")(network("blue")(NewSnapshot("n1").Resolver)), model.NewState()
+			for _, step := range c.steps {
+				r = step(r)
+				state.Apply(r.Take())
+			}
+			p, list := state.Policies[key], r.Problems()[key.Ref()]
+			if got := fmt.Sprint(p.Networks, len(p.Ingress.Rules)); got != c.want {
+				t.Errorf("networks and number of rules: %s, want %s", got, c.want)
+			}
+			if (len(list) == 0) != (c.problem == "") || !strings.Contains(fmt.Sprint(list), c.problem) {
+				t.Errorf("problems %v, want %q", list, c.problem)
+			}
+		})
+	}
+}

@@ -1,0 +1,109 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package source
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"math/rand/v2"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/watch"
+
+	"picot.dev/picot/internal/retry"
+	"picot.dev/picot/k8s/client"
+)
+
+// This file watches the kinds of other projects, whose CRDs may be absent, come later or be deleted. While a CRD is
+// absent, the Source watches for it instead of its objects. Only a missing CRD means that there are no objects. After
+// any other failure the cached ones stay in effect.
+
+// errNotServed stands for the error of a watch whose CRD exists, but lacks the version that picot reads.
+var errNotServed = errors.New("its CRD exists, but the API server does not serve the version that picot reads")
+
+// servedWithin is how long a new CRD may take until the API server serves its objects.
+const servedWithin = 10 * time.Second
+
+// followOptional is like follow, for a resource in [client.CNIGroup]. It calls prepare whenever it has found the CRD.
+func followOptional[O any, T interface {
+	*O
+	runtime.Object
+}](ctx context.Context, s *Source, resource string, to *sink[T], prepare func()) {
+	to.decode = func(_ watch.EventType, text []byte) (runtime.Object, error) {
+		o := T(new(O))
+		return o, json.Unmarshal(text, o)
+	}
+	listed, attempt, since := to.synced, 0, time.Now()
+	crd := request{view: view{resource, selector{field: "metadata.name=" + client.FullName(resource)}}}
+	to.synced = func() {
+		attempt, since = 0, time.Time{}
+		s.recordResult(ctx, crd, nil)
+		listed()
+	}
+	none := func() {
+		s.update(nil, func(p *projection) []Object {
+			keys, _ := to.replace(p, nil, "")
+			return keys
+		})
+		to.synced()
+	}
+	for ; ctx.Err() == nil; attempt++ {
+		err := s.awaitCRD(ctx, crd.view, none)
+		if err == nil {
+			prepare()
+			var served context.Context
+			served, to.notFound = context.WithCancel(ctx)
+			follow(served, s, resource, selector{}, T(new(O)), func() runtime.Object { return &listOf[O]{} }, to)
+			to.notFound()
+			if since.IsZero() {
+				since = time.Now()
+			} else if time.Since(since) > servedWithin {
+				err = errNotServed
+			}
+		}
+		if err != nil {
+			s.recordResult(ctx, crd, err)
+		}
+		retry.Sleep(ctx, retry.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}.Jittered(attempt+1))
+	}
+}
+
+// awaitCRD returns nil once the CRD of a resource exists. If it has to wait, it first calls absent.
+func (s *Source) awaitCRD(ctx context.Context, v view, absent func()) error {
+	crds := s.opts.Client.CRDs()
+	get, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	if _, err := crds.Get(get, client.FullName(v.resource), metav1.GetOptions{}); !apierrors.IsNotFound(err) {
+		return err
+	}
+	absent()
+	for {
+		// A watch without a resourceVersion begins with the objects that exist, so no event can be missed.
+		w, err := crds.Watch(ctx, metav1.ListOptions{FieldSelector: v.selector.field, TimeoutSeconds: new(300 + rand.Int64N(300))})
+		if err != nil {
+			return err
+		}
+		e := <-w.ResultChan()
+		w.Stop()
+		if e.Type == watch.Added {
+			return nil
+		}
+		if !sleepJitter(ctx) {
+			return ctx.Err()
+		}
+	}
+}
+
+// listOf is a list of objects whose kind the client's scheme does not have.
+type listOf[O any] struct {
+	metav1.TypeMeta `json:",inline"`
+	metav1.ListMeta `json:"metadata"`
+	Items           []O `json:"items"`
+}
+
+// DeepCopyObject implements runtime.Object. Nothing changes a list, so the copy shares its items.
+func (l *listOf[O]) DeepCopyObject() runtime.Object { return new(*l) }

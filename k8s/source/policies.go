@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package source
+
+import (
+	"context"
+	"sync"
+
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/cni/multus"
+	"picot.dev/picot/k8s/policy"
+	"picot.dev/picot/k8s/resolve"
+)
+
+// followPolicies watches the MultiNetworkPolicies. If their CRD exists, it first lists the Namespaces and the
+// NetworkAttachmentDefinitions, so that each policy has its whole meaning when it arrives.
+func (s *Source) followPolicies(ctx context.Context) {
+	var group sync.WaitGroup
+	defer group.Wait()
+	start := sync.OnceFunc(func() {
+		signal(s.needsLabels)
+		definitions := make(chan struct{})
+		group.Go(func() { s.followDefinitions(ctx, sync.OnceFunc(func() { close(definitions) })) })
+		for _, listed := range []chan struct{}{definitions, s.namespacesListed} {
+			select {
+			case <-listed:
+			case <-ctx.Done():
+			}
+		}
+	})
+	setCurrent := func(current bool) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.policiesListed = current
+	}
+	prepare := func() {
+		setCurrent(false)
+		start()
+	}
+	synced := func() {
+		setCurrent(true)
+		s.markSynced(model.KindPolicy)
+	}
+	followOptional(ctx, s, client.ResourcePolicies,
+		resolverSink(model.KindPolicy, synced, func(p *projection, namespace, name string, o *policy.Object) []Object {
+			p.SetPolicy(model.PolicyKey{Namespace: namespace, Name: name}, o)
+			return nil
+		}), prepare)
+}
+
+func (s *Source) followDefinitions(ctx context.Context, synced func()) {
+	followOptional(ctx, s, client.ResourceDefinitions,
+		resolverSink(resolve.KindDefinition, synced, func(p *projection, namespace, name string, o *multus.Definition) []Object {
+			network, known := "", false
+			if o != nil {
+				network, known = o.Network()
+			}
+			p.SetDefinition(namespace, name, network, known)
+			return nil
+		}), func() {})
+}
+
+// PoliciesCurrent reports whether the Source has all policies and learns of new ones. Otherwise a new port might
+// miss a policy that is older than its pod.
+func (s *Source) PoliciesCurrent() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for r := range s.watchErrors {
+		if r.resource == client.ResourcePolicies || r.resource == client.ResourceDefinitions {
+			return false
+		}
+	}
+	return s.policiesListed
+}
+
+// PolicyUID returns the UID of a policy, or "".
+func (s *Source) PolicyUID(k model.PolicyKey) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.p.PolicyUID(k)
+}
+
+// IsFirstNode reports whether no other node with a running agent has a name that sorts before this node's. That node
+// does a job that one agent should do for all.
+func (s *Source) IsFirstNode() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for name, n := range s.p.State().Nodes {
+		if name < s.opts.Node && n.Receives != nil && !n.Dead {
+			return false
+		}
+	}
+	return true
+}
