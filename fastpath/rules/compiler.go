@@ -35,8 +35,9 @@ type namespace struct {
 	id        uint64
 	classes   map[Member]*class
 	policies  map[string]*policy
-	version   uint64 // counts the changes of policies, from 1
-	terms     bits   // the terms whose namespace selector matches; valid if evaluated is true
+	version   uint64  // counts the changes of policies, from 1
+	recent    []*Port // the ports that were compiled last, with the current policies
+	terms     bits    // the terms whose namespace selector matches; valid if evaluated is true
 	evaluated bool
 }
 

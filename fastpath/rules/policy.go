@@ -51,7 +51,7 @@ func (c *Compiler) SetPolicy(spec *model.Policy) {
 		c.terms.release(old.terms)
 	}
 	n.policies[spec.Name] = p
-	n.version++
+	n.version, n.recent = n.version+1, nil
 }
 
 // DeletePolicy deletes a policy, if it exists.
@@ -62,7 +62,7 @@ func (c *Compiler) DeletePolicy(key model.PolicyKey) {
 	}
 	c.terms.release(n.policies[key.Name].terms)
 	delete(n.policies, key.Name)
-	n.version++
+	n.version, n.recent = n.version+1, nil
 	c.dropIfEmpty(n)
 }
 
@@ -88,10 +88,26 @@ func (c *Compiler) Port(id Class) *Port {
 	if len(selecting) == 0 {
 		x.port = nil
 	} else if x.port == nil || !slices.Equal(selecting, x.port.policies) {
-		x.port = compilePort(selecting, slices.Collect(x.Profile.Ports()))
+		x.port = x.namespace.sharePort(selecting, slices.Collect(x.Profile.Ports()))
 	}
 	x.portAt = x.namespace.version
 	return x.port
+}
+
+// sharePort is like compilePort, but returns a recent result if that fits. The replicas of a workload often differ
+// in a label that no policy selects.
+func (n *namespace) sharePort(policies []*policy, own []model.NamedPort) *Port {
+	const maxRecent = 8
+	for _, p := range n.recent {
+		if slices.Equal(p.policies, policies) && slices.Equal(p.own, own) {
+			return p
+		}
+	}
+	p := compilePort(policies, own)
+	if n.recent = append(n.recent, p); len(n.recent) > maxRecent {
+		n.recent = slices.Delete(n.recent, 0, 1)
+	}
+	return p
 }
 
 func compilePort(policies []*policy, own []model.NamedPort) *Port {
