@@ -264,7 +264,7 @@ var reasonTable = [NumReasons]ReasonInfo{
 	ReasonNoServer:             {"unanswered_no_server", StageGroup, Notable, "the Network leaves DHCP or Router Advertisements to its endpoints, but the sender can reach none with the role dhcpServer or router", "spec.mac of the server's NetworkEndpoint, and spec.grants and spec.isolation of the Network"},
 
 	ReasonUnknownUnicast: {"unknown_unicast", StageLookup, Fault, "the destination MAC has no FDB entry in this network, and picot does not flood", checkBindings},
-	ReasonSegment:        {"segment_denied", StageLookup, Fault, "the network's isolation rules do not allow the sender's segment to send to the target's", "spec.isolation of the Network, spec.segment of both endpoints"},
+	ReasonSegment:        {"segment_denied", StageLookup, Fault, "the network's isolation rules do not allow the sender to send to the target, or a rule may apply and one of them is not known yet", "spec.isolation of the Network, and the labels of both workloads and of their namespaces"},
 	ReasonSamePort:       {"same_port", StageLookup, Fault, "the destination is on the port that the frame came from", "why the sender does not deliver it locally"},
 	ReasonPortDown:       {"port_down", StageLookup, Fault, "the target port is down or deleted", checkDown},
 	ReasonNodeUnresolved: {"next_hop_unresolved", StageLookup, Fault, "there is no usable next hop to the target's node", "picot show nodes: DETAILS names the missing route or neighbour"},
