@@ -264,6 +264,21 @@ func walkExtensions(p []byte, l *Layout) {
 	l.ChainBroken, l.Proto = true, next
 }
 
+// HasSegmentsLeft reports whether the IPv6 packet p has a Routing header that names further destinations (RFC 8200
+// section 4.4). It reads the headers that [Parse] reads.
+func HasSegmentsLeft(p []byte) bool {
+	for next, h := p[6], p[IPv6Len:]; isExtension(next) && len(h) >= 8; {
+		if next == ProtoRouting && h[3] != 0 {
+			return true
+		}
+		if next == ProtoFragment && binary.BigEndian.Uint16(h[2:4])&0xfff8 != 0 {
+			break
+		}
+		next, h = h[0], h[min(extensionLen(next, h), len(h)):]
+	}
+	return false
+}
+
 // extensionLen returns the length in bytes of the extension header h, which has the given type.
 func extensionLen(kind uint8, h []byte) int {
 	switch kind {

@@ -1,0 +1,193 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package flow
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"testing"
+	"time"
+
+	"picot.dev/picot/fastpath/rules"
+	"picot.dev/picot/internal/packet"
+)
+
+// only permits every flow in the directions that are true.
+type only [2]bool
+
+func (o *only) Permits(d rules.Direction, _ rules.Service) bool { return o[d] }
+func (o *only) Isolates(rules.Direction) bool                   { return true }
+
+func permit(directions ...rules.Direction) *only {
+	var o only
+	for _, d := range directions {
+		o[d] = true
+	}
+	return &o
+}
+
+// nth returns a packet of flow n with the given host.
+func nth(host uint32, n int, protocol uint16, k kind, d rules.Direction) *Packet {
+	return &Packet{
+		Direction: d, Local: packet.IPFrom4(1), Remote: packet.IPFrom4(host), protocol: protocol, kind: k,
+		localPort: uint16(n), remotePort: uint16(n >> 16),
+	}
+}
+
+// tracked counts those of the first n flows with a host in which a reply passes.
+func tracked(c *Checker, t *Table, host uint32, n int, protocol uint16, opener rules.Direction, now time.Duration) (count int) {
+	r := permit(opener)
+	for i := range n {
+		if c.Tracks(t, nth(host, i, protocol, datagram, opener.Reverse()), r, int64(now)) {
+			count++
+		}
+	}
+	return count
+}
+
+func TestFlowsExpire(t *testing.T) {
+	type step struct {
+		kind     kind
+		reply    bool
+		finishes bool
+	}
+	syn, synAck, ack := step{kind: request}, step{kind: response, reply: true}, step{kind: middle}
+	fin, finBack := step{kind: middle, finishes: true}, step{kind: middle, reply: true, finishes: true}
+	for name, tc := range map[string]struct {
+		protocol uint16
+		steps    []step
+		life     time.Duration
+	}{
+		"SYN":                  {packet.ProtoTCP, []step{syn}, 2 * time.Minute},
+		"SYN-ACK":              {packet.ProtoTCP, []step{syn, synAck}, 2 * time.Minute},
+		"established":          {packet.ProtoTCP, []step{syn, synAck, ack}, 3 * time.Hour},
+		"half closed":          {packet.ProtoTCP, []step{syn, synAck, ack, fin, fin}, 15 * time.Minute},
+		"closed":               {packet.ProtoTCP, []step{syn, synAck, ack, fin, finBack, ack}, 2 * time.Minute},
+		"opened again":         {packet.ProtoTCP, []step{syn, synAck, fin, finBack, syn, synAck, ack}, 3 * time.Hour},
+		"reset":                {packet.ProtoTCP, []step{syn, synAck, ack, {kind: reset, reply: true}}, 2 * time.Minute},
+		"after a forged reset": {packet.ProtoTCP, []step{syn, synAck, ack, {kind: reset}, ack}, 3 * time.Hour},
+		"UDP":                  {packet.ProtoUDP, []step{{}}, 2 * time.Minute},
+		"UDP with an answer":   {packet.ProtoUDP, []step{{}, {reply: true}}, 3 * time.Minute},
+	} {
+		for _, opener := range []rules.Direction{rules.Ingress, rules.Egress} {
+			// The second time is just before the ticks wrap.
+			for _, start := range []time.Duration{0, expiryMask<<tickShift + 16*time.Second} {
+				c, table := NewChecker(), New(FewWords)
+				for _, s := range tc.steps {
+					p := nth(2, 0, tc.protocol, s.kind, opener)
+					if p.fin = s.finishes; s.reply {
+						p.Direction = opener.Reverse()
+					}
+					if !c.Check(table, p, permit(opener), int64(start)).Passes() {
+						t.Fatalf("%s, %v: %+v is denied", name, opener, s)
+					}
+				}
+				for idle, want := range map[time.Duration]int{tc.life: 1, tc.life + 40*time.Second: 0, 100 * 24 * time.Hour: 0} {
+					if got := tracked(&c, table, 2, 1, tc.protocol, opener, start+idle); got != want {
+						t.Errorf("%s, %v, from %v: %d flows after %v, want %d", name, opener, start, got, idle, want)
+					}
+				}
+			}
+		}
+	}
+}
+
+func TestAFloodOfFlowsSparesTheOthers(t *testing.T) {
+	const flows = 200
+	for name, tc := range map[string]struct {
+		kept, flood rules.Direction
+		protocol    uint16
+		hosts       int
+		answered    bool
+	}{
+		"the port's own, by any flood":     {rules.Egress, rules.Ingress, packet.ProtoUDP, 1 << 20, true},
+		"connections, by a spoofed flood":  {rules.Ingress, rules.Ingress, packet.ProtoTCP, 1 << 20, false},
+		"another host's, by one host":      {rules.Ingress, rules.Ingress, packet.ProtoUDP, 1, true},
+		"a client's, by the port's flood":  {rules.Ingress, rules.Egress, packet.ProtoTCP, 1, true},
+		"the port's own, to a second host": {rules.Egress, rules.Egress, packet.ProtoUDP, 1, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, table, all := NewChecker(), New(Words), permit(rules.Ingress, rules.Egress)
+			// The key is fixed, because with one key in 64 two hosts share their part of the hash.
+			for i, r := 0, rand.New(rand.NewPCG(1, 2)); i < keyWords; i++ {
+				table.key[i] = r.Uint64()
+			}
+			open := func(host uint32, i int, d rules.Direction, answer bool, now time.Duration) {
+				c.Check(table, nth(host, i, tc.protocol, request, d), all, int64(now))
+				if answer {
+					c.Check(table, nth(host, i, tc.protocol, datagram, d.Reverse()), all, int64(now))
+				}
+			}
+			for i := range flows {
+				open(2, i, tc.kept, true, 0)
+			}
+			flood := 150_000 // fills the table twice
+			if tc.kept != tc.flood && tc.flood == rules.Ingress {
+				flood = 1_000_000
+			}
+			for i := range flood {
+				open(uint32(3+i%tc.hosts), i, tc.flood, tc.answered, time.Minute)
+			}
+			if got := tracked(&c, table, 2, flows, tc.protocol, tc.kept, time.Minute); got != flows {
+				t.Errorf("%d of %d flows are left", got, flows)
+			}
+			for _, d := range []rules.Direction{rules.Ingress, rules.Egress} {
+				if open(1<<30, 0, d, false, time.Minute); tracked(&c, table, 1<<30, 1, tc.protocol, d, time.Minute) != 1 {
+					t.Errorf("the full table does not track a new flow of %v", d)
+				}
+			}
+		})
+	}
+}
+
+func TestWorkersShareATable(t *testing.T) {
+	const workers, flows = 4, 1000
+	table := New(Words)
+	var wg sync.WaitGroup
+	for host := range uint32(2 * workers) {
+		wg.Go(func() {
+			c, r := NewChecker(), permit(rules.Egress)
+			for i := range flows { // two workers open each flow
+				c.Check(table, nth(host/2, i, packet.ProtoUDP, datagram, rules.Egress), r, 0)
+			}
+		})
+	}
+	wg.Wait()
+	c := NewChecker()
+	for host := range uint32(workers) {
+		if got := tracked(&c, table, host, flows, packet.ProtoUDP, rules.Egress, 0); got != flows {
+			t.Errorf("host %d has %d flows, want %d", host, got, flows)
+		}
+	}
+	if got := tracked(&c, table, workers, 100_000, packet.ProtoUDP, rules.Egress, 0); got != 0 {
+		t.Errorf("%d flows were never opened", got)
+	}
+}
+
+func TestATableOfGarbageStillTracks(t *testing.T) {
+	c, table := NewChecker(), New(FewWords)
+	for i := headerWords; i < FewWords; i++ {
+		table.words[i].Store(uint64(entry(rand.Uint64()).until(100) | openedByPort))
+	}
+	for _, d := range []rules.Direction{rules.Ingress, rules.Egress} {
+		c.Check(table, nth(2, 0, packet.ProtoUDP, request, d), permit(d), 0)
+		if tracked(&c, table, 2, 1, packet.ProtoUDP, d, 0) != 1 {
+			t.Errorf("a flow of %v is not tracked", d)
+		}
+	}
+}
+
+// BenchmarkCheck is the table's part of a packet. The largest number of flows is a flood, in which each packet opens one.
+func BenchmarkCheck(b *testing.B) {
+	for _, flows := range []int{1, 1 << 15, 1 << 24} {
+		b.Run(fmt.Sprintf("flows=%d", flows), func(b *testing.B) {
+			c, table, r, p := NewChecker(), New(Words), permit(rules.Ingress), nth(2, 0, packet.ProtoUDP, datagram, rules.Ingress)
+			for i := range b.N {
+				n := i & (flows - 1)
+				p.localPort, p.remotePort = uint16(n), uint16(n>>16)
+				c.Check(table, p, r, 0)
+			}
+		})
+	}
+}
