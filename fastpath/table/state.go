@@ -5,6 +5,7 @@ package table
 import (
 	"net/netip"
 
+	"picot.dev/picot/fastpath/flow"
 	"picot.dev/picot/fastpath/rules"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/internal/model"
@@ -30,6 +31,8 @@ type Port struct {
 	// Policies holds the policies that select the port's Member, and is nil if there are none. The Builder sets it.
 	Policies *rules.Port
 	class    rules.Class
+	// Flows tracks the port's flows while it has Policies. Without it no reply passes an isolated direction.
+	Flows *flow.Table
 	// Bandwidth holds the port's rate limits. The Builder sets Ingress and Egress, which enforce them. Each
 	// is nil if its direction has no limit.
 	Bandwidth       model.Bandwidth

@@ -28,6 +28,9 @@ func (w *Walk) admit(s *table.Snapshot, from *table.Port, f *Frame, b []byte, ta
 		f.Drop(ReasonSegment)
 		return
 	}
+	if (to.Policies != nil || from != nil && from.Policies != nil) && !w.passesBothPolicies(s, from, to, f, target) {
+		return
+	}
 	if target.External() {
 		if r := w.checkLeaving(s, in.network, to, b); r != ReasonNone {
 			f.Drop(r)

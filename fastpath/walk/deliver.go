@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 
 	"picot.dev/picot/fastpath/icmperr"
+	"picot.dev/picot/fastpath/rules"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
@@ -31,6 +32,9 @@ func (w *Walk) deliver(s *table.Snapshot, p *table.Port, f *Frame, b []byte, in 
 	}
 	if !s.Allows(in.network, in.sender, target) {
 		f.Drop(ReasonSegment)
+		return
+	}
+	if p.Policies != nil && !w.passesPolicies(s, p, rules.Egress, target, f) {
 		return
 	}
 	node := s.Node(target)

@@ -23,6 +23,8 @@
 // through an external port, mss.go lowers the TCP segment size where long packets would be lost, fragment.go cuts
 // long IPv4 packets, and congestion.go marks or drops frames that have waited too long.
 //
+// policy.go applies the policies of the sender's and the receiver's port, and exempt.go names the frames that no policy stops.
+//
 // signal.go tells learning when the owner of a learned or virtual address may have left.
 //
 // Every frame gets exactly one [Verdict], and every dropped or consumed frame exactly one [DropReason]

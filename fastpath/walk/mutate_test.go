@@ -25,7 +25,7 @@ func TestMutatedFrames(t *testing.T) {
 	snapshots := append(slices.Repeat([]*table.Snapshot{n.Snapshot()}, 7), atTheirLimits(n), relaying(t).Snapshot(), withoutServers(t).Snapshot())
 	outside, elsewhere := newWire(t), newWire(t)
 	elsewhere.Must(elsewhere.SetHolder(Red, table.Holder{}))
-	snapshots = append(snapshots, outside.Snapshot(), elsewhere.Snapshot())
+	snapshots = append(snapshots, outside.Snapshot(), elsewhere.Snapshot(), withPolicies(t))
 	cases := append(AllCases(t), Case{Frame: Tagged(datagram(t, macX, MACA, IPA, ipX), 5)}, Case{Frame: datagram(t, macX, macY, ipY, ipX)},
 		Case{Frame: datagram(t, macX, MACA, IP6A, ownSID)})
 	seed := uint64(20261130)

@@ -53,6 +53,8 @@ const (
 
 	ReasonUnknownUnicast
 	ReasonSegment
+	ReasonPolicyEgress
+	ReasonPolicyIngress
 	ReasonSamePort
 	ReasonPortDown
 	ReasonNodeUnresolved
@@ -212,6 +214,7 @@ const (
 	checkBindings = "picot show fdb and picot show neigh; with an API server: kubectl get fdb,neigh"
 	checkSecurity = "the pod's device; spec.portSecurity and spec.grants of the Network"
 	checkDown     = "that the interface in the target pod is up, and picot show ports"
+	checkPolicies = "picot trace names the policies"
 	checkLimit    = "the limits in picot show ports; spec.bandwidth and spec.grants of the Network, and the bandwidth that the pod asks for"
 	checkNothing  = "nothing: this is expected, picot does not forward broadcast and multicast"
 	checkGroup    = "whether the application can use unicast; picot pcap --dropped shows its frames"
@@ -265,6 +268,8 @@ var reasonTable = [NumReasons]ReasonInfo{
 
 	ReasonUnknownUnicast: {"unknown_unicast", StageLookup, Fault, "the destination MAC has no FDB entry in this network, and picot does not flood", checkBindings},
 	ReasonSegment:        {"segment_denied", StageLookup, Fault, "the network's isolation rules do not allow the sender to send to the target, or a rule may apply and one of them is not known yet", "spec.isolation of the Network, and the labels of both workloads and of their namespaces"},
+	ReasonPolicyEgress:   {"policy_egress", StageLookup, Notable, "the policies that select the sender do not allow the flow, or cannot read the frame", checkPolicies},
+	ReasonPolicyIngress:  {"policy_ingress", StageLookup, Notable, "the policies that select the target do not allow the flow, or cannot read the frame; the drop is counted on the port or uplink that the frame came from", checkPolicies},
 	ReasonSamePort:       {"same_port", StageLookup, Fault, "the destination is on the port that the frame came from", "why the sender does not deliver it locally"},
 	ReasonPortDown:       {"port_down", StageLookup, Fault, "the target port is down or deleted", checkDown},
 	ReasonNodeUnresolved: {"next_hop_unresolved", StageLookup, Fault, "there is no usable next hop to the target's node", "picot show nodes: DETAILS names the missing route or neighbour"},

@@ -7,6 +7,7 @@ import (
 	"hash/maphash"
 
 	"picot.dev/picot/arpnd"
+	"picot.dev/picot/fastpath/flow"
 	"picot.dev/picot/fastpath/observe"
 	"picot.dev/picot/fastpath/outbox"
 	"picot.dev/picot/fastpath/srv6"
@@ -92,8 +93,8 @@ func DefaultLimits() Limits {
 // Walk decides the verdicts of frames. It holds scratch buffers, rate limits and the state of observed ports.
 // Only one goroutine may use it.
 type Walk struct {
-	// Now is the monotonic time in nanoseconds that the rate limits use. The caller must set it before each
-	// batch.
+	// Now is the monotonic time in nanoseconds since New, for the rate limits and the flow tables. The caller must
+	// set it before each batch.
 	Now int64
 
 	// These queues carry events from the Walk to the agent: source addresses and signals for learning,
@@ -136,6 +137,8 @@ type Walk struct {
 	retrying bool // true while RetryUnanswered runs, which must not repeat a request to the outside
 
 	router *table.Router // the next hop that the gateway chose for the traced frame
+
+	policy policyState
 
 	seed maphash.Seed // the hash seed with which loop detection recognises repeated copies of a frame
 }
@@ -186,7 +189,7 @@ func New(ports int, l Limits) *Walk {
 	for kind := range w.Punts {
 		w.Punts[kind] = outbox.New[Punted](min(puntBacklog+ports, maxPunted))
 	}
-	w.seed = maphash.MakeSeed()
+	w.seed, w.policy.checker = maphash.MakeSeed(), flow.NewChecker()
 	w.notices, w.repeated, w.routed = arpnd.NewBucket(noticeRate, noticeBurst, 0), &recentSignals{}, &recentSignals{}
 	w.SetLimits(l)
 	w.peers = arpnd.NewBucket(peerRate, peerBurst, 0)

@@ -57,6 +57,8 @@ func TestEveryDropReasonOfTheWalkIsHit(t *testing.T) {
 	delete(missing, walk.ReasonMACFlapping)  // TestWhereAMACMayEnter
 	delete(missing, walk.ReasonEgressLimit)  // TestRateLimitsHold
 	delete(missing, walk.ReasonIngressLimit) // TestRateLimitsHold
+	delete(missing, walk.ReasonPolicyEgress) // policy_test.go
+	delete(missing, walk.ReasonPolicyIngress)
 	for r := walk.ReasonExternalForeign; r <= walk.ReasonExternalRate; r++ {
 		delete(missing, r) // external_test.go
 	}

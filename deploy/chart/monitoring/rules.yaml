@@ -66,9 +66,9 @@ spec:
         summary: "{{ $value | humanizePercentage }} of the probes between {{ $labels.instance }} and {{ $labels.node }} are lost."
         description: Workloads lose as many packets. Check the links, switches and routers between the two nodes; one of several paths may be down.
     - alert: PicotDropsFrames
-      # A workload's broadcast and multicast, its requests for absent hosts and its frames beyond a rate limit
-      # are losses, but not faults. Consumed frames are not in this metric.
-      expr: sum by (instance, network, reason) (rate(picot_drops_total{reason!~"not_flooded_.*|unanswered_.*|egress_rate_limit|ingress_rate_limit|outer_rate_limit|external_resolving|external_rate_limit"}[5m])) > 100
+      # A workload's broadcast and multicast, its requests for absent hosts, and its frames that a rate limit or
+      # a policy stops are losses, but not faults. Consumed frames are not in this metric.
+      expr: sum by (instance, network, reason) (rate(picot_drops_total{reason!~"not_flooded_.*|unanswered_.*|egress_rate_limit|ingress_rate_limit|policy_.*|outer_rate_limit|external_resolving|external_rate_limit"}[5m])) > 100
       for: 10m
       labels: {severity: warning}
       annotations:

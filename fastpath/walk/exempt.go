@@ -1,0 +1,63 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package walk
+
+import (
+	"slices"
+
+	"picot.dev/picot/fastpath/rules"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/packet"
+)
+
+// No policy stops ARP, ND or DHCP, because a host needs them before any allowed flow. A frame that only looks like one of
+// them must not become a way to reach other hosts or ports.
+
+// isExempt reports whether the frame f passes port p in direction d, whatever its policies say. "peer" is the other end.
+func isExempt(s *table.Snapshot, p *table.Port, d rules.Direction, peer table.Target, f *Frame, l *packet.Layout) bool {
+	n := &s.Networks[p.Net]
+	if l.Proto == packet.ProtoUDP {
+		return n.DHCP.ServerInNetwork && isDHCPWithServer(s, p, d, peer, f, l)
+	}
+	b := f.Bytes()
+	if !isARPOrND(b, l) {
+		return false
+	}
+	if !l.IsIPv6() {
+		return true
+	}
+	// The walk has validated the message where it entered. A router would forward one for an address beyond the link.
+	const hopLimit, onLink = 7, 255
+	to := packet.Destination(b, l)
+	return !l.Fragment && b[l.L3+hopLimit] == onLink && (d == rules.Ingress || to.IsMulticast() || to.IsLinkLocal6() || n.Contains(to))
+}
+
+// isDHCPWithServer reports whether the UDP packet f is a request to a DHCP server of the network, or an answer from one.
+func isDHCPWithServer(s *table.Snapshot, p *table.Port, d rules.Direction, peer table.Target, f *Frame, l *packet.Layout) bool {
+	b := f.Bytes()
+	var request bool
+	switch port := udpDestination(b, l); {
+	case l.Fragment || f.More != 0:
+		return false
+	case l.IsIPv6() && (port == dhcp6Server || port == dhcp6Client):
+		request = port == dhcp6Server
+	case (port == dhcpServer || port == pxeServer) && bootpOf(b, l, bootRequest) != nil:
+		request = true
+	case (port == dhcpClient || port == pxeServer) && bootpOf(b, l, bootReply) != nil:
+	default:
+		return false
+	}
+	n := &s.Networks[p.Net]
+	// A server may also be a router, which would forward the packet. A client whose server is behind a router renews its
+	// lease by broadcast in the end (RFC 2131 section 4.4.5).
+	if to := packet.Destination(b, l); d == rules.Egress && to.IsRoutable() && !n.Contains(to) {
+		return false
+	}
+	server := p.Target()
+	if request == (d == rules.Egress) {
+		server = peer
+	}
+	return server.External() || slices.ContainsFunc(n.Recipients.DHCPServers, func(mac packet.MAC) bool {
+		return s.FDB(p.Net, mac.Uint64()).IsHost(server)
+	})
+}

@@ -1,0 +1,147 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package walk
+
+import (
+	"picot.dev/picot/fastpath/flow"
+	"picot.dev/picot/fastpath/rules"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/packet"
+)
+
+// This file applies the policies of a port to the frames that it sends (deliver.go, admit.go) and to those that it
+// receives (admit.go). Package rules knows which flows they allow, and package flow which frames belong to those. Frames
+// that picot itself answers never get here.
+
+// policyState holds what the check of one frame needs, so that none of it is allocated.
+type policyState struct {
+	checker       flow.Checker
+	packet, quote flow.Packet
+	query         policyQuery
+}
+
+// policyQuery implements [flow.Rules] for a port and one other host.
+type policyQuery struct {
+	snapshot *table.Snapshot
+	port     *table.Port
+	peer     table.Target
+	about    *flow.Packet
+}
+
+func (q *policyQuery) Isolates(d rules.Direction) bool { return q.port.Policies.Isolates(d) }
+
+func (q *policyQuery) Permits(d rules.Direction, s rules.Service) bool {
+	return !q.Isolates(d) || q.snapshot.Permits(q.port, q.peer, rules.Query{Direction: d, Service: s, Address: q.about.Remote, NotIP: q.about.NotIP})
+}
+
+// passesBothPolicies is passesPolicies for the two ends of a frame to the local port "to". The argument "from" is nil
+// for a frame from an uplink.
+func (w *Walk) passesBothPolicies(s *table.Snapshot, from, to *table.Port, f *Frame, target table.Target) bool {
+	switch {
+	case from == nil && !packet.Parse(f.Bytes(), &w.ingress.layout):
+		f.Drop(ReasonInner)
+		return false
+	case from != nil && from.Policies != nil && !w.passesPolicies(s, from, rules.Egress, target, f):
+		return false
+	}
+	return to.Policies == nil || w.passesPolicies(s, to, rules.Ingress, w.ingress.sender, f)
+}
+
+// passesPolicies drops the frame f and returns false if the policies of port p deny it. d is the frame's direction as p
+// sees it, and "peer" is its other end. w.ingress.layout must describe f.
+func (w *Walk) passesPolicies(s *table.Snapshot, p *table.Port, d rules.Direction, peer table.Target, f *Frame) bool {
+	if w.policyVerdict(s, p, d, peer, f).Passes() {
+		return true
+	}
+	if d == rules.Ingress {
+		f.Drop(ReasonPolicyIngress)
+	} else {
+		f.Drop(ReasonPolicyEgress)
+	}
+	return false
+}
+
+// policyVerdict is like passesPolicies, but returns the cause and leaves f as it is.
+func (w *Walk) policyVerdict(s *table.Snapshot, p *table.Port, d rules.Direction, peer table.Target, f *Frame) flow.Verdict {
+	x, b, l := &w.policy, f.Bytes(), &w.ingress.layout
+	if !x.packet.Read(b, l, d) {
+		if p.Policies.Isolates(d) {
+			return flow.Unreadable
+		}
+		return flow.ByRule
+	}
+	if l.Proto != packet.ProtoTCP && isExempt(s, p, d, peer, f, l) {
+		return flow.Exempt
+	}
+	x.checker.DryRun = w.tracing
+	mac := mac48(b)
+	if d == rules.Ingress {
+		mac = mac48(b[6:])
+	}
+	if x.packet.IsError() && x.quote.ReadQuote(b, l, &x.packet) && w.tracksQuote(s, p, peer, mac) {
+		return flow.Error
+	}
+	return x.checker.Check(p.Flows, &x.packet, x.ask(s, p, peer, mac, &x.packet), w.Now)
+}
+
+// tracksQuote reports whether the ICMP error in w.policy is about a flow of port p that the rules allow.
+func (w *Walk) tracksQuote(s *table.Snapshot, p *table.Port, peer table.Target, mac uint64) bool {
+	x := &w.policy
+	if x.packet.Direction == rules.Ingress {
+		// Any router may send the error, so the other end of the flow is the host to which its address leads.
+		if owner := ownerOf(s, p.Net, x.quote.Remote); owner != 0 {
+			if x.checker.Tracks(p.Flows, &x.quote, x.ask(s, p, s.FDB(p.Net, owner), owner, &x.quote), w.Now) {
+				return true
+			}
+		} else if outside := s.Networks[p.Net].Outside; outside != 0 {
+			if x.checker.Tracks(p.Flows, &x.quote, x.ask(s, p, outside, 0, &x.quote), w.Now) {
+				return true
+			}
+		}
+	}
+	return x.checker.Tracks(p.Flows, &x.quote, x.ask(s, p, peer, mac, &x.quote), w.Now)
+}
+
+// ownerOf returns the MAC of the host that has the address ip, or of a next hop towards it. It returns 0 if there is none.
+func ownerOf(s *table.Snapshot, net table.NetIndex, ip packet.IP) uint64 {
+	if route, ok := s.Networks[net].Route(ip); ok {
+		if router, _ := s.Networks[net].Choose(route, 0); router != nil {
+			return router.MAC.Uint64()
+		}
+	}
+	n, _ := s.Neighbor(net, ip)
+	return n.MAC48()
+}
+
+// ask returns the rules of port p for a packet whose other end is "peer". It also sets the packet's Host. The argument
+// "mac" is that of the other end as the frame names it, which may be the gateway's.
+func (x *policyState) ask(s *table.Snapshot, p *table.Port, peer table.Target, mac uint64, about *flow.Packet) flow.Rules {
+	about.Host = hostOf(s, p.Net, peer, mac, about)
+	x.query = policyQuery{s, p, peer, about}
+	return &x.query
+}
+
+// hostOf returns the value of [flow.Packet.Host]. It must stay the same when the host migrates, when a virtual address
+// moves and when a route changes its next hop. It must differ for a later pod that gets the address, and for a host that
+// only claims to have it.
+func hostOf(s *table.Snapshot, net table.NetIndex, peer table.Target, mac uint64, about *flow.Packet) uint64 {
+	const unproven = 1 << 48
+	if about.NotIP {
+		return mac
+	}
+	n, known := s.Neighbor(net, about.Remote)
+	switch {
+	case !known:
+		if s.MayUse(net, peer, about.Remote) {
+			return 0
+		}
+	case n.Static() && n.Movable(): // a virtual address, from which all its endpoints may send
+		return 0
+	case n.MAC48() != mac && !peer.External() && !s.FDB(net, n.MAC48()).IsHost(peer):
+	case n.Static():
+		return n.MAC48()
+	default:
+		return 0
+	}
+	return unproven | mac
+}
