@@ -17,6 +17,7 @@ import (
 	"picot.dev/picot/agent/checkpoint"
 	"picot.dev/picot/agent/device"
 	"picot.dev/picot/agent/external"
+	"picot.dev/picot/agent/flowfile"
 	"picot.dev/picot/agent/nexthop"
 	"picot.dev/picot/agent/portguard"
 	"picot.dev/picot/agent/ports"
@@ -83,6 +84,7 @@ func Run(c Config, dryRun bool, report func(string)) error {
 	if _, err := control.Get(context.Background(), c.RunDir, "/gateway/health"); errors.Is(err, control.ErrNoGateway) {
 		remove("directory of the stopped OVN gateway", control.GatewayDir(c.RunDir), os.RemoveAll)
 	}
+	remove("flow tables", string(flowfile.In(c.RunDir)), os.RemoveAll)
 	remove("leases of host-local", cniapi.LeaseDir(c.RunDir), os.RemoveAll)
 	claims := cniapi.ClaimsIn(c.RunDir)
 	remove("claims of devices", claims.Dir, func(dir string) error {

@@ -5,7 +5,7 @@
 // It promises that a workload never reaches the node's network stack: a port's device is down, or runs picot's
 // program. If it cannot close a port, it makes the agent exit. Its work has three steps in each pass:
 //
-//	Apply    detaches, attaches and repairs ports (sync.go, port.go, driver.go, repair.go)
+//	Apply    detaches, attaches and repairs ports (sync.go, port.go, driver.go, repair.go, flows.go)
 //	BringUp  sets new devices up, once the workers have tables with their ports
 //	Sweep    removes the pins and settings that no endpoint needs any more (sweep.go, originals.go)
 //
@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"picot.dev/picot/agent/device"
+	"picot.dev/picot/agent/flowfile"
 	"picot.dev/picot/agent/linkmon"
 	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/agent/tables"
@@ -56,6 +57,10 @@ type Manager struct {
 	repairs uint64
 	// checkTable is true if the nftables table of the ports may have changed.
 	checkTable bool
+	// unusedFlows holds the removed flow tables that the workers may still use. flowsDue is the time of the next attempt
+	// to create one, or zero.
+	unusedFlows []*flowfile.File
+	flowsDue    time.Time
 	// noMemory is set from the refusal of a port until the memory limit leaves room for one.
 	noMemory error
 	// closeErr is set if a port could not be closed within the time limit manager.CloseWithin. The agent must then

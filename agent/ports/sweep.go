@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"picot.dev/picot/agent/flowfile"
 	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/xsk/xdp"
@@ -21,6 +22,7 @@ import (
 // Sweep removes the BPF pins and saved device settings that no port or uplink needs any more. Call it after
 // the ports and uplinks have taken over the pins that they need.
 func (m *Manager) Sweep(now time.Time) manager.Result {
+	m.releaseFlows()
 	pending := !m.sweepAt.IsZero()
 	due := m.leftover || pending && m.synced || manager.Reached(now, m.sweepAt)
 	if !m.listed || !due {
@@ -87,6 +89,14 @@ func (m *Manager) sweep(certain bool) (left int, err error) {
 			errs = append(errs, fmt.Errorf("settings of %s: %w", name, err))
 		}
 	}
+	errs = append(errs, flowfile.In(m.config.RunDir).Sweep(func(name string) bool {
+		if a := m.attached[name]; a != nil {
+			return !a.flows.clean
+		}
+		_, wanted := want[name]
+		_, there := m.links.Lookup(name)
+		return there && (wanted || held[name])
+	}))
 	return left, errors.Join(errs...)
 }
 

@@ -39,6 +39,7 @@ type port struct {
 	usedByHost bool
 	// wasOpen is true if the device was up and had its program when the agent began to attach it.
 	wasOpen bool
+	flows   flows
 	// mtu is the MTU of the workload's interface, which may be lower than that of the device.
 	mtu int
 	// peerKnown is true while entry.ClampMSS reflects the current state of the veth's other end.
@@ -82,6 +83,7 @@ func (m *Manager) sync(now time.Time) (next time.Time) {
 	m.startChecks(now)
 	m.repairTable()
 	m.openWanted(now, want)
+	m.trackFlows(now, want, false)
 	m.used = len(want) - len(m.missing)
 	for name := range m.unadopted {
 		if _, ok := want[name]; !ok {
@@ -101,6 +103,7 @@ func (m *Manager) nextSync(now time.Time) (next time.Time) {
 	if m.dirty {
 		return now
 	}
+	next = m.flowsDue
 	for _, b := range m.retry {
 		next = manager.Earliest(next, b.Due())
 	}
@@ -142,6 +145,10 @@ func (m *Manager) closeUnwanted(now time.Time, want map[string]model.Endpoint) {
 			continue
 		}
 		delete(m.attached, name)
+		// The workload keeps its connections if its port is only rebuilt, or if its endpoint may still exist.
+		if !same || leaves != detachKeepProgram && want[name].EndpointKey != a.key {
+			m.forgetFlows(a)
+		}
 		if !ok && leaves != detachKeepProgram {
 			m.restoreSettings(a, same)
 		}

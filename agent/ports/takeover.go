@@ -5,6 +5,7 @@ package ports
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"picot.dev/picot/agent/linkmon"
 	"picot.dev/picot/agent/manager"
@@ -98,6 +99,7 @@ func (m *Manager) Inherit(inv manager.Inventory) {
 			m.dirty = true
 		}
 	}
+	m.trackFlows(time.Now(), want, true)
 }
 
 // inherit takes over the program of one port and adds the port to the tables. The port keeps its driver,

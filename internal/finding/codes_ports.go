@@ -33,6 +33,9 @@ const (
 	// MemoryLimitReached means that the agent refuses further ports, because its memory limit leaves no room for
 	// them. Open ports keep working. The agent is unready only if a running workload has lost its port.
 	MemoryLimitReached Code = "MemoryLimitReached"
+	// FlowTableSmall means that a port with a policy has only a small flow table, which a restart of the agent
+	// empties. The agent's memory limit or its run directory leaves no room for the usual one.
+	FlowTableSmall Code = "FlowTableSmall"
 	// NodeFull means that a node has as many ports as --max-ports allows. The agent is unready if an endpoint got
 	// no port for that reason.
 	NodeFull Code = "NodeFull"
