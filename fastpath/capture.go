@@ -81,7 +81,7 @@ type CaptureOptions struct {
 type Captured struct {
 	Time int64 // the time at which the worker received the frame, in Unix nanoseconds
 	// From is the device that received the frame. To is the device that was chosen to send the frame, even if
-	// sending then failed; it is zero if none was chosen.
+	// sending then failed or its policies denied it; it is zero if none was chosen.
 	From, To Device
 	Network  table.NetworkID
 	Verdict  walk.Verdict

@@ -140,12 +140,12 @@ func (r *Captured) describe(w *worker, k *sock, i int, f *walk.Frame) {
 		r.From = PortDevice(table.NewPortID(k.port, 0))
 	}
 	r.Verdict, r.Reason, r.Reply = f.Verdict, f.Reason, f.SendsError()
-	switch f.Verdict {
-	case walk.Local:
+	switch {
+	case f.Verdict == walk.Local, f.Reason == walk.ReasonPolicyIngress:
 		r.To = PortDevice(w.snap.Ports[f.Port].ID)
-	case walk.Remote:
+	case f.Verdict == walk.Remote:
 		r.To, r.SID = UplinkDevice(int(f.Uplink)), finalSID(f.Bytes())
-	case walk.Answered:
+	case f.Verdict == walk.Answered:
 		r.To = r.From
 	}
 }

@@ -82,6 +82,7 @@ type Engine struct {
 	events       *outbox.Reader[SocketEvent]
 	handshakes   *outbox.Reader[esp.Message]
 	refusals     *outbox.Reader[walk.Refusal]
+	droppedFlows *outbox.Reader[walk.DroppedFlow]
 	echoes       *outbox.Reader[walk.EchoAnswer]
 	observations *outbox.Reader[observe.Observation]
 	signals      *outbox.Reader[observe.Signal]
@@ -190,8 +191,8 @@ func build(c Config, mem *xsk.Memory) (*Engine, error) {
 		config: c, mem: mem, life: lifecycle{ended: make(chan struct{})}, start: time.Now(),
 		places:   make([]place, (workload+c.uplinkShards())*c.ChunksPerShard),
 		events:   outbox.NewReader[SocketEvent](),
-		refusals: outbox.NewReader[walk.Refusal](),
-		echoes:   outbox.NewReader[walk.EchoAnswer](), observations: outbox.NewReader[observe.Observation](),
+		refusals: outbox.NewReader[walk.Refusal](), droppedFlows: outbox.NewReader[walk.DroppedFlow](),
+		echoes: outbox.NewReader[walk.EchoAnswer](), observations: outbox.NewReader[observe.Observation](),
 		signals: outbox.NewReader[observe.Signal](),
 		punts:   newPuntReaders(), handshakes: outbox.NewReader[esp.Message](),
 		fallbacks: make(chan error, 4), observed: map[table.PortID]observe.SuppressorOptions{},
@@ -251,6 +252,7 @@ func (e *Engine) newWorker(id int) (*worker, error) {
 	}
 	e.echoes.Add(w.walk.Echoes)
 	e.refusals.Add(w.walk.Refusals)
+	e.droppedFlows.Add(w.walk.DroppedFlows)
 	e.observations.Add(w.walk.Observations)
 	e.signals.Add(w.walk.Signals)
 	if c.CPUs != nil {
@@ -353,6 +355,9 @@ func (e *Engine) Echoes() *outbox.Reader[walk.EchoAnswer] { return e.echoes }
 
 // Refusals returns the reader for samples of the frames that were dropped because of their source.
 func (e *Engine) Refusals() *outbox.Reader[walk.Refusal] { return e.refusals }
+
+// DroppedFlows returns the reader for samples of the flows that workloads are told about.
+func (e *Engine) DroppedFlows() *outbox.Reader[walk.DroppedFlow] { return e.droppedFlows }
 
 // Counters returns a workload port's counters, summed over all workers. Any goroutine may call it.
 func (e *Engine) Counters(port int) Counters { return e.counters(port) }

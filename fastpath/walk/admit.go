@@ -25,14 +25,17 @@ func (w *Walk) admit(s *table.Snapshot, from *table.Port, f *Frame, b []byte, ta
 		return
 	}
 	if !s.Allows(in.network, in.sender, target) {
-		f.Drop(ReasonSegment)
+		w.dropSeparated(from, f)
 		return
 	}
 	if (to.Policies != nil || from != nil && from.Policies != nil) && !w.passesBothPolicies(s, from, to, f, target) {
 		return
 	}
 	if target.External() {
-		if r := w.checkLeaving(s, in.network, to, b); r != ReasonNone {
+		if r := w.checkLeaving(s, in.network, to, b); r == ReasonSegment {
+			w.dropSeparated(from, f)
+			return
+		} else if r != ReasonNone {
 			f.Drop(r)
 			return
 		}

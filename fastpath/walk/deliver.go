@@ -31,7 +31,7 @@ func (w *Walk) deliver(s *table.Snapshot, p *table.Port, f *Frame, b []byte, in 
 		return
 	}
 	if !s.Allows(in.network, in.sender, target) {
-		f.Drop(ReasonSegment)
+		w.dropSeparated(p, f)
 		return
 	}
 	if p.Policies != nil && !w.passesPolicies(s, p, rules.Egress, target, f) {

@@ -33,6 +33,7 @@ func (w *Walk) noteHairpin(s *table.Snapshot, to *table.Port, b []byte) DropReas
 	switch member := s.FDB(to.Net, n.MAC48()); {
 	case !isInside(member):
 	case member.Kind() != table.KindGateway && !s.Allows(w.ingress.network, w.ingress.sender, member):
+		w.beyond = member
 		return ReasonSegment
 	default:
 		w.noteFlow(to, b)

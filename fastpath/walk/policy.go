@@ -18,6 +18,8 @@ type policyState struct {
 	checker       flow.Checker
 	packet, quote flow.Packet
 	query         policyQuery
+	// Only a trace fills these: the questions of the current check, and the results of the earlier ones.
+	asked, checks []PolicyCheck
 }
 
 // policyQuery implements [flow.Rules] for a port and one other host.
@@ -26,12 +28,20 @@ type policyQuery struct {
 	port     *table.Port
 	peer     table.Target
 	about    *flow.Packet
+	log      *[]PolicyCheck // nil unless the frame is traced
 }
 
 func (q *policyQuery) Isolates(d rules.Direction) bool { return q.port.Policies.Isolates(d) }
 
 func (q *policyQuery) Permits(d rules.Direction, s rules.Service) bool {
-	return !q.Isolates(d) || q.snapshot.Permits(q.port, q.peer, rules.Query{Direction: d, Service: s, Address: q.about.Remote, NotIP: q.about.NotIP})
+	if q.log != nil {
+		*q.log = append(*q.log, PolicyCheck{Asked: true, Peer: q.peer, Query: q.question(d, s)})
+	}
+	return !q.Isolates(d) || q.snapshot.Permits(q.port, q.peer, q.question(d, s))
+}
+
+func (q *policyQuery) question(d rules.Direction, s rules.Service) rules.Query {
+	return rules.Query{Direction: d, Service: s, Address: q.about.Remote, NotIP: q.about.NotIP}
 }
 
 // passesBothPolicies is passesPolicies for the two ends of a frame to the local port "to". The argument "from" is nil
@@ -50,14 +60,20 @@ func (w *Walk) passesBothPolicies(s *table.Snapshot, from, to *table.Port, f *Fr
 // passesPolicies drops the frame f and returns false if the policies of port p deny it. d is the frame's direction as p
 // sees it, and "peer" is its other end. w.ingress.layout must describe f.
 func (w *Walk) passesPolicies(s *table.Snapshot, p *table.Port, d rules.Direction, peer table.Target, f *Frame) bool {
-	if w.policyVerdict(s, p, d, peer, f).Passes() {
+	v := w.policyVerdict(s, p, d, peer, f)
+	if w.tracing {
+		w.tracePolicies(p, d, v)
+	}
+	if v.Passes() {
 		return true
 	}
 	if d == rules.Ingress {
 		f.Drop(ReasonPolicyIngress)
+		f.Port = uint16(p.ID.Index())
 	} else {
 		f.Drop(ReasonPolicyEgress)
 	}
+	w.noteDropped(p, f, DroppedFlow{Inbound: d == rules.Ingress, Unreadable: v == flow.Unreadable})
 	return false
 }
 
@@ -117,7 +133,10 @@ func ownerOf(s *table.Snapshot, net table.NetIndex, ip packet.IP) uint64 {
 // "mac" is that of the other end as the frame names it, which may be the gateway's.
 func (x *policyState) ask(s *table.Snapshot, p *table.Port, peer table.Target, mac uint64, about *flow.Packet) flow.Rules {
 	about.Host = hostOf(s, p.Net, peer, mac, about)
-	x.query = policyQuery{s, p, peer, about}
+	x.query = policyQuery{s, p, peer, about, nil}
+	if x.checker.DryRun {
+		x.query.log = &x.asked
+	}
 	return &x.query
 }
 

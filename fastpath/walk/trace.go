@@ -6,7 +6,9 @@ import (
 	"fmt"
 
 	"picot.dev/picot/arpnd"
+	"picot.dev/picot/fastpath/flow"
 	"picot.dev/picot/fastpath/observe"
+	"picot.dev/picot/fastpath/rules"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/packet"
@@ -34,6 +36,12 @@ type Trace struct {
 	// Router is the next hop that the gateway chose for a destination outside the network, or nil.
 	Router *table.Router
 
+	// Sender is the sender as the rules see it. Beyond is set if the isolation rules have dropped a packet that a router
+	// outside would return to this member.
+	Sender, Beyond table.Target
+	// Policies has an element for each port whose policies have checked the frame.
+	Policies []PolicyCheck
+
 	// Message is the frame's ARP, RARP or ND message. Message.Op is OpNone if no such message was parsed.
 	Message arpnd.Message
 	// MAC is the address that was looked up in the FDB, and the field FDB is the result. For a broadcast or
@@ -49,11 +57,41 @@ type Trace struct {
 	Claims []observe.Observation
 }
 
+// PolicyCheck is the decision of one port's policies about a traced frame.
+type PolicyCheck struct {
+	Port      *table.Port
+	Direction rules.Direction // the frame's direction as the port sees it
+	Verdict   flow.Verdict
+	// Peer and Query are the deciding question to the rules. If Asked is false, only Query.Direction is set.
+	Asked bool
+	Peer  table.Target
+	Query rules.Query
+}
+
+// TraceOption changes what a trace assumes.
+type TraceOption func(*Walk)
+
+// AsReply makes the policies take the frame for a reply in a flow that its receiver has opened.
+func AsReply(reply bool) TraceOption { return func(w *Walk) { w.policy.checker.AsReply = reply } }
+
+// tracePolicies records the verdict of a port's policies, with the question in w.policy.asked that has led to it.
+func (w *Walk) tracePolicies(p *table.Port, d rules.Direction, v flow.Verdict) {
+	c := PolicyCheck{Query: rules.Query{Direction: d}}
+	for _, asked := range w.policy.asked {
+		// The other direction is tried last, so it explains a denial only if the frame's own was not asked.
+		if v.Passes() || !c.Asked || asked.Query.Direction == d {
+			c = asked
+		}
+	}
+	c.Port, c.Direction, c.Verdict = p, d, v
+	w.policy.checks, w.policy.asked = append(w.policy.checks, c), nil
+}
+
 // TracePort returns what a worker would do with a frame from port p. It uses a temporary Walk, so it affects
 // neither the workers' rate limits nor learning. Any goroutine may call it. Each call allocates a few hundred
 // kilobytes.
-func TracePort(s *table.Snapshot, p *table.Port, l Limits, frame []byte) (Trace, error) {
-	w, f, err := newTraceWalk(p.ID.Index()+1, l, frame)
+func TracePort(s *table.Snapshot, p *table.Port, l Limits, frame []byte, options ...TraceOption) (Trace, error) {
+	w, f, err := newTraceWalk(p.ID.Index()+1, l, frame, options)
 	if err != nil {
 		return Trace{}, err
 	}
@@ -75,8 +113,8 @@ func TracePort(s *table.Snapshot, p *table.Port, l Limits, frame []byte) (Trace,
 
 // TraceUplink returns what a worker would do with a frame that the given uplink's XDP program passed to it.
 // Like TracePort, it has no side effects.
-func TraceUplink(s *table.Snapshot, uplink int, l Limits, frame []byte) (Trace, error) {
-	w, f, err := newTraceWalk(1, l, frame)
+func TraceUplink(s *table.Snapshot, uplink int, l Limits, frame []byte, options ...TraceOption) (Trace, error) {
+	w, f, err := newTraceWalk(1, l, frame, options)
 	if err != nil {
 		return Trace{}, err
 	}
@@ -85,7 +123,7 @@ func TraceUplink(s *table.Snapshot, uplink int, l Limits, frame []byte) (Trace, 
 }
 
 // newTraceWalk returns a new Walk, and a copy of frame with the headroom that a worker would provide.
-func newTraceWalk(ports int, l Limits, frame []byte) (*Walk, []Frame, error) {
+func newTraceWalk(ports int, l Limits, frame []byte, options []TraceOption) (*Walk, []Frame, error) {
 	if len(frame) > MaxLen {
 		return nil, nil, fmt.Errorf("trace a frame of %d bytes: the limit is %d", len(frame), MaxLen)
 	}
@@ -93,6 +131,9 @@ func newTraceWalk(ports int, l Limits, frame []byte) (*Walk, []Frame, error) {
 	copy(buf[Headroom:], frame)
 	w := New(ports, l)
 	w.tracing = true
+	for _, set := range options {
+		set(w)
+	}
 	return w, []Frame{{Buf: buf, Off: Headroom, Len: len(frame)}}, nil
 }
 
@@ -102,6 +143,7 @@ func (w *Walk) trace(f *Frame) Trace {
 	t := Trace{
 		Verdict: f.Verdict, Reason: f.Reason, ToAgent: f.ToAgent(), Router: w.router,
 		Outside: w.outside, Asks: f.SendsRequest(),
+		Sender: w.ingress.sender, Beyond: w.beyond, Policies: w.policy.checks,
 		Outer: w.outers[0], Claims: w.Observations.Take(),
 		Message: w.ingress.message,
 		MAC:     packet.MACFromUint64(w.keys[0]), FDB: w.targets[0], Net: table.NetIndex(w.keys[0] >> 48),

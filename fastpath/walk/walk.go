@@ -41,7 +41,7 @@ type Frame struct {
 	Reason  DropReason // set if the verdict is Dropped or Consumed
 	Next    Next
 	Uplink  uint8  // the number of the egress uplink, set if Next is Uplink
-	Port    uint16 // the egress port's index in Snapshot.Ports, set if Next is Port
+	Port    uint16 // the egress port's index in Snapshot.Ports, set if Next is Port or Reason is ReasonPolicyIngress
 	MTU     uint16 // if it is not 0, the caller must cut the forwarded frame to this IP length with a Fragmenter
 	Hash    uint64 // the hash of the inner flow, set if Next is Uplink
 
@@ -98,11 +98,12 @@ type Walk struct {
 	Now int64
 
 	// These queues carry events from the Walk to the agent: source addresses and signals for learning,
-	// answers to probes, refused sources, and the frames of each kind that the agent handles.
+	// answers to probes, refused sources, dropped flows, and the frames of each kind that the agent handles.
 	Observations *outbox.Box[observe.Observation]
 	Signals      *outbox.Box[observe.Signal]
 	Echoes       *outbox.Box[EchoAnswer]
 	Refusals     *outbox.Box[Refusal]
+	DroppedFlows *outbox.Box[DroppedFlow]
 	Punts        [NumPunts]*outbox.Box[Punted]
 
 	limits  Limits
@@ -137,6 +138,7 @@ type Walk struct {
 	retrying bool // true while RetryUnanswered runs, which must not repeat a request to the outside
 
 	router *table.Router // the next hop that the gateway chose for the traced frame
+	beyond table.Target  // the value of Trace.Beyond
 
 	policy policyState
 
@@ -165,6 +167,8 @@ type portLimits struct {
 	answer, errors arpnd.Bucket
 	moving         arpnd.Bucket // limits the rate of frames whose source MAC was learned on another port
 	refusals       arpnd.Bucket // limits the rate of the port's entries in Walk.Refusals
+	droppedIn      droppedSampler
+	droppedOut     droppedSampler
 	repeats        repeats
 	linkLocals     newLinkLocals
 	requests       arpnd.Bucket // limits the rate of requests for the agent, and of frames that are relayed to a list of endpoints
@@ -183,6 +187,7 @@ func New(ports int, l Limits) *Walk {
 		Signals:      outbox.New[observe.Signal](maxSignals),
 		Echoes:       outbox.New[EchoAnswer](maxEchoes),
 		Refusals:     outbox.New[Refusal](min(refusalsPerPort*ports, maxRefusals)),
+		DroppedFlows: outbox.New[DroppedFlow](min(droppedPerPort*ports, maxDropped)),
 		ports:        make([]portLimits, ports), learn: &learningState{ports: make([]observer, ports)},
 		copies: make([]copied, 0, maxCopied),
 	}
@@ -231,6 +236,8 @@ func (l *portLimits) begin(id table.PortID, w *Walk) {
 	l.errors = arpnd.NewBucket(w.limits.ErrorRate, w.limits.ErrorBurst, w.Now)
 	l.moving = arpnd.NewBucket(movingRate, movingBurst, w.Now)
 	l.refusals = arpnd.NewBucket(refusalRate, refusalBurst, w.Now)
+	l.droppedIn = droppedSampler{limit: arpnd.NewBucket(droppedRate, droppedBurst, w.Now)}
+	l.droppedOut = l.droppedIn
 	l.repeats, l.linkLocals, l.fragments = repeats{}, newLinkLocals{}, fragments{}
 	l.inbound.begin(w.limits, w.Now)
 	l.signals.begin(w.Now)

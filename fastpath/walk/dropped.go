@@ -1,0 +1,132 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package walk
+
+import (
+	"encoding/binary"
+	"hash/maphash"
+	"slices"
+
+	"picot.dev/picot/arpnd"
+	"picot.dev/picot/fastpath/rules"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+)
+
+// A tenant can read neither counters nor captures. So the walk describes a few of the frames that it drops by design,
+// and the agent records Events about them on the workload.
+
+// DroppedFlow describes frames of a workload that were dropped for the same reason. It has no source port, so that all
+// attempts to reach one service are equal.
+type DroppedFlow struct {
+	Peer      packet.IP // the address of the other end; unused if IP is false
+	Port      table.PortID
+	EtherType uint16
+	Service   uint16 // the destination port of TCP, UDP or SCTP, or 0
+	Reason    DropReason
+	Proto     uint8
+	IP        bool
+	Inbound   bool // true if the frames were for the workload, and false if it sent them
+	// Continued is true for TCP segments other than a SYN. Service is 0 then, because either port could be the server's.
+	Continued bool
+	// Unreadable is true if the frames were dropped because a policy cannot be applied to their headers.
+	Unreadable bool
+}
+
+const (
+	// In each direction a port reports droppedRate flows per second, and none of its last droppedBurst flows again
+	// within droppedRepeat. So one busy flow does not hide the others.
+	droppedRate    = 1
+	droppedBurst   = 8
+	droppedRepeat  = 5e9 // nanoseconds
+	droppedPerPort = 32
+	maxDropped     = 4096
+)
+
+// droppedSampler chooses the flows that a port reports in one direction.
+type droppedSampler struct {
+	limit  arpnd.Bucket
+	recent [droppedBurst]uint32 // the hashes of the flows that were reported last
+	next   uint8
+	until  int64 // the time at which "recent" is cleared
+}
+
+func (x *droppedSampler) due(hash uint32, now int64) bool {
+	if now >= x.until {
+		x.recent, x.until = [droppedBurst]uint32{}, now+droppedRepeat
+	}
+	if slices.Contains(x.recent[:], hash) || !x.limit.Take(now) {
+		return false
+	}
+	x.recent[x.next], x.next = hash, (x.next+1)%droppedBurst
+	return true
+}
+
+// dropSeparated drops a frame that the isolation rules deny. Only its sender is told, if that is the port "from".
+func (w *Walk) dropSeparated(from *table.Port, f *Frame) {
+	if f.Drop(ReasonSegment); from != nil {
+		w.noteDropped(from, f, DroppedFlow{})
+	}
+}
+
+// DenyingPolicies returns the policies of port p that can have dropped a frame for reason r. If none isolates the
+// frame's direction, it was a reply, which those of the other direction decide.
+func DenyingPolicies(p *table.Port, r DropReason) []*model.Policy {
+	d := rules.Egress
+	if r == ReasonPolicyIngress {
+		d = rules.Ingress
+	}
+	if !p.Policies.Isolates(d) {
+		d = d.Reverse()
+	}
+	return p.Policies.Selecting(d)
+}
+
+// noteDropped reports the dropped frame f of the workload at port p, unless the port has reported too many. The caller
+// sets only Inbound and Unreadable in d.
+func (w *Walk) noteDropped(p *table.Port, f *Frame, d DroppedFlow) {
+	d.Port, d.Reason = p.ID, f.Reason
+	if p.External || !d.describe(f.Bytes()) {
+		return
+	}
+	sampler := &w.limitsOf(p).droppedOut
+	if d.Inbound {
+		sampler = &w.limitsOf(p).droppedIn
+	}
+	if sampler.due(uint32(maphash.Comparable(w.seed, d))|1, w.Now) {
+		w.DroppedFlows.Put(d)
+	}
+}
+
+// describe fills d from the headers of frame b. It returns false for a later fragment and a TCP reset, which only
+// follow other frames.
+func (d *DroppedFlow) describe(b []byte) bool {
+	const tcpFlags, syn, rst, ack = 13, 0x02, 0x04, 0x10
+	var l packet.Layout
+	if !packet.Parse(b, &l) {
+		return true
+	}
+	if d.EtherType, d.Proto, d.IP = l.EtherType, l.Proto, l.L3Len != 0; !d.IP {
+		return true
+	}
+	switch {
+	case d.Inbound:
+		d.Peer = l.Source
+	case l.IsIPv4():
+		d.Peer = packet.IPv4(b[l.L3:]).Destination()
+	default:
+		d.Peer = packet.IPv6(b[l.L3:]).Destination()
+	}
+	if l.L4 == 0 || l.L4+4 > l.End() {
+		return !l.Fragment || l.FirstFragment
+	}
+	switch t := b[l.L4:l.End()]; {
+	case l.Proto == packet.ProtoTCP && len(t) > tcpFlags && t[tcpFlags]&(syn|ack) != syn:
+		d.Continued = true
+		return t[tcpFlags]&rst == 0
+	case l.Proto == packet.ProtoTCP, l.Proto == packet.ProtoUDP, l.Proto == packet.ProtoSCTP:
+		d.Service = binary.BigEndian.Uint16(t[2:])
+	}
+	return true
+}
