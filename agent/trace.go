@@ -54,6 +54,15 @@ func (a *Agent) traceInputs() trace.Node {
 	if a.node.UsesUDP() {
 		n.Uplinks, n.UDPUplink = slices.Concat(n.Uplinks, []string{underlay.UDPUplinkName}), underlay.UDPUplinkName
 	}
+	n.Closed, n.IngressPolicies = map[string]bool{}, map[string]bool{}
+	for _, network := range a.node.State().Networks {
+		n.Closed[network.Name] = network.Isolation.Closed
+	}
+	for _, p := range a.node.State().Policies {
+		for _, network := range p.Networks {
+			n.IngressPolicies[network] = n.IngressPolicies[network] || p.Ingress.Isolates
+		}
+	}
 	n.LastMinute, _ = a.node.LastMinute()
 	for device, p := range a.node.Ports() {
 		n.Ports = append(n.Ports, trace.Port{Device: device, Endpoint: p.Endpoint.String(), ID: p.ID, Error: p.Error})

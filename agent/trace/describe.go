@@ -103,9 +103,8 @@ func describeUpper(b []byte, l *packet.Layout) string {
 		t = b[l.L4:l.End()]
 	}
 	switch {
-	case len(t) >= 4 && (l.Proto == packet.ProtoUDP || l.Proto == packet.ProtoTCP || l.Proto == packet.ProtoSCTP):
-		name := map[uint8]string{packet.ProtoUDP: "UDP", packet.ProtoTCP: "TCP", packet.ProtoSCTP: "SCTP"}[l.Proto]
-		return fmt.Sprintf("%s %d > %d", name, binary.BigEndian.Uint16(t), binary.BigEndian.Uint16(t[2:]))
+	case len(t) >= 4 && transportName(l.Proto) != "":
+		return fmt.Sprintf("%s %d > %d", strings.ToUpper(transportName(l.Proto)), binary.BigEndian.Uint16(t), binary.BigEndian.Uint16(t[2:]))
 	case l.Proto == packet.ProtoEthernet && l.IsIPv6():
 		return "SRv6"
 	case len(t) >= 8 && l.Proto == packet.ProtoICMP && l.IsIPv4():

@@ -10,6 +10,9 @@ import (
 // explainOutside adds steps to the trace's result if the frame, or a request in its place, goes to the network's
 // external port although no FDB entry points there.
 func (x *run) explainOutside(net table.NetIndex) {
+	if n := &x.snap.Networks[net]; x.trace.Reason == walk.ReasonUnansweredUnknown && n.Outside != 0 && !x.snap.Allows(n, x.trace.Sender, n.Outside) {
+		x.note("picot does not ask the hosts behind the external port, because spec.isolation denies the sender the outside")
+	}
 	if !x.trace.Outside {
 		return
 	}
@@ -40,14 +43,6 @@ func (x *run) explainRequest() {
 		return
 	}
 	x.result.Out = &Out{Device: x.snap.Ports[x.trace.Port].Name, Endpoint: x.endpoint(x.trace.Port), Frame: frameOfBytes(x.trace.Out)}
-}
-
-// segmentOf returns the segment by which the isolation rules judge a frame with the given source segment.
-func (x *run) segmentOf(net table.NetIndex, source table.Segment) table.Segment {
-	if source == table.ExternalSegment && int(net) < len(x.snap.Networks) {
-		return x.snap.Networks[net].Outside.Segment()
-	}
-	return source
 }
 
 // returnsToSender reports whether the traced frame causes an answer or an ICMP error.

@@ -164,22 +164,6 @@ func (x *run) explainFDB(net table.NetIndex, mac packet.MAC, t table.Target) {
 	x.result.FDB = &e
 }
 
-// explainIsolation adds a step to the trace's result that shows whether the sender's segment may send to the
-// destination's segment. It adds nothing if the network has no isolation rules.
-func (x *run) explainIsolation(net table.NetIndex, t table.Target) {
-	if k := t.Kind(); int(net) >= len(x.snap.Networks) || !x.snap.Networks[net].Isolated() || k != table.KindLocal && k != table.KindRemote {
-		return
-	}
-	if x.trace.Reason == walk.ReasonNotLocal {
-		return
-	}
-	may := "may not"
-	if x.trace.Reason != walk.ReasonSegment {
-		may = "may"
-	}
-	x.step("segments", "%d %s send to %d", x.segmentOf(net, x.from), may, t.Segment())
-}
-
 // explainPath adds steps to the trace's result that describe the destination's local port, or the next hops
 // to the destination's node.
 func (x *run) explainPath(t table.Target) {

@@ -5,6 +5,7 @@ package trace
 import (
 	"encoding/binary"
 	"fmt"
+	"hash/crc32"
 	"net/netip"
 	"slices"
 
@@ -204,18 +205,11 @@ func ip4Header(src, dst netip.Addr, proto uint8, payload int) []byte {
 // ipPacket appends the requested IP packet to the Ethernet header b and sets the EtherType.
 func ipPacket(w *frameSpec, b []byte, src netip.Addr) ([]byte, error) {
 	is4 := w.dst.Is4()
-	header, proto, t := packet.IPv6Len, uint8(packet.ProtoICMPv6), []byte{packet.ICMPv6Echo, 0, 0, 0, 0, 1, 0, 1}
+	header := packet.IPv6Len
 	if is4 {
-		header, proto, t = packet.IPv4MinLen, packet.ProtoICMP, []byte{packet.ICMPv4Echo, 0, 0, 0, 0, 1, 0, 1}
+		header = packet.IPv4MinLen
 	}
-	switch w.proto {
-	case "udp":
-		proto, t = packet.ProtoUDP, make([]byte, 8)
-	case "tcp":
-		proto, t = packet.ProtoTCP, make([]byte, 20)
-		t[12], t[13] = 5<<4, 2 // set the TCP header length to 5 words, and set the SYN flag
-		binary.BigEndian.PutUint16(t[14:], 64240)
-	}
+	proto, t := w.firstMessage()
 	if w.proto != "icmp" {
 		binary.BigEndian.PutUint16(t[0:], w.sport)
 		binary.BigEndian.PutUint16(t[2:], w.dport)
@@ -235,10 +229,26 @@ func ipPacket(w *frameSpec, b []byte, src netip.Addr) ([]byte, error) {
 	if w.proto == "udp" {
 		binary.BigEndian.PutUint16(t[4:], uint16(len(t)))
 	}
+	w.setChecksum(t, proto, src)
+	if is4 {
+		binary.BigEndian.PutUint16(b[12:], packet.EtherTypeIPv4)
+		b = append(b, ip4Header(src, w.dst, proto, len(t))...)
+	} else {
+		binary.BigEndian.PutUint16(b[12:], packet.EtherTypeIPv6)
+		b = append(b, ip6Header(src, w.dst, proto, len(t), 64)...)
+	}
+	return append(b, t...), nil
+}
+
+// setChecksum writes the checksum of the transport message t.
+func (w *frameSpec) setChecksum(t []byte, proto uint8, src netip.Addr) {
 	s, d := packet.IPFromAddr(src), packet.IPFromAddr(w.dst)
 	var pseudo uint64
 	switch {
-	case !is4:
+	case w.proto == "sctp":
+		binary.LittleEndian.PutUint32(t[8:], crc32.Checksum(t, crc32.MakeTable(crc32.Castagnoli)))
+		return
+	case !w.dst.Is4():
 		pseudo = packet.PseudoHeader6(s, d, proto, len(t))
 	case w.proto != "icmp":
 		pseudo = packet.PseudoHeader4(s.V4(), d.V4(), proto, len(t))
@@ -249,14 +259,6 @@ func ipPacket(w *frameSpec, b []byte, src netip.Addr) ([]byte, error) {
 		sum = 0xffff // UDP sends a checksum of 0 as 0xffff, because 0 means "no checksum" (RFC 768)
 	}
 	binary.BigEndian.PutUint16(t[at:], sum)
-	if is4 {
-		binary.BigEndian.PutUint16(b[12:], packet.EtherTypeIPv4)
-		b = append(b, ip4Header(src, w.dst, proto, len(t))...)
-	} else {
-		binary.BigEndian.PutUint16(b[12:], packet.EtherTypeIPv6)
-		b = append(b, ip6Header(src, w.dst, proto, len(t), 64)...)
-	}
-	return append(b, t...), nil
 }
 
 // outerOf builds the SRv6 packet in which the frame "inner" would arrive from another node. Any SRH is in its

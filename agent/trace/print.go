@@ -56,6 +56,9 @@ func printAnswer(r *Result, row addRow) {
 		verdict += ", but with a fault"
 	}
 	row("VERDICT", "%s: %s", verdict, r.Meaning)
+	for _, d := range r.Rules {
+		row(d.Layer, "%s", d.Text)
+	}
 	if r.Check != "" {
 		row("check", "%s", r.Check)
 	}

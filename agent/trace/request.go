@@ -39,6 +39,9 @@ type Request struct {
 
 	// These fields describe the outer SRv6 header of a traced packet that arrives on an uplink.
 	FromNode, Network, Segment string
+
+	// Reply makes the frame a reply in a flow that its destination has opened.
+	Reply bool
 }
 
 // Field is a field of a Request, with the name and help text of its flag.
@@ -47,7 +50,7 @@ type Field struct {
 	Text        *string
 }
 
-// Fields returns the fields of r. Their names serve as flags and as query parameters.
+// Fields returns the text fields of r. Their names serve as flags and as query parameters.
 func (r *Request) Fields() []Field {
 	return []Field{
 		{"in", "where the frame arrives: a port's `device` or endpoint (NAMESPACE/NAME), or an uplink", &r.In},
@@ -58,7 +61,7 @@ func (r *Request) Fields() []Field {
 		{"nd-for", "trace a Neighbor Solicitation for this IPv6 `address`; with --src :: duplicate address detection", &r.NDFor},
 		{"src", "source `address` (default: the port's own)", &r.Src},
 		{"dst", "destination `address` of an IP packet, or the endpoint (NAMESPACE/NAME) that has it", &r.Dst},
-		{"proto", "udp, tcp or icmp (default: icmp, or udp if a port is given)", &r.Proto},
+		{"proto", "udp, tcp, sctp or icmp (default: icmp, or udp if a port is given)", &r.Proto},
 		{"sport", "source `port` (default 49152)", &r.Sport},
 		{"dport", "destination `port` (default 9)", &r.Dport},
 		{"size", "length of the IP packet in `bytes`, headers included", &r.Size},
@@ -76,6 +79,9 @@ func (r *Request) Query() string {
 			v.Set(f.Name, *f.Text)
 		}
 	}
+	if r.Reply {
+		v.Set("reply", "true")
+	}
 	return v.Encode()
 }
 
@@ -84,6 +90,10 @@ func ParseQuery(v url.Values) (Request, error) {
 	var r Request
 	fields := r.Fields()
 	for name, values := range v {
+		if name == "reply" && slices.Equal(values, []string{"true"}) {
+			r.Reply = true
+			continue
+		}
 		i := slices.IndexFunc(fields, func(f Field) bool { return f.Name == name })
 		if i < 0 || len(values) != 1 {
 			return r, fmt.Errorf("%w: parameter %q given %d times: give each known parameter once", ErrRequest, name, len(values))
@@ -102,6 +112,7 @@ type frameSpec struct {
 	src, dst       netip.Addr
 	proto          string
 	sport, dport   uint16
+	reply          bool
 	size           int // the length in bytes of the IP packet to build; 0 means the shortest possible
 
 	fromNode, network string
@@ -119,7 +130,7 @@ func (r *Request) parse() (w frameSpec, err error) {
 	if r.In == "" {
 		p.fail("--in", "", "name the device or endpoint where the frame arrives")
 	}
-	w = frameSpec{in: r.In, fromNode: r.FromNode, network: r.Network, proto: strings.ToLower(r.Proto)}
+	w = frameSpec{in: r.In, fromNode: r.FromNode, network: r.Network, proto: strings.ToLower(r.Proto), reply: r.Reply}
 	w.dstMAC, w.srcMAC = p.mac("--dst-mac", r.DstMAC), p.mac("--src-mac", r.SrcMAC)
 	w.arpFor, w.ndFor = p.addr("--arp-for", r.ARPFor), p.addr("--nd-for", r.NDFor)
 	w.src = p.addr("--src", r.Src)
@@ -179,6 +190,8 @@ func (r *Request) checkCombination(w *frameSpec) error {
 		return bad("--src without --dst: give the destination address")
 	case w.src.IsValid() && w.target().IsValid() && w.src.Is4() != w.target().Is4():
 		return bad("--src %s and %s are not of the same address family", w.src, w.target())
+	case r.Reply && r.Dst == "" && r.Frame == "":
+		return bad("--reply without --dst: give the address of the host that has opened the flow")
 	case r.FromNode != "" && r.Network == "":
 		return bad("--from-node without --network: name the frame's network")
 	case r.FromNode == "" && given("network", "segment") != "":
@@ -190,8 +203,8 @@ func (r *Request) checkCombination(w *frameSpec) error {
 			w.proto = "udp"
 		}
 	}
-	if !slices.Contains([]string{"icmp", "udp", "tcp"}, w.proto) {
-		return bad("--proto %q: give udp, tcp or icmp", r.Proto)
+	if !slices.Contains([]string{"icmp", "udp", "tcp", "sctp"}, w.proto) {
+		return bad("--proto %q: give udp, tcp, sctp or icmp", r.Proto)
 	}
 	if w.proto == "icmp" && given("sport", "dport") != "" {
 		return bad("%s with --proto icmp: ICMP has no ports", given("sport", "dport"))

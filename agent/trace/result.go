@@ -19,6 +19,8 @@ type Result struct {
 	Check   string `json:"check,omitempty"` // advice on what the user should check if the frame is dropped
 	// Steps are the lookups and decisions, in the order in which a worker makes them.
 	Steps []Step `json:"steps"`
+	// Rules lists what the Network's isolation and the policies of the two ports say about the frame.
+	Rules []Decision `json:"rules,omitempty"`
 	// Neighbor and FDB are the table entries that led to the verdict, if any.
 	Neighbor *status.Neighbor `json:"neighbor,omitempty"`
 	FDB      *FDB             `json:"fdb,omitempty"`
@@ -59,6 +61,18 @@ type Frame struct {
 type Step struct {
 	Step  string `json:"step"`
 	Found string `json:"found"`
+}
+
+// Decision is the result of checking a frame against the isolation rules, or against the policies of one port.
+type Decision struct {
+	Layer    string `json:"layer"`              // "isolation", "egress" or "ingress"
+	Endpoint string `json:"endpoint,omitempty"` // the endpoint whose policies were checked
+	Allowed  bool   `json:"allowed"`
+	// Policy and Rule name the deciding rule, if there is one, as "shop/db" and "spec.ingress[0]".
+	Policy    string   `json:"policy,omitempty"`
+	Rule      string   `json:"rule,omitempty"`
+	Isolating []string `json:"isolating,omitempty"` // the policies that isolate the endpoint
+	Text      string   `json:"text"`
 }
 
 // FDB is the FDB entry of the frame's destination MAC.

@@ -33,6 +33,9 @@ type Node struct {
 	Via         []netip.Addr
 	FixedSource bool
 
+	// Closed has the Networks whose isolation rules still have numbers, and IngressPolicies those with such a policy.
+	Closed, IngressPolicies map[string]bool
+
 	// LastMinute has the recent frame counters of each port and uplink.
 	LastMinute   []status.Recent
 	PathProblems map[string]string // the problem that probes have found on the path to each other node, by node name
@@ -83,7 +86,7 @@ type run struct {
 	result *Result
 	frame  []byte // the traced frame, as it arrives on the port or uplink
 	trace  walk.Trace
-	from   table.Segment // the isolation segment of the traced frame's sender
+	from   table.Segment // the segment of the traced frame's sender
 }
 
 func (x *run) step(name, format string, a ...any) {
@@ -145,7 +148,7 @@ func (x *run) port(w *frameSpec) error {
 	p := &x.snap.Ports[found.ID.Index()]
 	x.from = p.Segment
 	in := In{
-		Device: p.Name, Endpoint: found.Endpoint, NetworkID: uint32(p.Network), MAC: p.MAC.String(), Segment: uint32(x.segmentOf(p.Net, p.Segment)),
+		Device: p.Name, Endpoint: found.Endpoint, NetworkID: uint32(p.Network), MAC: p.MAC.String(), Segment: uint32(p.Segment),
 		Security: p.Security.String(),
 	}
 	for _, a := range p.Addresses {
@@ -170,7 +173,7 @@ func (x *run) port(w *frameSpec) error {
 		}
 	}
 	x.frame, x.result.Frame = frame, frameOfBytes(frame)
-	if x.trace, err = walk.TracePort(x.snap, p, x.node.Limits, frame); err != nil {
+	if x.trace, err = walk.TracePort(x.snap, p, x.node.Limits, frame, walk.AsReply(w.reply)); err != nil {
 		return fmt.Errorf("%w: %w", ErrRequest, err)
 	}
 	x.step("port", "%s of %s, network %s, segment %d, port security %s", p.Name, found.Endpoint, in.Network, in.Segment, in.Security)
@@ -212,6 +215,7 @@ func (x *run) port(w *frameSpec) error {
 func (x *run) conclude() {
 	t, r := &x.trace, x.result
 	r.Verdict = t.Verdict.String()
+	x.explainPolicies()
 	switch t.Verdict {
 	case walk.Dropped, walk.Consumed:
 		info := t.Reason.Info()

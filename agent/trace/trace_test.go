@@ -279,7 +279,7 @@ func TestWrongRequestsNameTheFieldAndTheRemedy(t *testing.T) {
 		{Request{In: "va", ARPFor: "10.0.0.1", Size: "100"}, []string{"--size with --arp-for"}},
 		{Request{In: "va", Src: "10.0.0.1", DstMAC: "02:00:00:00:00:0b"}, []string{"--src without --dst"}},
 		{Request{In: "va", Src: "10.0.0.1", Dst: "fd00:10::b"}, []string{"same address family"}},
-		{Request{In: "va", Dst: "10.0.0.11", Proto: "gre"}, []string{`--proto "gre"`, "udp, tcp or icmp"}},
+		{Request{In: "va", Dst: "10.0.0.11", Proto: "gre"}, []string{`--proto "gre"`, "udp, tcp, sctp or icmp"}},
 		{Request{In: "va", Dst: "10.0.0.11", Proto: "icmp", Dport: "1"}, []string{"--dport with --proto icmp"}},
 		{Request{In: "va", Dst: "10.0.0.11", Dport: "65536"}, []string{`--dport "65536"`, "0 to 65535"}},
 		{Request{In: "va", Dst: "10.0.0.11", Size: "27"}, []string{"--size 27", "28 to 65535"}},

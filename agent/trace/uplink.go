@@ -34,7 +34,7 @@ func (x *run) uplink(w *frameSpec) error {
 		x.step("verdict", "passed")
 		return nil
 	}
-	if x.trace, err = walk.TraceUplink(x.snap, slices.Index(x.node.Uplinks, w.in), x.node.Limits, frame); err != nil {
+	if x.trace, err = walk.TraceUplink(x.snap, slices.Index(x.node.Uplinks, w.in), x.node.Limits, frame, walk.AsReply(w.reply)); err != nil {
 		return fmt.Errorf("%w: %w", ErrRequest, err)
 	}
 	x.explainOuter(frame)
@@ -105,15 +105,31 @@ func (x *run) underlayPacket(w *frameSpec) ([]byte, error) {
 	if w.segment != nil {
 		segment = *w.segment
 	} else if len(inner) >= packet.EthernetLen {
-		from := x.snap.FDB(net, packet.Ethernet(inner).Source48())
-		if segment = uint32(from.Segment()); from.External() {
-			segment = uint32(table.ExternalSegment)
-		}
+		segment = uint32(x.segmentAt(v, net, inner))
 	}
 	if len(x.node.Via) > 0 {
 		x.note("shown with the SRH, as it arrives after spec.via of %s: the last SID before this node may remove the SRH", x.node.Name)
 	}
 	return outerOf(&x.node, slices.Index(x.node.Uplinks, w.in), v, id, segment, inner)
+}
+
+// segmentAt returns the segment with which a node would send the frame b, or 0 if the sender is not on that node.
+func (x *run) segmentAt(node *table.NodeView, net table.NetIndex, b []byte) table.Segment {
+	from := x.snap.FDB(net, packet.Ethernet(b).Source48())
+	if l := new(packet.Layout); from.Kind() == table.KindGateway && packet.Parse(b, l) {
+		n, _ := x.snap.Neighbor(net, l.Source)
+		from = x.snap.FDB(net, n.MAC48())
+	}
+	switch {
+	case from.External():
+		return table.ExternalSegment
+	case from.Kind() == table.KindRemote && x.snap.Node(from) == node:
+		return from.Segment()
+	}
+	if net != 0 {
+		x.note("no FDB entry places the sender on node %s, so the trace uses segment 0: give --segment", node.Name)
+	}
+	return 0
 }
 
 // network looks up a network by name or ID. An unknown ID is allowed, so that users can trace such a packet.
@@ -149,7 +165,7 @@ func (x *run) explainOuter(frame []byte) {
 		if x.trace.Verdict != walk.Local {
 			return // the packet is a probe or echo request for a SID, and has no inner frame to deliver
 		}
-	case walk.ReasonInner, walk.ReasonInnerGroup, walk.ReasonNotLocal, walk.ReasonPortDown, walk.ReasonSegment,
+	case walk.ReasonInner, walk.ReasonInnerGroup, walk.ReasonNotLocal, walk.ReasonPortDown, walk.ReasonSegment, walk.ReasonPolicyIngress,
 		walk.ReasonTooBig, walk.ReasonOuterECN, walk.ReasonExternalHolder, walk.ReasonExternalTagged, walk.ReasonExternalLocator:
 	default:
 		return

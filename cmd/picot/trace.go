@@ -79,6 +79,7 @@ code and current tables. Nothing is sent, learned or counted.`,
 	for _, x := range r.Fields() {
 		f.StringVar(x.Text, x.Name, "", x.Usage)
 	}
+	f.BoolVar(&r.Reply, "reply", false, "trace a reply: assume that the destination has opened the flow")
 	f.StringVar(&file, "read", "", "read the frame from a pcap or pcapng `file`; - is standard input")
 	f.IntVar(&number, "number", 1, "number of the frame in --read, from 1")
 	f.BoolVar(&exitCode, "exit-code", false, "exit with 2 if the frame would be dropped")

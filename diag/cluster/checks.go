@@ -171,7 +171,7 @@ func (t *connectivity) why(ctx context.Context, from, to *testPod, r status.Reac
 		if err != nil {
 			return err.Error()
 		}
-		j := t.journeyOf(ctx, from.endpoint, r.Address.String(), there)
+		j := t.journeyOf(ctx, from.endpoint, there)
 		found := len(j.causes()) > 0
 		if !found && r.Lossy && from.node != to.node {
 			return "both nodes forward such packets, so the underlay loses some, or an agent gets too little CPU time: kubectl picot status lists the agents' drops"

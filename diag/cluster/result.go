@@ -5,7 +5,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"net/netip"
 	"slices"
 	"strings"
 
@@ -26,7 +25,7 @@ type journey struct {
 
 // journeyOf returns the traces of a packet together with those of its reply. It tries to trace the reply only
 // if the packet would be delivered.
-func (c *cluster) journeyOf(ctx context.Context, from v1alpha1.NetworkEndpoint, to string, there []trace.Result) *journey {
+func (c *cluster) journeyOf(ctx context.Context, from v1alpha1.NetworkEndpoint, there []trace.Result) *journey {
 	j := &journey{sender: ownerOf(&from), there: there}
 	last := there[len(there)-1]
 	if last.Verdict != "local" {
@@ -39,12 +38,8 @@ func (c *cluster) journeyOf(ctx context.Context, from v1alpha1.NetworkEndpoint, 
 		return j
 	}
 	j.receiver = ownerOf(target)
-	dst, _ := netip.ParseAddr(to)
-	for _, text := range there[0].In.Addresses {
-		if a, err := netip.ParseAddr(text); err == nil && a.Is4() == dst.Is4() {
-			j.back, _ = c.follow(ctx, *target, text, "--src", to)
-			break
-		}
+	if sender, args := last.Out.ReplyArguments(); sender != "" {
+		j.back, _ = c.follow(ctx, *target, sender, args...)
 	}
 	return j
 }
@@ -57,7 +52,11 @@ func (j *journey) causes() (all []string) {
 				all = appendUnique(all, fmt.Sprintf("node %s: %s", r.Node, f))
 			}
 			if r.Verdict == "dropped" {
-				all = append(all, fmt.Sprintf("node %s drops %s as %s: %s. Check %s", r.Node, subject, r.Reason, r.Meaning, r.Check))
+				why := fmt.Sprintf("%s. Check %s", r.Meaning, r.Check)
+				if i := slices.IndexFunc(r.Rules, func(d trace.Decision) bool { return !d.Allowed }); i >= 0 {
+					why = r.Rules[i].Text
+				}
+				all = append(all, fmt.Sprintf("node %s drops %s as %s: %s", r.Node, subject, r.Reason, why))
 			}
 		}
 	}

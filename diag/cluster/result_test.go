@@ -28,6 +28,9 @@ func TestResultOfATrace(t *testing.T) {
 		{"isolation of the reply", func(j *journey) {
 			j.back = []trace.Result{{Node: "node2", Verdict: "dropped", Reason: "segment_denied"}}
 		}, `^node node2 drops the reply as segment_denied[^\n]*$`},
+		{"policy", func(j *journey) {
+			j.there[1] = trace.Result{Node: "node2", Verdict: "dropped", Reason: "policy_ingress", Rules: []trace.Decision{{Allowed: true}, {Text: "isolated by shop/db"}}}
+		}, `^node node2 drops it as policy_ingress: isolated by shop/db$`},
 		{"stale neighbour", func(j *journey) {
 			j.there[0].Faults, j.there[1].LastMinute[0].Dropped = []string{"no answer"}, map[string]uint64{"outer_wrong_mac": 9}
 		}, `^node node1: no answer\nnode node2 counted in the last minute, from uplink eth0: 9 dropped as outer_wrong_mac[^\n]*$`},

@@ -135,14 +135,14 @@ func (c *cluster) trace(cmd *cobra.Command, from v1alpha1.NetworkEndpoint, to st
 	}
 	answer := []string{"unknown, because the receiver's node could not trace the packet"}
 	if err == nil {
-		answer = c.journeyOf(cmd.Context(), from, to, results).result()
+		answer = c.journeyOf(cmd.Context(), from, results).result()
 	} else {
 		answer = append(answer, results[0].Faults...)
 	}
 	return errors.Join(printTrace(cmd.OutOrStdout(), answer, results, verbose), err)
 }
 
-// printTrace prints the answer, and then one line for each node on the packet's path. If verbose is true, the
+// printTrace prints the answer, and then each node on the packet's path with the rules that let it pass. If verbose is true, the
 // whole trace of each node follows.
 func printTrace(w io.Writer, answer []string, results []trace.Result, verbose bool) error {
 	var rows cli.Rows
@@ -160,6 +160,11 @@ func printTrace(w io.Writer, answer []string, results []trace.Result, verbose bo
 		}
 		rows.Add(label, "%s: %s", r.Node, step)
 		label = ""
+		for _, d := range r.Rules {
+			if d.Allowed {
+				rows.Add("", "%s: %s", d.Layer, d.Text)
+			}
+		}
 	}
 	if err := rows.Print(w, verbose); err != nil || !verbose {
 		return err
@@ -190,8 +195,14 @@ func (c *cluster) follow(ctx context.Context, from v1alpha1.NetworkEndpoint, to 
 			return results, fmt.Errorf("node %s: %w", r.Out.Node, err)
 		}
 	}
-	there, err := c.traceOn(ctx, r.Out.Node, "--in", uplink, "--from-node", from.Spec.NodeName, "--network", string(from.Spec.Network),
-		"--segment", fmt.Sprint(r.In.Segment), "--frame", r.Out.InnerHex())
+	args := []string{
+		"--in", uplink, "--from-node", from.Spec.NodeName, "--network", string(from.Spec.Network),
+		"--segment", fmt.Sprint(r.In.Segment), "--frame", r.Out.InnerHex(),
+	}
+	if slices.Contains(extra, "--reply") {
+		args = append(args, "--reply")
+	}
+	there, err := c.traceOn(ctx, r.Out.Node, args...)
 	if err != nil {
 		return results, err
 	}

@@ -1,0 +1,136 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package trace
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"picot.dev/picot/fastpath/flow"
+	"picot.dev/picot/fastpath/rules"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/fastpath/walk"
+)
+
+// maxNamed is the number of policies that the text of a Decision names.
+const maxNamed = 5
+
+// explainIsolation adds the decision of the isolation rules about a frame to the host "to", if they have made one.
+func (x *run) explainIsolation(net table.NetIndex, to table.Target) {
+	t := &x.trace
+	if k := to.Kind(); int(net) >= len(x.snap.Networks) || !x.snap.Networks[net].Isolated() || k != table.KindLocal && k != table.KindRemote {
+		return
+	}
+	if t.Reason != walk.ReasonSegment && !t.Verdict.Forwards() && len(t.Policies) == 0 {
+		return
+	}
+	n, to := &x.snap.Networks[net], cmp.Or(t.Beyond, to)
+	v := x.snap.ExplainIsolation(n, t.Sender, to)
+	d := Decision{Layer: "isolation", Allowed: v.Allowed, Rule: "spec.isolation.default"}
+	if v.Rule >= 0 {
+		d.Rule = fmt.Sprintf("spec.isolation.rules[%d]", v.Rule)
+	}
+	d.Text = fmt.Sprintf("%s of Network %s denies frames from %s to %s", d.Rule, n.Name, x.describeHost(net, t.Sender), x.describeHost(net, to))
+	switch {
+	case v.Allowed:
+		d.Text = fmt.Sprintf("%s of Network %s allows it", d.Rule, n.Name)
+	case x.node.Closed[n.Name]:
+		d.Rule, d.Text = "", fmt.Sprintf("Network %s is closed until its spec.isolation is rewritten with selectors", n.Name)
+	case t.Beyond != 0:
+		d.Text += ", also through a router outside"
+	}
+	x.result.Rules = []Decision{d}
+}
+
+// describeHost returns the namespace and the labels by which the rules see a host.
+func (x *run) describeHost(net table.NetIndex, t table.Target) string {
+	m, known := x.snap.Member(net, t)
+	switch labels, _ := m.Profile.Text(); {
+	case t.External():
+		return "the outside"
+	case !known:
+		return fmt.Sprintf("an unknown member (segment %d)", t.Segment())
+	default:
+		return fmt.Sprintf("a member of namespace %s (%s)", m.Namespace, cmp.Or(labels, "no labels"))
+	}
+}
+
+// explainPolicies adds a decision for each port whose policies have checked the frame.
+func (x *run) explainPolicies() {
+	for _, c := range x.trace.Policies {
+		d := Decision{Layer: c.Direction.String(), Endpoint: x.endpoint(c.Port.ID.Index()), Allowed: c.Verdict.Passes()}
+		e := rules.Explanation{Isolating: c.Port.Policies.Selecting(c.Direction)}
+		if c.Asked {
+			e = x.snap.Explain(c.Port, c.Peer, c.Query)
+		}
+		for _, p := range e.Isolating {
+			d.Isolating = append(d.Isolating, p.String())
+		}
+		if e.Policy != nil && d.Allowed {
+			d.Policy, d.Rule = e.Policy.String(), fmt.Sprintf("spec.%s[%d]", c.Query.Direction, e.Rule)
+		}
+		if d.Allowed {
+			d.Text = whyAllowed(&c, &d)
+		} else {
+			d.Text = x.whyDenied(&c, &d, &e)
+		}
+		x.result.Rules = append(x.result.Rules, d)
+	}
+	if x.trace.Verdict == walk.Remote && x.node.IngressPolicies[x.result.In.Network] {
+		x.note("the other node checks the receiver's policies: use kubectl picot trace, or --from-node there")
+	}
+}
+
+func whyAllowed(c *walk.PolicyCheck, d *Decision) string {
+	allows := func(subject string) string {
+		if d.Policy == "" {
+			return fmt.Sprintf("no policy isolates the %s of %s", c.Query.Direction, d.Endpoint)
+		}
+		return fmt.Sprintf("%s of policy %s allows %s", d.Rule, d.Policy, subject)
+	}
+	switch c.Verdict {
+	case flow.Exempt:
+		return "policies do not apply to ARP, ND and DHCP"
+	case flow.Reply:
+		return "it is a reply, and " + allows("its flow")
+	case flow.Error:
+		return "it is an ICMP error about a known flow, and " + allows("that flow")
+	case flow.Fragment:
+		return "it is a later fragment, and " + allows("a flow between the two hosts")
+	case flow.PickedUp:
+		return "the port still picks up older connections, and " + allows("this one")
+	}
+	return allows("it")
+}
+
+func (x *run) whyDenied(c *walk.PolicyCheck, d *Decision, e *rules.Explanation) string {
+	var names []string
+	for _, p := range e.Isolating[:min(len(e.Isolating), maxNamed)] {
+		if names = append(names, p.String()); p.Invalid {
+			names[len(names)-1] += " (invalid)"
+		}
+	}
+	if more := len(e.Isolating) - len(names); more > 0 {
+		names = append(names, fmt.Sprintf("%d more", more))
+	}
+	text := fmt.Sprintf("the %s of %s is isolated by policy %s, and ", c.Query.Direction, d.Endpoint, strings.Join(names, ", "))
+	switch {
+	case c.Verdict == flow.Unreadable:
+		return text + "picot cannot check the headers of this frame"
+	case e.TooLarge:
+		return text + "these have too many rules, so that none counts"
+	case c.Query.Direction != c.Direction:
+		text += "no rule allows the flow of this reply"
+	default:
+		text += "no rule allows it"
+	}
+	text += "; the peer is " + x.describeHost(c.Port.Net, c.Peer)
+	switch {
+	case e.ForeignAddress:
+		text += fmt.Sprintf(", and an ipBlock does not count, because %s is not its address", c.Query.Address)
+	case !e.LabelsCount && !c.Peer.External():
+		text += fmt.Sprintf(", but only an ipBlock can match the address %s", c.Query.Address)
+	}
+	return text
+}

@@ -1,0 +1,99 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package trace
+
+import (
+	"flag"
+	"net/netip"
+	"regexp"
+	"strings"
+	"testing"
+
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+)
+
+// nodeWithPolicies is testNode with policies that select va and vb. They may receive TCP on 5432 from members, and all
+// from 10.0.0.13. If egress is true, they may send only to 5432.
+func nodeWithPolicies(t *testing.T, egress bool) Node {
+	sql := []model.PolicyPort{{Protocol: packet.ProtoTCP, First: 5432, Last: 5432}}
+	return testNode(t, func(b *table.Builder) {
+		for _, p := range []model.Policy{
+			{PolicyKey: model.PolicyKey{Name: "broken"}, Invalid: true, Ingress: model.Direction{Isolates: true}},
+			{PolicyKey: model.PolicyKey{Name: "db"}, Ingress: model.Direction{Isolates: true, Rules: []model.PolicyRule{
+				{Peers: []model.Peer{{Block: netip.MustParsePrefix("10.0.0.13/32")}}},
+				{Peers: []model.Peer{{Namespaces: model.NamespaceNamed("default")}}, Ports: sql},
+			}}},
+			{PolicyKey: model.PolicyKey{Name: "out"}, Egress: model.Direction{Isolates: true, Rules: []model.PolicyRule{{Ports: sql}}}},
+		} {
+			if p.Namespace, p.Networks = "default", []string{"red"}; egress || p.Name != "out" {
+				testnet.Must(t, b.SetPolicy(100, &p))
+			}
+		}
+	})
+}
+
+func TestTraceNamesThePolicyAndTheRule(t *testing.T) {
+	n := nodeWithPolicies(t, true)
+	remote := func(r Request) Request {
+		r.In, r.FromNode, r.Network = "up0", "node2", "red"
+		return r
+	}
+	for _, c := range []struct {
+		name    string
+		request Request
+		want    string
+	}{
+		{"allowed at both ports", Request{In: "va", Dst: "fd00:10::b", Proto: "tcp", Dport: "5432"},
+			`^VERDICT local.* isolation spec.isolation.default of Network red allows .* egress spec.egress\[0\] of policy default/out allows it ingress spec.ingress\[1\] of policy default/db allows it frame`},
+		{"through the gateway", Request{In: "va", Dst: "10.0.0.11", DstMAC: "02:00:00:00:00:fe", Proto: "tcp", Dport: "5432"}, `^VERDICT local.*spec.ingress\[1\] of policy default/db`},
+		{"egress", Request{In: "va", Dst: "10.0.0.13", Proto: "tcp", Dport: "22"},
+			`^VERDICT dropped policy_egress.* egress the egress of default/a is isolated by policy default/out, and no rule allows it; the peer is a member of namespace default`},
+		{"isolation comes first", Request{In: "va", Dst: "10.0.0.14", Proto: "tcp", Dport: "5432"}, ` isolation spec.isolation.rules\[0\] of Network red denies frames from a member .*\) check`},
+		{"ingress", remote(Request{Src: "fd00:10::d", Dst: "fd00:10::b", Dport: "5432"}),
+			`^VERDICT dropped policy_ingress.* the ingress of default/b is isolated by policy default/broken \(invalid\), default/db, and no rule allows it`},
+		{"ipBlock", remote(Request{Src: "10.0.0.13", Dst: "10.0.0.11", Proto: "sctp"}), `spec.ingress\[0\] of policy default/db allows it frame .*SCTP`},
+		{"another's address", remote(Request{SrcMAC: "02:00:00:00:00:0e", Src: "10.0.0.13", Dst: "10.0.0.11"}), `an ipBlock does not count, because 10.0.0.13 is not its address`},
+		{"routed source", remote(Request{SrcMAC: "02:00:00:00:00:0d", Src: "192.168.1.1", Dst: "10.0.0.11", Proto: "tcp", Dport: "5432"}), `only an ipBlock can match the address 192.168.1.1`},
+		{"reply", Request{In: "vb", Dst: "fd00:10::d", Proto: "tcp", Sport: "5432", Reply: true}, `^VERDICT remote.* egress it is a reply, and spec.ingress\[1\] of policy default/db allows its flow`},
+		{"reply without a rule", Request{In: "vb", Dst: "fd00:10::d", Proto: "tcp", Sport: "22", Reply: true}, `the ingress of default/b .* no rule allows the flow of this reply`},
+		{"ARP", Request{In: "va", ARPFor: "10.0.0.13", DstMAC: "02:00:00:00:00:0d"}, `^VERDICT remote.* policies do not apply to ARP`},
+		{"unreadable", Request{In: "va", Frame: "02000000000b02000000000a0003aaaa03"}, `^VERDICT dropped policy_egress.*default/out, and picot cannot check the headers`},
+	} {
+		r, err := Run(n, c.request)
+		testnet.Must(t, err)
+		var out strings.Builder
+		testnet.Must(t, Print(&out, r, false))
+		if !regexp.MustCompile(c.want).MatchString(strings.Join(strings.Fields(out.String()), " ")) {
+			t.Errorf("%s: no %q in\n%s", c.name, c.want, &out)
+		}
+	}
+}
+
+// The sender's ingress is isolated, so the reply passes only if it is traced as one, with the ports of the request.
+func TestReplyToAnAllowedPacketPasses(t *testing.T) {
+	n := nodeWithPolicies(t, false)
+	for _, request := range []Request{
+		{In: "va", Dst: "10.0.0.11", Proto: "tcp", Dport: "5432"},
+		{In: "va", Dst: "fd00:10::b", Proto: "tcp", Dport: "5432"},
+		{In: "up0", FromNode: "node2", Network: "red", Src: "10.0.0.13", Dst: "10.0.0.11", Proto: "sctp"},
+		{In: "up0", FromNode: "node2", Network: "red", Src: "10.0.0.13", Dst: "10.0.0.11"},
+	} {
+		there, err := Run(n, request)
+		testnet.Must(t, err)
+		reply, flags := Request{In: there.Out.Device}, flag.NewFlagSet("", flag.ContinueOnError)
+		for _, f := range reply.Fields() {
+			flags.StringVar(f.Text, f.Name, *f.Text, "")
+		}
+		flags.BoolVar(&reply.Reply, "reply", false, "")
+		to, args := there.Out.ReplyArguments()
+		testnet.Must(t, flags.Parse(append(args, "--dst", to)))
+		back, err := Run(n, reply)
+		testnet.Must(t, err)
+		if back.Reason != "" || !strings.HasPrefix(back.Rules[1].Text, "it is a reply") || back.Rules[1].Rule != there.Rules[len(there.Rules)-1].Rule {
+			t.Errorf("%+v: the reply is %s %s: %+v", request, back.Verdict, back.Reason, back.Rules)
+		}
+	}
+}
