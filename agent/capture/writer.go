@@ -167,6 +167,7 @@ func (w *Writer) explain(c *fastpath.Captured, from *device, say func(key, value
 	if c.Reason != walk.ReasonNone {
 		say("reason", c.Reason.String())
 	}
+	say("policies", w.policies(c))
 	say("port", from.name)
 	say("endpoint", from.endpoint)
 	say("network", w.network(c.Network))
@@ -182,6 +183,33 @@ func (w *Writer) explain(c *fastpath.Captured, from *device, say func(key, value
 	if c.Reply {
 		say("icmp-error", "sent")
 	}
+}
+
+// policies returns the policies that isolate the port at which a frame was denied, or "" for any other frame.
+func (w *Writer) policies(c *fastpath.Captured) string {
+	const most = 10
+	var id table.PortID
+	switch c.Reason {
+	case walk.ReasonPolicyIngress:
+		id = c.To.Port
+	case walk.ReasonPolicyEgress:
+		id = c.From.Port
+	default:
+		return ""
+	}
+	p := w.names.Snapshot().PortByID(id)
+	if p == nil {
+		return ""
+	}
+	var names []string
+	for _, policy := range walk.DenyingPolicies(p, c.Reason) {
+		if len(names) == most {
+			names = append(names, "...")
+			break
+		}
+		names = append(names, policy.String())
+	}
+	return strings.Join(names, ",")
 }
 
 func (w *Writer) network(id table.NetworkID) string {
