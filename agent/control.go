@@ -22,7 +22,7 @@ import (
 // serve starts the HTTP server on the control socket. It serves these paths:
 //
 //	/status /fdb /neighbors          picot show
-//	/routes /moves                   picot show
+//	/routes /moves /policies         picot show
 //	/settings                        picot doctor
 //	/trace                           picot trace
 //	POST /fdb/clear                  picot fdb clear
@@ -66,7 +66,7 @@ func (a *Agent) handler(ctx context.Context) http.Handler {
 	})
 }
 
-// handleState registers the handlers for the agent's status, FDB, neighbour table and routes.
+// handleState registers the handlers for the agent's status, FDB, neighbour table, routes and policies.
 func (a *Agent) handleState(mux *http.ServeMux) {
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, r *http.Request) {
 		var s status.Status
@@ -78,6 +78,7 @@ func (a *Agent) handleState(mux *http.ServeMux) {
 	mux.HandleFunc("GET /fdb", tableHandler(a, fdbStatus))
 	mux.HandleFunc("GET /neighbors", tableHandler(a, neighborStatus))
 	mux.HandleFunc("GET /routes", tableHandler(a, routeStatus))
+	mux.HandleFunc("GET /policies", a.servePolicies)
 }
 
 // tableHandler returns a handler that answers with rows of the current tables. It computes them outside the

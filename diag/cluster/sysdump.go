@@ -36,13 +36,14 @@ const (
 
 // nodeFiles maps each per-node file of a sysdump to the picot command that produces it.
 var nodeFiles = map[string][]string{
-	"version.json": {"version", "-o", "json"},
-	"status.json":  {"show", "status", "-o", "json"},
-	"fdb.json":     {"show", "fdb", "-o", "json"},
-	"routes.json":  {"show", "routes", "-o", "json"},
-	"neigh.json":   {"show", "neigh", "-o", "json"},
-	"moves.json":   {"show", "moves", "-o", "json"},
-	"doctor.txt":   {"doctor"},
+	"version.json":  {"version", "-o", "json"},
+	"status.json":   {"show", "status", "-o", "json"},
+	"fdb.json":      {"show", "fdb", "-o", "json"},
+	"policies.json": {"show", "policies", "-o", "json"},
+	"routes.json":   {"show", "routes", "-o", "json"},
+	"neigh.json":    {"show", "neigh", "-o", "json"},
+	"moves.json":    {"show", "moves", "-o", "json"},
+	"doctor.txt":    {"doctor"},
 }
 
 func sysdumpCommand(o *options) *cobra.Command {

@@ -25,6 +25,7 @@ func Views() []View {
 		{"fdb", "FDB of the data path: port or node of each MAC", "/fdb", decoded(printFDB), nil, ""},
 		{"neigh", "neighbour table of the data path: MAC of each address", "/neighbors", decoded(printNeighbors), nil, ""},
 		{"routes", "routes of the networks' gateways, and which next hops are active, standby or down", "/routes", decoded(printRoutes), nil, ""},
+		{"policies", "the policies that isolate each port, and the labels that they select", "/policies", decoded(printPolicies), nil, ""},
 		{"drops", "dropped frames by port and reason", "/status", decoded(printDrops), dropRows, "FRAMES"},
 		{"consumed", "frames that end at picot by design and are no loss, by port and reason", "/status", decoded(printConsumed), consumedRows, "FRAMES"},
 		{"workers", "worker threads and frame memory", "/status", decoded(printWorkers), workerRows, ""},
@@ -116,6 +117,22 @@ func printRoutes(w io.Writer, s []status.Route) {
 	fmt.Fprintln(w, "NETWORK\tTO\tVIA\tSTATE\tMAC\tWHERE\tREASON")
 	for _, r := range s {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", r.Network, r.To, r.Via, r.State, cmp.Or(r.MAC, "-"), cmp.Or(r.Where, "-"), cmp.Or(r.Reason, "-"))
+	}
+}
+
+func printPolicies(w io.Writer, s []status.PortPolicies) {
+	fmt.Fprintln(w, "DEVICE\tENDPOINT\tNETWORK\tINGRESS\tEGRESS\tLABELS")
+	names := func(policies, invalid []string) string {
+		policies = slices.Clone(policies)
+		for i, name := range policies {
+			if slices.Contains(invalid, name) {
+				policies[i] += "(invalid)"
+			}
+		}
+		return cmp.Or(strings.Join(policies, ","), "-")
+	}
+	for _, p := range s {
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", p.Device, p.Endpoint, p.Network, names(p.Ingress, p.Invalid), names(p.Egress, p.Invalid), cmp.Or(p.Labels, "-"))
 	}
 }
 
