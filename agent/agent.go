@@ -201,7 +201,7 @@ func assemble(base platform, c Config, queues []int, owner *upgrade.Owner) (*Age
 		Devices: base.devices, Routes: base.routes, Programs: base.programs, Log: c.Log,
 		Alive: a.alive, Published: a.onPublished, AttachTook: a.timings.Attach.Observe, ChangeTook: a.timings.Change.Observe,
 		NodeDown: a.nodeDown, NodeAnswers: a.nodeAnswers, Unready: a.podUnready, ReachesAPI: a.reachesAPI,
-		CheckUplinkMemory: engineConfig(&c, queues).CheckUplinkMemory,
+		CheckUplinkMemory: engineConfig(&c, queues).CheckUplinkMemory, RecordTraffic: a.recordTraffic,
 	}, c.identity, api)
 	a.reported.Set(a.loopFindings()...)
 	return a, nil

@@ -5,6 +5,10 @@ package agent
 import (
 	"fmt"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -29,6 +33,18 @@ func (a *Agent) recordEvent(f finding.Finding) {
 	a.kube.events.Finding(f, uid)
 	if a.kube.cni != nil {
 		a.kube.cni.RecordOnVM(f)
+	}
+}
+
+// recordTraffic records an Event on the endpoint's pod and VM, or on the endpoint if the CNI plugin did not create it.
+func (a *Agent) recordTraffic(e manager.TrafficEvent) {
+	k := a.kube
+	if k == nil || k.cni != nil && k.cni.RecordTraffic(e.Endpoint, e.Warning, e.Reason, e.Message) {
+		return
+	}
+	if x, ok := k.source.Endpoint(e.Endpoint); ok {
+		owner := metav1.OwnerReference{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetworkEndpoint, Name: x.Name, UID: types.UID(x.UID)}
+		k.events.Traffic(x.Namespace, owner, e.Warning, e.Reason, e.Message)
 	}
 }
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package drops counts the frames that each port and uplink has forwarded and dropped in the last minute, and
-// reports the workloads all of whose frames are dropped.
+// reports the workloads all of whose frames are dropped. It also records Events about a workload's denied flows.
 //
 // Only the agent's event loop may call a [Manager].
 package drops
@@ -15,6 +15,7 @@ import (
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/model"
 )
 
 // Manager samples the frame counters of all ports and uplinks.
@@ -25,11 +26,13 @@ type Manager struct {
 	recent recentDrops
 	// suspects holds the ports whose frames were refused lately.
 	suspects map[table.PortID]*suspect
+	record   func(manager.TrafficEvent)
+	limits   eventLimits
 }
 
 // New returns a manager that has no sample yet.
-func New(t *tables.Tables, p *ports.Manager) *Manager {
-	return &Manager{tables: t, ports: p, suspects: map[table.PortID]*suspect{}}
+func New(c manager.Config, t *tables.Tables, p *ports.Manager) *Manager {
+	return &Manager{tables: t, ports: p, suspects: map[table.PortID]*suspect{}, record: c.RecordTraffic, limits: newEventLimits()}
 }
 
 // OnUpdate implements [manager.Manager].
@@ -41,10 +44,24 @@ func (m *Manager) OnUpdate(u *manager.Update) {
 
 // Apply takes a sample if one is due.
 func (m *Manager) Apply(now time.Time) manager.Result {
-	changed := !now.Before(m.recent.next) && m.checkRefusals(now)
+	changed := false
+	if !now.Before(m.recent.next) {
+		changed = m.checkRefusals(now)
+		m.recordEvents(now)
+	}
 	m.recent.read(now, m.dropCounters)
 	return manager.Result{Next: m.recent.next, Changed: changed}
 }
 
 // Report adds the counts of the last minute.
 func (m *Manager) Report(s *status.Status) { s.LastMinute, s.DroppedLastMinute = m.LastMinute() }
+
+// endpointOf returns the endpoint of a port, or the zero value if the port is gone.
+func (m *Manager) endpointOf(id table.PortID) model.EndpointKey {
+	for p := range m.ports.Attached() {
+		if p.ID == id {
+			return p.Endpoint
+		}
+	}
+	return model.EndpointKey{}
+}

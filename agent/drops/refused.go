@@ -153,12 +153,7 @@ func (m *Manager) checkRefusals(now time.Time) (changed bool) {
 func (m *Manager) suspectOf(p *table.Port) *suspect {
 	s := m.suspects[p.ID]
 	if s == nil {
-		s = &suspect{port: *p, wait: firstWait}
-		for attached := range m.ports.Attached() {
-			if attached.ID == p.ID {
-				s.endpoint = attached.Endpoint
-			}
-		}
+		s = &suspect{endpoint: m.endpointOf(p.ID), port: *p, wait: firstWait}
 		m.suspects[p.ID] = s
 	}
 	return s

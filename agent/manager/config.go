@@ -68,6 +68,15 @@ type Config struct {
 	// ReachesAPI, if it is not nil, reports whether the API server answers a request within a second. Any goroutine may
 	// call it.
 	ReachesAPI func() bool
+	// RecordTraffic, if it is not nil, records an Event on a workload. It must not block.
+	RecordTraffic func(TrafficEvent)
+}
+
+// TrafficEvent tells the owner of an endpoint about frames that picot has dropped.
+type TrafficEvent struct {
+	Endpoint        model.EndpointKey
+	Warning         bool
+	Reason, Message string
 }
 
 // DataPath bundles the engine with the interfaces through which the managers open sockets and send

@@ -58,7 +58,7 @@ func New(c manager.Config, id keys.Identity, api external.API) *Node {
 	n.external = external.New(c, t, n.links, n.ports, n.peers, api)
 	n.nexthop = nexthop.New(c, t, n.peers)
 	n.publish = publish.New(c, t)
-	n.drops = drops.New(t, n.ports)
+	n.drops = drops.New(c, t, n.ports)
 
 	n.managers = []manager.Manager{
 		// These managers write into the tables.

@@ -83,18 +83,29 @@ func (r *Recorder) VM(namespace string, vm metav1.OwnerReference, reason, messag
 	r.record(&corev1.ObjectReference{APIVersion: vm.APIVersion, Kind: vm.Kind, Namespace: namespace, Name: vm.Name, UID: vm.UID}, true, reason, message)
 }
 
+// Traffic records an Event about the frames of a workload. Other hosts can cause such Events, so they do not count
+// towards the limit of the object's other Events. The caller must limit their rate.
+func (r *Recorder) Traffic(namespace string, o metav1.OwnerReference, warning bool, reason, message string) {
+	ref := corev1.ObjectReference{APIVersion: o.APIVersion, Kind: o.Kind, Namespace: namespace, Name: o.Name, UID: o.UID}
+	r.enqueue(subject{object: ref, traffic: true}, warning, reason, message)
+}
+
 func (r *Recorder) record(ref *corev1.ObjectReference, warning bool, reason, message string) {
+	r.enqueue(subject{object: *ref}, warning, reason, message)
+}
+
+func (r *Recorder) enqueue(s subject, warning bool, reason, message string) {
 	queue := r.queue.Load()
-	if queue == nil || ref.Name == "" {
+	if queue == nil || s.object.Name == "" {
 		return
 	}
-	kind := corev1.EventTypeNormal
+	s.eventType = corev1.EventTypeNormal
 	if warning {
-		kind = corev1.EventTypeWarning
+		s.eventType = corev1.EventTypeWarning
 	}
 	message = strings.ToValidUTF8(message[:min(len(message), maxMessage)], "")
 	select {
-	case *queue <- occurrence{content{subject{*ref, kind}, reason, message}, metav1.Now()}:
+	case *queue <- occurrence{content{s, reason, message}, metav1.Now()}:
 	default:
 	}
 }

@@ -37,6 +37,7 @@ const (
 type subject struct {
 	object    corev1.ObjectReference
 	eventType string // Normal or Warning
+	traffic   bool   // true for the Events of [Recorder.Traffic]
 }
 
 // content identifies the occurrences that one Event counts.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
@@ -17,7 +18,7 @@ import (
 )
 
 const (
-	// maxVMEvents is the number of warnings that can wait for Server.Run. Further ones are dropped.
+	// maxVMEvents is the number of Events that can wait for Server.Run. Further ones are dropped.
 	maxVMEvents = 256
 	// vmTTL is how long the checker uses a VM that it has read. Agents do not watch VMs.
 	vmTTL = 5 * time.Minute
@@ -25,10 +26,23 @@ const (
 	vmRetry = 30 * time.Second
 )
 
-// vmEvent is a warning about a pod that may belong to a VM.
+// vmEvent is an Event about a pod that may belong to a VM.
 type vmEvent struct {
-	pod             cniapi.Pod
-	reason, message string
+	pod    cniapi.Pod
+	record func(vm metav1.OwnerReference)
+}
+
+// RecordTraffic records an Event about an endpoint's frames on its pod, and on that pod's VM. It returns false if the
+// endpoint is no interface of a pod, and never blocks.
+func (s *Server) RecordTraffic(key model.EndpointKey, warning bool, reason, message string) bool {
+	r := s.records.get(key)
+	if r == nil {
+		return false
+	}
+	record := func(o metav1.OwnerReference) { s.o.Events.Traffic(key.Namespace, o, warning, reason, message) }
+	record(r.owner())
+	s.queueVMEvent(vmEvent{cniapi.Pod{Namespace: key.Namespace, Name: r.owner().Name}, record})
+	return true
 }
 
 // RecordOnVM records the Event of a finding about a VM's pod, or about one of that pod's endpoints, also on the VM.
@@ -46,20 +60,24 @@ func (s *Server) RecordOnVM(f finding.Finding) {
 	default:
 		return
 	}
-	s.queueVMEvent(vmEvent{pod, string(f.Code), fmt.Sprintf("%s %s: %s", f.Object.Kind, f.Object.Name, f.Text())})
+	s.warnVM(pod, string(f.Code), fmt.Sprintf("%s %s: %s", f.Object.Kind, f.Object.Name, f.Text()))
 }
 
 // addFailed records the error of a CNI ADD on the pod's VM, if it has one.
 func (s *Server) addFailed(r *cniapi.Request) {
-	s.queueVMEvent(vmEvent{r.Pod, string(finding.AttachFailed), fmt.Sprintf("Pod %s, interface %s: %s", r.Pod.Name, r.Interface, cut(r.Error, maxValue))})
+	s.warnVM(r.Pod, string(finding.AttachFailed), fmt.Sprintf("Pod %s, interface %s: %s", r.Pod.Name, r.Interface, cut(r.Error, maxValue)))
 }
 
 // warnOfMove tells the owner of a VM that its running guest needs a lease of another Network. The guest cannot
 // notice that, and an idle one sends nothing that would cause a finding.
 func (s *Server) warnOfMove(pod cniapi.Pod, vm *virtualMachine, a *cniapi.Attachment) {
-	s.queueVMEvent(vmEvent{pod, string(finding.LeaseOutdated), fmt.Sprintf(
+	s.warnVM(pod, string(finding.LeaseOutdated), fmt.Sprintf(
 		"interface %s moves to Network %s, where the guest's addresses do not work: after the migration, renew the DHCP lease in the guest, or %s",
-		cmp.Or(vm.instance.Interface(a.Interface).Name, a.Interface), a.Network, restartVM)})
+		cmp.Or(vm.instance.Interface(a.Interface).Name, a.Interface), a.Network, restartVM))
+}
+
+func (s *Server) warnVM(pod cniapi.Pod, reason, message string) {
+	s.queueVMEvent(vmEvent{pod, func(vm metav1.OwnerReference) { s.o.Events.VM(pod.Namespace, vm, reason, message) }})
 }
 
 func (s *Server) queueVMEvent(e vmEvent) {
@@ -69,7 +87,7 @@ func (s *Server) queueVMEvent(e vmEvent) {
 	}
 }
 
-// recordVMEvents records the queued warnings until ctx ends.
+// recordVMEvents records the queued Events until ctx ends.
 func (c *checker) recordVMEvents(ctx context.Context) {
 	for {
 		select {
@@ -83,7 +101,7 @@ func (c *checker) recordVMEvents(ctx context.Context) {
 	}
 }
 
-// recordVMEvent records a warning on a pod's VirtualMachine, or on its instance if that has none.
+// recordVMEvent records an Event on a pod's VirtualMachine, or on its instance if that has none.
 func (c *checker) recordVMEvent(ctx context.Context, e vmEvent) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -95,7 +113,7 @@ func (c *checker) recordVMEvent(ctx context.Context, e vmEvent) (err error) {
 	}
 	vm, err := c.virtualMachine(ctx, &podObjects{pod: &pod.ObjectMeta})
 	if vm != nil {
-		c.o.Events.VM(pod.Namespace, vm.Owner, e.reason, e.message)
+		e.record(vm.Owner)
 	}
 	return err
 }

@@ -1,0 +1,72 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package drops
+
+import (
+	"fmt"
+	"net/netip"
+	"testing"
+	"time"
+
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/fastpath/walk"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+)
+
+func TestWorkloadsCauseFewEvents(t *testing.T) {
+	for _, c := range []struct {
+		name             string
+		namespaces, pods int
+		varies           bool
+		atLeast, atMost  int // the Events in one hour
+		othersKeepTheirs bool
+	}{
+		{"one flow", 1, 1, false, 3, 3, true},
+		{"a port scan", 1, 1, true, 10, 22, true},
+		{"a port scan by many pods", 1, 100, true, 30, 60, true},
+		{"a port scan by many tenants", 50, 2, true, 100, 220, false},
+	} {
+		l, now, events := newEventLimits(), time.Now(), 0
+		for round := range int(time.Hour / dropsEvery) {
+			now = now.Add(dropsEvery)
+			l.expire(now)
+			for i := range c.namespaces * c.pods {
+				d := walk.DroppedFlow{Port: table.NewPortID(i+1, 1)}
+				if c.varies {
+					d.Service = uint16(round)
+				}
+				if l.allow(now, fmt.Sprint(i/c.pods), fmt.Sprint(i), d) {
+					events++
+				}
+			}
+		}
+		if events < c.atLeast || events > c.atMost {
+			t.Errorf("%s: %d Events in an hour, want %d to %d", c.name, events, c.atLeast, c.atMost)
+		}
+		if !l.allow(now, "0", "0", walk.DroppedFlow{Inbound: true}) {
+			t.Errorf("%s: the other direction gets no Event", c.name)
+		}
+		if c.othersKeepTheirs && !l.allow(now, "other", "0", walk.DroppedFlow{}) {
+			t.Errorf("%s: another namespace gets no Event", c.name)
+		}
+		if l.expire(now.Add(2 * time.Hour)); len(l.recorded)+len(l.budgets) > 0 {
+			t.Errorf("%s: state remains: %v", c.name, l)
+		}
+	}
+}
+
+func TestEventNamesNoEndpointOfAnotherNamespace(t *testing.T) {
+	db := model.EndpointKey{Namespace: "shop", Name: "db.net1"}
+	state := &model.State{Endpoints: map[model.EndpointKey]model.Endpoint{db: {Network: "red"}}, Neighbors: map[model.Key]*model.Binding{}}
+	for address, e := range map[string]model.EndpointKey{"10.0.0.1": {Namespace: "shop", Name: "app.net1"}, "10.0.0.2": {Namespace: "bank", Name: "vault.net1"}} {
+		state.Neighbors[model.AddrKey("red", netip.MustParseAddr(address))] = &model.Binding{Endpoint: model.EndpointRef{EndpointKey: e}}
+	}
+	for address, want := range map[string]string{"10.0.0.1": "10.0.0.1 (app.net1)", "10.0.0.2": "10.0.0.2", "fd00::3": "fd00::3"} {
+		d := walk.DroppedFlow{Reason: walk.ReasonSegment, IP: true, Proto: packet.ProtoTCP, Service: 22, Peer: packet.IPFromAddr(netip.MustParseAddr(address))}
+		want = "picot dropped TCP to " + want + " on port 22 in Network red: spec.isolation of the Network forbids it, and no policy can allow it; ask the administrator"
+		if got := eventOf(state, db, &table.Port{}, d); got.Message != want || got.Endpoint != db {
+			t.Errorf("%+v, want %q", got, want)
+		}
+	}
+}

@@ -1,0 +1,71 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"fmt"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/k8s/apitest"
+)
+
+// A VM on one node sends to a pod on the other. Each tool must name the policy that denies a frame.
+func TestDeniedFlowsAreExplained(t *testing.T) {
+	t.Parallel()
+	c := newClusterWith(t, apitest.Options{})
+	c.server.InstallPolicies(t)
+	c.server.InstallKubeVirt(t)
+	c.addRed()
+	c.server.Apply(t, `apiVersion: k8s.cni.cncf.io/v1beta1
+kind: MultiNetworkPolicy
+metadata: {name: sql, namespace: default, annotations: {k8s.v1.cni.cncf.io/policy-for: red}}
+spec:
+  podSelector: {}
+  ingress: [{ports: [{port: 5432}]}]
+  egress: [{ports: [{port: 5432}, {port: 22}]}]`)
+	c.start(0)
+	c.server.CreateVM(t, "app")
+	app := c.addLauncher(c.n1, "app", c.server.StartVM(t, "app"), "veth")
+	c.startPod(c.n2, "db", "", "10.0.0.250")
+	connect := func(port int) {
+		_, _ = app.Try("timeout", "0.2", "bash", "-c", fmt.Sprintf("</dev/tcp/10.0.0.250/%d", port))
+	}
+	prints := func(n *lab.Node, want string, args ...string) {
+		t.Helper()
+		c.eventually(30*time.Second, fmt.Sprint(args, " to print ", want), func() error {
+			done := make(chan struct{})
+			go func() { connect(22); close(done) }()
+			out, err := n.Run(testnet.Within(t, time.Minute), picot, append(args, "--run-dir", n.RunDir())...)
+			if <-done; err == nil && !regexp.MustCompile(want).MatchString(strings.Join(strings.Fields(out), " ")) {
+				err = fmt.Errorf("it prints %s", out)
+			}
+			return err
+		})
+	}
+	prints(c.n2, `default/db.net1 red sql sql`, "show", "policies")
+	prints(c.n1, `VERDICT remote.* spec.egress\[0\] of policy default/sql allows it.* the other node checks the receiver's policies`, "trace", "--in", "default/app.net1", "--dst", "10.0.0.250", "--proto", "tcp", "--dport", "22")
+	prints(c.n2, `"dst-port":22.*"policies":"default/sql".*"reason":"policy_ingress".*"to-endpoint":"default/db.net1"`,
+		"flows", "--port", "default/db.net1", "--dropped", "--sample", "1", "--duration", "1s")
+
+	connect(25)
+	source := netip.MustParsePrefix(addressesOf(app.result)[0]).Addr()
+	c.wantPodEvent("db", "IngressDenied", fmt.Sprintf("TCP from %s (app.net1) to port 22 in Network red: no rule of MultiNetworkPolicy sql allows it", source))
+	c.wantPodEvent("app", "EgressDenied", "TCP to 10.0.0.250 (db.net1) on port 25")
+	c.eventually(30*time.Second, "an Event on the VM", func() error {
+		var list corev1.EventList
+		c.read("/api/v1/namespaces/default/events?fieldSelector=reason=EgressDenied", &list)
+		if !slices.ContainsFunc(list.Items, func(e corev1.Event) bool { return e.InvolvedObject.Kind == "VirtualMachine" }) {
+			return fmt.Errorf("there are %v", list.Items)
+		}
+		return nil
+	})
+}
