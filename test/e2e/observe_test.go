@@ -132,6 +132,9 @@ func TestTimingsAndProfiles(t *testing.T) {
 	if body, err := control.Get(s.ctx, s.n1.RunDir(), profile); err != nil || !strings.Contains(string(body), "(*Agent).loop") {
 		t.Errorf("profile: %v\n%s", err, body)
 	}
+	if body, err := control.Get(s.ctx, s.n1.RunDir(), "/debug/pprof/profile?seconds=1"); err != nil || !strings.HasPrefix(string(body), "\x1f\x8b") {
+		t.Errorf("CPU profile, which is a gzip file: %v\n%q", err, body)
+	}
 	if out := get(profile); !strings.Contains(out, "404") {
 		t.Errorf("profile over TCP: %s", out)
 	}
