@@ -11,6 +11,7 @@ import (
 
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/release"
 )
 
 // status returns the part of the agent's status that the event loop knows. Only the loop may call it.
@@ -18,7 +19,7 @@ func (a *Agent) status() status.Status {
 	s := a.node.Status()
 	s.Applies, s.OutOfSync = a.applies, !a.desiredSynced || !a.sourceFindings.Ready()
 	s.Findings = slices.Concat(a.loopFindings(), a.concurrentFindings())
-	s.Ready = s.Findings.Ready()
+	s.Ready, s.Version = s.Findings.Ready(), release.Version()
 	if a.kube != nil {
 		s.API = a.kube.status()
 	}

@@ -3,14 +3,13 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
-	"debug/buildinfo"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -50,7 +49,9 @@ func readAgent(ctx context.Context, c *Config) Agent {
 		}
 	}
 	a.PID = peer(control.Socket(c.RunDir))
-	a.Build, a.SameBuild = builds(a.PID)
+	if id := control.BuildID(fmt.Sprintf("/proc/%d/exe", a.PID)); id != "" {
+		a.Build, a.SameBuild = cmp.Or(s.Version, "an earlier version"), id == control.BuildID("/proc/self/exe")
+	}
 	return a
 }
 
@@ -74,24 +75,6 @@ func peer(path string) int {
 		}
 	})
 	return pid
-}
-
-// builds returns the version of the binary that the process pid runs. It also reports whether
-// that binary is the same build as the caller's.
-func builds(pid int) (build string, same bool) {
-	theirs := fmt.Sprintf("/proc/%d/exe", pid)
-	info, err := buildinfo.ReadFile(theirs)
-	if pid == 0 || err != nil {
-		return "", false
-	}
-	build = info.Main.Version
-	for _, s := range info.Settings {
-		if s.Key == "vcs.revision" {
-			build = strings.TrimSpace(build + " " + s.Value[:min(12, len(s.Value))])
-		}
-	}
-	a, b := control.BuildID(theirs), control.BuildID("/proc/self/exe")
-	return build, a != "" && a == b
 }
 
 // readLeftovers records the pins and other resources of picot that no running agent uses.

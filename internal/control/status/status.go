@@ -17,6 +17,8 @@ type Status struct {
 	Node    string `json:"node"`
 	Locator string `json:"locator,omitempty"`
 	Ready   bool   `json:"ready"`
+	// Version is the release of the agent, or the version of its Go module.
+	Version string `json:"version,omitempty"`
 	// Findings lists the node's faults and notes, the most severe first.
 	Findings finding.List `json:"findings,omitempty"`
 	// OutOfSync is true if the agent has not read all objects yet, or has lost their source for so long that
