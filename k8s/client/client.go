@@ -12,14 +12,12 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
-	policyv1 "k8s.io/api/policy/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/runtime/serializer"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/watch"
-	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 
@@ -35,7 +33,6 @@ type Client struct {
 	core         Core
 	coordination rest.Interface
 	networking   rest.Interface
-	metadata     metadata.Interface
 }
 
 // Config reads a kubeconfig file. With an empty path it returns the configuration for the service account of
@@ -59,8 +56,8 @@ func Config(kubeconfig string) (*rest.Config, error) {
 // because k8s/writer limits the node's writes.
 func New(config *rest.Config) (*Client, error) {
 	scheme := runtime.NewScheme()
-	groups := runtime.NewSchemeBuilder(v1alpha1.AddToScheme, corev1.AddToScheme, coordinationv1.AddToScheme,
-		networkingv1.AddToScheme, policyv1.AddToScheme)
+	groups := runtime.NewSchemeBuilder(metav1.AddMetaToScheme, v1alpha1.AddToScheme, corev1.AddToScheme, coordinationv1.AddToScheme,
+		networkingv1.AddToScheme)
 	if err := groups.AddToScheme(scheme); err != nil {
 		return nil, fmt.Errorf("API client: %w", err)
 	}
@@ -84,9 +81,6 @@ func New(config *rest.Config) (*Client, error) {
 		core:         Core{group("/api", corev1.SchemeGroupVersion), runtime.NewParameterCodec(scheme)},
 		coordination: group("/apis", coordinationv1.SchemeGroupVersion),
 		networking:   group("/apis", networkingv1.SchemeGroupVersion),
-	}
-	if err == nil {
-		api.metadata, err = metadata.NewForConfigAndClient(c, connection)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("API client: %w", err)

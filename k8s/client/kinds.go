@@ -9,9 +9,9 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/rest"
 
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -48,13 +48,28 @@ func (c *Client) Leases(namespace string) Typed[coordinationv1.Lease, coordinati
 	return typed[coordinationv1.Lease, coordinationv1.LeaseList](c.coordination, "leases", namespace)
 }
 
-// Metadata returns a client that reads only the metadata of any kind of object. Its requests have no timeout.
-func (c *Client) Metadata(resource schema.GroupVersionResource, namespace string) metadata.ResourceInterface {
-	return c.metadata.Resource(resource).Namespace(namespace)
+// MetadataClient gets and watches the metadata of objects. It supports no other request.
+type MetadataClient = Typed[metav1.PartialObjectMetadata, metav1.PartialObjectMetadataList]
+
+// Metadata returns the client for the metadata of any kind outside the core API group.
+func (c *Client) Metadata(resource schema.GroupVersionResource, namespace string) MetadataClient {
+	return MetadataClient{onlyMetadata{c.core.rest, resource.GroupVersion()}, Resource{resource.Resource, namespace}}
+}
+
+// onlyMetadata wraps a REST client, so that it reads only metadata, and from another API group.
+type onlyMetadata struct {
+	rest.Interface
+	group schema.GroupVersion
+}
+
+// Get implements rest.Interface.
+func (m onlyMetadata) Get() *rest.Request {
+	return m.Interface.Get().AbsPath("/apis", m.group.Group, m.group.Version).
+		SetHeader("Accept", "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1")
 }
 
 // CRDs returns the client for the metadata of CustomResourceDefinitions.
-func (c *Client) CRDs() metadata.ResourceInterface {
+func (c *Client) CRDs() MetadataClient {
 	return c.Metadata(schema.GroupVersionResource{Group: "apiextensions.k8s.io", Version: "v1", Resource: "customresourcedefinitions"}, "")
 }
 

@@ -4,10 +4,10 @@ package server
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	policyv1 "k8s.io/api/policy/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -23,6 +23,8 @@ const (
 	// ReplicaSet. During that time it does not evict their replacements. The time starts again whenever one
 	// of the controller's pods lacks an interface.
 	evictionMemory = 24 * time.Hour
+	// evictionBody is the request that evicts the pod with a name and a UID.
+	evictionBody = `{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": %q}, "deleteOptions": {"preconditions": {"uid": %q}}}`
 )
 
 // eviction belongs to one controller, such as a ReplicaSet. It lists the pods that the controller had on this
@@ -63,7 +65,7 @@ func (c *checker) evict(ctx context.Context, pod *corev1.Pod, f *fault) {
 	// PodDisruptionBudget refuses the eviction.
 	err := c.o.Client.Core().RESTClient().Post().Timeout(requestTimeout).MaxRetries(0).
 		Namespace(pod.Namespace).Resource("pods").Name(pod.Name).SubResource("eviction").
-		Body(&policyv1.Eviction{ObjectMeta: metav1.ObjectMeta{Name: pod.Name}, DeleteOptions: metav1.NewPreconditionDeleteOptions(string(pod.UID))}).
+		SetHeader("Content-Type", "application/json").Body(fmt.Appendf(nil, evictionBody, pod.Name, pod.UID)).
 		Do(ctx).Error()
 	switch {
 	case err == nil:
