@@ -23,7 +23,7 @@ TAG = $(if $(VERSION),v$(VERSION),dev)
 EPOCH = $(or $(shell git log -1 --format=%ct 2>/dev/null),0)
 
 .PHONY: build build-release build-amd64 build-arm64 image packages man chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos chaos-bridge planted simulate soak fuzz demo demo-k8s lint generate check-generated check-reproducible check-vulnerabilities bench bench-check bench-gateway bench-k8s cover clean apiserver ovn
-.PHONY: cluster-stock test-stock kubernetes downloads test-cluster-short test-srv6 check-format check-workflows release test-release manifests plugins
+.PHONY: cluster-stock test-stock kubernetes coredns downloads test-cluster-short test-srv6 check-format check-workflows release test-release manifests plugins
 
 build:
 	scripts/go-build -o bin/ ./cmd/...
@@ -46,13 +46,16 @@ else
 endif
 
 # The Kubernetes programs of test/lab/cluster. KUBERNETES_BIN may name a directory with all but the API server.
-kubernetes: needs-cluster
+kubernetes: needs-cluster coredns
 	@scripts/build-apiserver >/dev/null
-	@test/lab/coredns/image >/dev/null
 ifndef KUBERNETES_BIN
 	@scripts/build-apiserver ./kube >/dev/null
 	@scripts/build-apiserver k8s.io/kubernetes/cmd/kubectl >/dev/null
 endif
+
+# The CoreDNS of the tests, built once into the user's cache.
+coredns:
+	@test/lab/coredns/image >/dev/null
 
 # The OVN of the tests, unpacked once into the user's cache.
 ovn:
@@ -174,10 +177,10 @@ test: needs-test
 	scripts/test core
 
 # test-all runs all tests in their large sizes (testnet.Long). test-rest runs all that make test leaves out.
-test-all: needs-test needs-test-rest apiserver ovn
+test-all: needs-test needs-test-rest apiserver coredns ovn
 	PICOT_LONG=1 scripts/test all
 
-test-rest: needs-test needs-test-rest apiserver ovn
+test-rest: needs-test needs-test-rest apiserver coredns ovn
 	scripts/test rest
 
 # Not part of make test-all; see docs/reliability.md.

@@ -70,7 +70,7 @@ picot-controller, and no privileges on its node.`,
 		c.all.AddFlag(flag)
 	}
 	cmd.PersistentFlags().StringVar(&c.runDir, "run-dir", "/run/picot-controller", "`DIR` for the socket that picot controller check uses")
-	cmd.AddCommand(&cobra.Command{
+	cmd.AddCommand(namesCommand(&c), &cobra.Command{
 		Use:   "check",
 		Short: "Print the findings of this replica, and exit with 0 if it is ready",
 		Args:  cobra.NoArgs,

@@ -35,6 +35,13 @@ controller:
   resources:
     requests: {cpu: 20m, memory: 64Mi}
 
+# Gives pods and VMs DNS names in picot's networks (docs/names.md). This Deployment may write EndpointSlices. It has
+# the controller's replicas, nodeSelector and tolerations, and its memory grows with the cluster's pods.
+names:
+  enabled: false
+  resources:
+    requests: {cpu: 10m, memory: 64Mi}
+
 # A second DaemonSet for the nodes that have the label picot.dev/dedicated-cores. Its agents have exclusive CPUs and
 # huge pages, and poll (docs/operations.md).
 dedicated:

@@ -214,6 +214,7 @@ func pathOf(o *metav1.PartialObjectMetadata) string {
 		root = "/api/" + o.APIVersion
 	}
 	namespaced := o.Kind == "ServiceAccount" || o.Kind == "ConfigMap" || o.Kind == "Secret" || o.Kind == "Pod" || o.Kind == "StatefulSet" || o.Kind == "Lease" || o.Kind == "Role" || o.Kind == "RoleBinding" || o.Kind == v1alpha1.KindNetworkEndpoint ||
+		o.Kind == "Service" || o.Kind == "EndpointSlice" || o.Kind == "Deployment" ||
 		strings.HasPrefix(o.APIVersion, client.CNIGroup) || strings.HasPrefix(o.APIVersion, "kubevirt.io/")
 	if !namespaced {
 		return root + "/" + plural

@@ -11,6 +11,7 @@ import (
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -33,6 +34,7 @@ type Client struct {
 	core         Core
 	coordination rest.Interface
 	networking   rest.Interface
+	discovery    rest.Interface
 }
 
 // Config reads a kubeconfig file. With an empty path it returns the configuration for the service account of
@@ -57,7 +59,7 @@ func Config(kubeconfig string) (*rest.Config, error) {
 func New(config *rest.Config) (*Client, error) {
 	scheme := runtime.NewScheme()
 	groups := runtime.NewSchemeBuilder(metav1.AddMetaToScheme, v1alpha1.AddToScheme, corev1.AddToScheme, coordinationv1.AddToScheme,
-		networkingv1.AddToScheme)
+		networkingv1.AddToScheme, discoveryv1.AddToScheme)
 	if err := groups.AddToScheme(scheme); err != nil {
 		return nil, fmt.Errorf("API client: %w", err)
 	}
@@ -81,6 +83,7 @@ func New(config *rest.Config) (*Client, error) {
 		core:         Core{group("/api", corev1.SchemeGroupVersion), runtime.NewParameterCodec(scheme)},
 		coordination: group("/apis", coordinationv1.SchemeGroupVersion),
 		networking:   group("/apis", networkingv1.SchemeGroupVersion),
+		discovery:    group("/apis", discoveryv1.SchemeGroupVersion),
 	}
 	if err != nil {
 		return nil, fmt.Errorf("API client: %w", err)

@@ -8,6 +8,7 @@ import (
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -78,13 +79,18 @@ func (c *Client) ServiceCIDRs() Typed[networkingv1.ServiceCIDR, networkingv1.Ser
 	return typed[networkingv1.ServiceCIDR, networkingv1.ServiceCIDRList](c.networking, "servicecidrs", "")
 }
 
+// EndpointSlices returns the typed client for the EndpointSlices of a namespace.
+func (c *Client) EndpointSlices(namespace string) Typed[discoveryv1.EndpointSlice, discoveryv1.EndpointSliceList] {
+	return typed[discoveryv1.EndpointSlice, discoveryv1.EndpointSliceList](c.discovery, "endpointslices", namespace)
+}
+
 // Core is the client for the core API group of Kubernetes.
 type Core struct {
 	rest       rest.Interface
 	parameters runtime.ParameterCodec // encodes the options of a pod's subresources
 }
 
-// Core returns the client for Pods, Nodes, Namespaces and Events.
+// Core returns the client for Pods, Services, Nodes, Namespaces and Events.
 func (c *Client) Core() Core { return c.core }
 
 // RESTClient returns the client for requests that have no method, such as those for other projects' kinds.
@@ -108,6 +114,11 @@ func (c Core) Events(namespace string) Typed[corev1.Event, corev1.EventList] {
 // Pods returns the typed client for the Pods of a namespace.
 func (c Core) Pods(namespace string) Typed[corev1.Pod, corev1.PodList] {
 	return typed[corev1.Pod, corev1.PodList](c.rest, "pods", namespace)
+}
+
+// Services returns the typed client for the Services of a namespace.
+func (c Core) Services(namespace string) Typed[corev1.Service, corev1.ServiceList] {
+	return typed[corev1.Service, corev1.ServiceList](c.rest, "services", namespace)
 }
 
 // PodLog reads the log of a container. Only ctx limits the time for that.

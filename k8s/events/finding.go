@@ -19,7 +19,7 @@ func (r *Recorder) Finding(f finding.Finding, uid string) {
 	ref := &corev1.ObjectReference{APIVersion: "v1", Kind: f.Object.Kind, Namespace: f.Object.Namespace, Name: f.Object.Name, UID: types.UID(uid)}
 	message := f.Text()
 	switch ref.Kind {
-	case "Node", "Pod":
+	case "Node", "Pod", "Service":
 	case v1alpha1.KindNetwork, v1alpha1.KindNetworkEndpoint, v1alpha1.KindSRv6Node, v1alpha1.KindFDBEntry, v1alpha1.KindNeighbor:
 		ref.APIVersion = v1alpha1.APIVersion
 	case model.KindPolicy:

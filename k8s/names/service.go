@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package names
+
+import (
+	"fmt"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+)
+
+// These annotations of a Service name its Network, and select its pods in the syntax of "kubectl get -l".
+const (
+	networkAnnotation  = v1alpha1.Group + "/network"
+	selectorAnnotation = v1alpha1.Group + "/selector"
+)
+
+// service is a Service that can have records in a Network.
+type service struct {
+	*corev1.Service
+	network  string
+	selector labels.Selector
+}
+
+// trimService keeps the fields that this package reads, and none of a Service without picot's annotations.
+func trimService(s *corev1.Service) *corev1.Service {
+	out := &corev1.Service{}
+	network, hasNetwork := s.Annotations[networkAnnotation]
+	selector, hasSelector := s.Annotations[selectorAnnotation]
+	if hasNetwork || hasSelector {
+		out.Annotations = map[string]string{networkAnnotation: network, selectorAnnotation: selector}
+		out.Spec, out.DeletionTimestamp = s.Spec, s.DeletionTimestamp
+	}
+	return out
+}
+
+// parseService checks a trimmed Service. It returns neither result if the Service does not ask for records.
+func parseService(s *corev1.Service) (*service, finding.List) {
+	if len(s.Annotations) == 0 || s.DeletionTimestamp != nil {
+		return nil, nil
+	}
+	invalid := func(cause, remedy string) (*service, finding.List) {
+		return nil, about(keyOf(s), finding.ServiceInvalid, "picot writes no EndpointSlices, because "+cause, remedy)
+	}
+	network := strings.TrimSpace(s.Annotations[networkAnnotation])
+	selector, err := labels.Parse(s.Annotations[selectorAnnotation])
+	switch {
+	case len(s.Spec.Selector) > 0:
+		return invalid("spec.selector makes Kubernetes publish the addresses of eth0",
+			"delete the Service, and create it with clusterIP: None and the annotation "+selectorAnnotation+" instead of spec.selector")
+	case s.Spec.ClusterIP != corev1.ClusterIPNone:
+		return invalid("the Service is not headless, and a cluster IP cannot lead into a Network",
+			"delete the Service, and create it with clusterIP: None")
+	case network == "":
+		return invalid("the Service names no Network", "set the annotation "+networkAnnotation)
+	case err != nil:
+		return invalid(fmt.Sprintf("the annotation %s is invalid: %.200s", selectorAnnotation, err), "write a label selector, such as app=db")
+	case selector.Empty():
+		return invalid("the Service selects no pods", "set the annotation "+selectorAnnotation+", for example to app=db")
+	}
+	return &service{s, network, selector}, nil
+}
+
+// about returns a finding about a Service.
+func about(s key, code finding.Code, cause, remedy string) finding.List {
+	return finding.List{{
+		Code: code, Object: model.Ref{Kind: "Service", Namespace: s.Namespace, Name: s.Name}, Severity: finding.Workload,
+		Cause: cause, Remedy: remedy,
+	}}
+}

@@ -1,0 +1,331 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/netns"
+	"picot.dev/picot/k8s/apitest"
+)
+
+const (
+	servicesPath = "/api/v1/namespaces/default/services/"
+	slicesPath   = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/"
+	zone         = ".default.svc.cluster.local."
+	clusterDNS   = "10.96.0.10"
+)
+
+// namesLab is a cluster with picot-names and CoreDNS.
+type namesLab struct {
+	*cluster
+	outside  *testnet.NS // the cluster's own network, in which CoreDNS runs
+	resolver *net.Resolver
+}
+
+// run runs a command until the test ends, and prints its output if the test fails.
+func (l *namesLab) run(cmd *exec.Cmd) *exec.Cmd {
+	var out strings.Builder
+	cmd.Stdout, cmd.Stderr = &out, &out
+	testnet.Must(l.t, cmd.Start())
+	l.t.Cleanup(func() {
+		if _ = cmd.Wait(); l.t.Failed() {
+			l.t.Logf("log of %v:\n%s", cmd.Args, lastLines(out.String(), 30))
+		}
+	})
+	return cmd
+}
+
+// startNames starts a replica with the account of deploy/options/names.yaml.
+func (l *namesLab) startNames() *exec.Cmd {
+	dir := l.t.TempDir()
+	writeKubeconfig(l.t, filepath.Join(dir, "kubeconfig"), l.server.TokenConfig(l.t, "picot-names", ""))
+	return l.run(exec.CommandContext(l.t.Context(), picot, "controller", "names", "--kubeconfig", filepath.Join(dir, "kubeconfig"), "--run-dir", dir))
+}
+
+// startDNS runs CoreDNS at the address of the cluster's DNS.
+func (l *namesLab) startDNS() {
+	t := l.t
+	image, err := netns.Output(exec.Command(filepath.Join(apitest.Root(), "test/lab/coredns/image")))
+	testnet.Must(t, err)
+	l.outside = testnet.New(t, "outside")
+	l.outside.Addr(t, "lo", clusterDNS+"/32")
+	relay(t, l.outside, strings.TrimPrefix(l.server.Config().Host, "https://"))
+	kubeconfig, corefile := filepath.Join(l.dir, "dns.kubeconfig"), filepath.Join(l.dir, "Corefile")
+	writeKubeconfig(t, kubeconfig, l.server.Config())
+	testnet.Must(t, os.WriteFile(corefile, []byte(".:53 {\nkubernetes cluster.local in-addr.arpa ip6.arpa {\nkubeconfig "+kubeconfig+" lab\n}\n}\n"), 0o600))
+	l.run(l.outside.Command(t.Context(), filepath.Join(filepath.Dir(lastLines(image, 1)), "coredns"), "-conf", corefile))
+	l.resolver = &net.Resolver{PreferGo: true, Dial: func(_ context.Context, network, _ string) (c net.Conn, err error) {
+		err = l.outside.Do(func() (err error) { c, err = net.Dial(network, clusterDNS+":53"); return err })
+		return c, err
+	}}
+}
+
+// relay passes the connections to a loopback address of a namespace on to that address of the test's namespace.
+func relay(t *testing.T, from *testnet.NS, address string) {
+	var in net.Listener
+	testnet.Must(t, from.Do(func() (err error) { in, err = net.Listen("tcp", address); return err }))
+	t.Cleanup(func() { in.Close() })
+	pipe := func(to, from net.Conn) { _, _ = io.Copy(to, from); to.Close() }
+	go func() {
+		for near, err := in.Accept(); err == nil; near, err = in.Accept() {
+			far, err := net.Dial("tcp", address)
+			if err != nil {
+				near.Close()
+				continue
+			}
+			go pipe(near, far)
+			go pipe(far, near)
+		}
+	}()
+}
+
+func (l *namesLab) addService(name, network, app, spec string) {
+	l.server.Apply(l.t, fmt.Sprintf(`{apiVersion: v1, kind: Service, spec: {ports: [{name: sql, port: 5432}], %s},
+  metadata: {name: %s, annotations: {picot.dev/network: %s, picot.dev/selector: app=%s}}}`, spec, name, network, app))
+}
+
+func (l *namesLab) setApp(pod, app string) {
+	l.server.Patch(l.t, podsPath+pod, `{"metadata": {"labels": {"app": "`+app+`"}}}`)
+}
+
+func (l *namesLab) setReady(pod string, ready corev1.ConditionStatus) {
+	l.server.Patch(l.t, podsPath+pod+"/status", `{"status": {"conditions": [{"type": "Ready", "status": "`+string(ready)+`"}]}}`)
+}
+
+// wantRecords waits until a name has exactly the addresses of these interfaces.
+func (l *namesLab) wantRecords(name string, of ...identity) {
+	l.t.Helper()
+	var want []string
+	for _, id := range of {
+		want = append(want, id.v4, id.v6)
+	}
+	slices.Sort(want)
+	l.eventually(0, "the records of "+name, func() error {
+		got, err := l.resolver.LookupHost(l.t.Context(), name+zone)
+		if err != nil && !strings.Contains(err.Error(), "no such host") {
+			return err
+		}
+		if slices.Sort(got); !slices.Equal(got, want) {
+			return fmt.Errorf("got %v, want %v", got, want)
+		}
+		return nil
+	})
+}
+
+// published returns the pod of each address in picot's slices of a Service, and the versions of these slices.
+func (l *namesLab) published(service string) (pods, versions []string) {
+	list, err := l.api.EndpointSlices("default").List(l.t.Context(), metav1.ListOptions{
+		LabelSelector: "endpointslice.kubernetes.io/managed-by=picot.dev,kubernetes.io/service-name=" + service})
+	testnet.Must(l.t, err)
+	for _, x := range list.Items {
+		versions = append(versions, x.ResourceVersion)
+		for _, e := range x.Endpoints {
+			pods = append(pods, e.TargetRef.Name)
+		}
+	}
+	return pods, versions
+}
+
+func (l *namesLab) wantPublished(service string, want ...string) {
+	l.t.Helper()
+	l.eventually(0, "the slices of "+service, func() error {
+		if got, _ := l.published(service); !slices.Equal(got, want) {
+			return fmt.Errorf("got the pods %v, want %v", got, want)
+		}
+		return nil
+	})
+}
+
+func (l *namesLab) wantServiceEvent(service, reason, remedy string) {
+	l.t.Helper()
+	testnet.Until(l.t, "an Event "+reason+" of Service "+service, func() bool {
+		var list corev1.EventList
+		l.read("/api/v1/namespaces/default/events?fieldSelector=involvedObject.kind=Service,involvedObject.uid="+l.server.UID(l.t, servicesPath+service), &list)
+		return slices.ContainsFunc(list.Items, func(e corev1.Event) bool { return e.Reason == reason && strings.Contains(e.Message, remedy) })
+	})
+}
+
+// The real CoreDNS answers from the slices that picot writes for the endpoints of real agents.
+func TestServicesNameTheirNetwork(t *testing.T) {
+	t.Parallel()
+	l := &namesLab{cluster: newCluster(t)}
+	testnet.RequireTool(t, "unshare", "setpriv", "dhclient", "tcpdump")
+	testnet.Must(t, l.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, `mtu: 1380
+gateway: {addresses: [10.0.0.1, "fd00:10::1"]}
+grants: [{namespaces: [default], roles: [router]}]
+routes: [{to: 0.0.0.0/0, via: [10.0.0.2]}]
+dhcp: {dnsServers: [10.96.0.10], searchDomains: [svc.cluster.local]}`))
+	l.server.InstallKubeVirt(t)
+	l.applyOption("names.yaml")
+	guest := l.addDHCPGuest(dhcpClients()[0], "red", 10)
+	l.start(0)
+	first := l.startNames()
+	l.startDNS()
+
+	db := l.checkPods()
+	l.checkMistakes()
+	l.startNames()
+	l.checkGuest(guest, db)
+	_, before := l.published("db")
+	testnet.Must(t, first.Process.Signal(syscall.SIGTERM), first.Wait())
+	l.checkVM()
+	if _, after := l.published("db"); !slices.Equal(before, after) {
+		t.Errorf("the second replica rewrote slices that were up to date: versions %v, then %v", before, after)
+	}
+	l.server.Patch(t, servicesPath+"db", `{"metadata": {"annotations": null}}`)
+	l.wantPublished("db")
+	l.server.Delete(t, servicesPath+"vms")
+	l.wantPublished("vms")
+	l.checkRights()
+}
+
+// checkPods leaves the Service db with one ready pod, and returns that pod's addresses.
+func (l *namesLab) checkPods() identity {
+	t := l.t
+	l.addService("db", "red", "db", "clusterIP: None")
+	a := l.identityOf(l.ownedPod(l.n1, "a", `{"metadata": {"labels": {"app": "db"}}}`))
+	// A Pod's host name is immutable, so replace the Pod that the runtime has made.
+	member := l.ownedPod(l.n2, "db-0", "{}")
+	testnet.Must(t, l.api.Core().Pods("default").Delete(t.Context(), "db-0", *metav1.NewDeleteOptions(0)))
+	l.server.Apply(t, `{apiVersion: v1, kind: Pod, metadata: {name: db-0, labels: {app: db}},
+  spec: {hostname: db-0, subdomain: db, nodeName: node2, containers: [{name: c, image: none}]}}`)
+	db := l.identityOf(member)
+	// A tenant can write these two, so they must supply no address.
+	l.runningPod("forger", `labels: {app: db}, annotations: {`+networkStatus+`: '[{"name": "red", "ips": ["10.0.0.1"]}]'}`, "")
+	l.server.Patch(t, podsPath+"forger/status", `{"status": {"podIP": "10.0.0.1"}}`)
+	l.setReady("forger", corev1.ConditionTrue)
+
+	l.setReady("db-0", corev1.ConditionTrue)
+	l.wantRecords("db", db)
+	l.wantRecords("db-0.db", db)
+	_, srv, err := l.resolver.LookupSRV(t.Context(), "sql", "tcp", "db"+zone)
+	if err != nil || len(srv) == 0 || srv[0].Target != "db-0.db"+zone || srv[0].Port != 5432 {
+		t.Errorf("SRV records %v, %v", srv, err)
+	}
+	if names, err := l.resolver.LookupAddr(t.Context(), db.v4); !slices.Equal(names, []string{"db-0.db" + zone}) {
+		t.Errorf("PTR records %v, %v", names, err)
+	}
+	for _, change := range []struct{ add, remove func() }{
+		{func() { l.setReady("a", corev1.ConditionTrue) }, func() { l.setReady("a", corev1.ConditionFalse) }},
+		{func() { l.setReady("a", corev1.ConditionTrue) }, func() { l.setApp("a", "web") }},
+		{func() { l.setApp("a", "db") }, func() { l.server.Delete(t, podsPath+"a") }},
+	} {
+		change.add()
+		l.wantRecords("db", a, db)
+		change.remove()
+		l.wantRecords("db", db)
+	}
+	pods, _ := l.published("db")
+	testnet.Must(t, l.api.EndpointSlices("default").DeleteCollection(t.Context(), metav1.DeleteOptions{}, metav1.ListOptions{}))
+	testnet.Until(t, "the deleted slices to return", func() bool { now, _ := l.published("db"); return len(now) == len(pods) })
+	return db
+}
+
+// foreignSlice returns a slice in JSON. The argument "more" holds further fields of its metadata.
+func foreignSlice(name, labels, more string) string {
+	return fmt.Sprintf(`{"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
+  "endpoints": [{"addresses": ["10.88.0.5"]}], "metadata": {"name": %q, "labels": {%s}%s}}`, name, labels, more)
+}
+
+func (l *namesLab) checkMistakes() {
+	l.addService("selecting", "red", "db", "clusterIP: None, selector: {app: db}")
+	l.addService("balanced", "red", "db", "")
+	l.addService("typo", "rde", "db", "clusterIP: None")
+	l.addService("converted", "red", "db", "clusterIP: None")
+	l.server.Apply(l.t, foreignSlice("left", `"kubernetes.io/service-name": "converted", "endpointslice.kubernetes.io/managed-by": "endpointslice-controller.k8s.io"`,
+		`, "ownerReferences": [{"apiVersion": "v1", "kind": "Service", "name": "converted", "controller": true, "uid": "`+l.server.UID(l.t, servicesPath+"converted")+`"}]`))
+	l.wantServiceEvent("selecting", "ServiceInvalid", "instead of spec.selector")
+	l.wantServiceEvent("balanced", "ServiceInvalid", "clusterIP: None")
+	l.wantServiceEvent("typo", "ServiceWithoutAddresses", "picot.dev/network")
+	l.wantServiceEvent("converted", "ServiceHasOldAddresses", "delete the Service")
+	for _, service := range []string{"selecting", "balanced", "typo"} {
+		if _, versions := l.published(service); len(versions) > 0 {
+			l.t.Errorf("%s has %d slices", service, len(versions))
+		}
+	}
+}
+
+// checkGuest follows the recipe of docs/names.md with a real DHCP client and the C library's resolver.
+func (l *namesLab) checkGuest(g *dhcpGuest, db identity) {
+	g.boot()
+	r := l.runtime(l.n2)
+	router := r.sandbox("router", `picot.dev/router: "true", picot.dev/next-hop-for: "0.0.0.0/0"`)
+	connectCluster(l.t, router, l.outside, 1)
+	_, err := r.add(r.list("1.1.0", `"network": "red"`), router)
+	testnet.Must(l.t, err)
+	startRouter(l.t, router)
+	l.eventually(0, "the guest to reach db by its name", func() error {
+		out, err := g.Run(testnet.Within(l.t, 0), "unshare", "--mount", "sh", "-ec",
+			`mount -n --bind "$0" /etc/resolv.conf; RES_OPTIONS="timeout:1 attempts:1" ping -4 -n -c 1 -W 1 db.default`, filepath.Join(g.dir, g.client.resolver))
+		if err == nil && !strings.Contains(out, "from "+db.v4+":") {
+			err = fmt.Errorf("want an answer from %s:\n%s", db.v4, out)
+		}
+		return err
+	})
+}
+
+// checkVM migrates and restarts a VM, whose pods have other names than it has.
+func (l *namesLab) checkVM() {
+	l.addService("vms", "red", "vm", "clusterIP: None")
+	l.server.CreateVM(l.t, "oracle")
+	instance := l.server.StartVM(l.t, "oracle")
+	launch := func(m *member) identity {
+		id := l.identityOf(m)
+		l.setApp(m.name, "vm")
+		l.setReady(m.name, corev1.ConditionTrue)
+		return id
+	}
+	source := l.ownedPod(l.n1, "source", instance)
+	vm := launch(source)
+	l.wantRecords("oracle.vms", vm)
+
+	target := l.ownedPod(l.n2, "target", instance)
+	launch(target)
+	l.wantPublished("vms", "source", "source")
+	l.setReady("source", corev1.ConditionFalse)
+	l.wantPublished("vms", "target", "target")
+	l.wantRecords("oracle.vms", vm)
+	l.stopPod(source)
+
+	l.stopPod(target)
+	l.wantRecords("vms")
+	launch(l.ownedPod(l.n1, "again", l.restartVM("oracle")))
+	l.wantPublished("vms", "again", "again")
+	l.wantRecords("oracle.vms", vm)
+	l.wantRecords("vms", vm)
+}
+
+// checkRights shows that only picot-names writes slices, and none that kube-proxy would use.
+func (l *namesLab) checkRights() {
+	const managed, headless = `"endpointslice.kubernetes.io/managed-by": "picot.dev"`, `"service.kubernetes.io/headless": ""`
+	const ours = managed + ", " + headless
+	for _, x := range []struct{ account, method, path, body, refusal string }{
+		{"picot-agent", http.MethodPost, slicesPath, foreignSlice("new", ours, ""), "cannot create"},
+		{"picot-controller", http.MethodPost, slicesPath, foreignSlice("new", ours, ""), "cannot create"},
+		{"picot-names", http.MethodPost, slicesPath, foreignSlice("new", managed, ""), "with the label"},
+		{"picot-names", http.MethodPost, slicesPath, foreignSlice("new", headless, ""), "that picot.dev manages"},
+		{"picot-names", http.MethodPut, slicesPath + "left", foreignSlice("left", ours, ""), "that picot.dev manages"},
+		{"picot-names", http.MethodDelete, slicesPath + "left", "", "that picot.dev manages"},
+		{"picot-names", http.MethodPost, "/apis/coordination.k8s.io/v1/namespaces/picot-system/leases", `{"metadata": {"name": "picot-external-red"}}`, "only its own Lease"},
+	} {
+		if code, text := l.request(l.server.TokenConfig(l.t, x.account, ""), x.method, x.path, x.body); !strings.Contains(text, x.refusal) {
+			l.t.Errorf("%s %s as %s: %d %s, want %q", x.method, x.path, x.account, code, text, x.refusal)
+		}
+	}
+}
