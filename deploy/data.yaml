@@ -1505,14 +1505,13 @@ spec:
                 type: integer
               isolation:
                 description: |-
-                  isolation restricts which segments may send to which. If it is unset, all endpoints may
-                  send to each other. With rules or the default deny, endpoints in segment 0 can neither
-                  send nor receive.
+                  isolation restricts which hosts may send to which, whatever the tenants' policies allow.
+                  It keeps no state, and applies to all frames. If it is unset, all hosts may send to each
+                  other.
                 properties:
                   default:
-                    description: |-
-                      default is allow or deny. It applies to the pairs of segments that no rule covers, also
-                      to traffic within one segment.
+                    description: default is allow or deny. It applies to the pairs
+                      of hosts that no rule names.
                     enum:
                     - allow
                     - deny
@@ -1520,46 +1519,274 @@ spec:
                   rules:
                     description: |-
                       rules are the exceptions to the default: they allow traffic if it is deny, and deny
-                      traffic if it is allow. A rule covers one direction.
+                      traffic if it is allow. A rule covers one direction, so replies need their own.
                     items:
-                      description: IsolationRule matches traffic from any segment
-                        in From to any segment in To.
+                      description: IsolationRule matches the frames from any peer
+                        in From to any peer in To.
                       properties:
                         from:
-                          description: from lists the sending segments, from 1 to
-                            16777214.
+                          description: from lists the senders.
                           items:
                             description: |-
-                              Segment is a number that groups the endpoints of a network for the isolation
-                              rules. 0 means no segment.
-                            format: int32
-                            maximum: 16777214
-                            minimum: 1
-                            type: integer
-                          maxItems: 1024
+                              IsolationPeer selects the members that meet all of its fields, or the outside hosts. It needs
+                              namespaceSelector, sameNamespace or outside.
+                            properties:
+                              namespaceSelector:
+                                description: |-
+                                  namespaceSelector selects the members in these namespaces; {} selects all members. Select
+                                  by kubernetes.io/metadata.name if tenants may edit their Namespace.
+                                properties:
+                                  matchExpressions:
+                                    description: matchExpressions are requirements
+                                      that the labels of the Namespace must all meet.
+                                    items:
+                                      description: |-
+                                        A label selector requirement is a selector that contains values, a key, and an operator that
+                                        relates the key and values.
+                                      properties:
+                                        key:
+                                          description: key is the label key that the
+                                            selector applies to.
+                                          type: string
+                                        operator:
+                                          description: |-
+                                            operator represents a key's relationship to a set of values.
+                                            Valid operators are In, NotIn, Exists and DoesNotExist.
+                                          type: string
+                                        values:
+                                          description: |-
+                                            values is an array of string values. If the operator is In or NotIn,
+                                            the values array must be non-empty. If the operator is Exists or DoesNotExist,
+                                            the values array must be empty. This array is replaced during a strategic
+                                            merge patch.
+                                          items:
+                                            type: string
+                                          type: array
+                                          x-kubernetes-list-type: atomic
+                                      required:
+                                      - key
+                                      - operator
+                                      type: object
+                                    maxItems: 64
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                  matchLabels:
+                                    additionalProperties:
+                                      type: string
+                                    description: matchLabels are labels that the Namespace
+                                      must have.
+                                    type: object
+                                type: object
+                                x-kubernetes-map-type: atomic
+                                x-kubernetes-validations:
+                                - message: want the operator In or NotIn with values,
+                                    or Exists or DoesNotExist without
+                                  rule: '!has(self.matchExpressions) || self.matchExpressions.all(e,
+                                    has(e.values) && e.values.size() > 0 ? e.operator
+                                    == ''In'' || e.operator == ''NotIn'' : e.operator
+                                    == ''Exists'' || e.operator == ''DoesNotExist'')'
+                              outside:
+                                description: outside selects the hosts behind the
+                                  external port. It defaults to false.
+                                type: boolean
+                              podSelector:
+                                description: |-
+                                  podSelector narrows namespaceSelector or sameNamespace by the members' labels. Anyone who
+                                  may create pods in a namespace chooses these labels.
+                                properties:
+                                  matchExpressions:
+                                    description: matchExpressions are requirements
+                                      that the labels of the Namespace must all meet.
+                                    items:
+                                      description: |-
+                                        A label selector requirement is a selector that contains values, a key, and an operator that
+                                        relates the key and values.
+                                      properties:
+                                        key:
+                                          description: key is the label key that the
+                                            selector applies to.
+                                          type: string
+                                        operator:
+                                          description: |-
+                                            operator represents a key's relationship to a set of values.
+                                            Valid operators are In, NotIn, Exists and DoesNotExist.
+                                          type: string
+                                        values:
+                                          description: |-
+                                            values is an array of string values. If the operator is In or NotIn,
+                                            the values array must be non-empty. If the operator is Exists or DoesNotExist,
+                                            the values array must be empty. This array is replaced during a strategic
+                                            merge patch.
+                                          items:
+                                            type: string
+                                          type: array
+                                          x-kubernetes-list-type: atomic
+                                      required:
+                                      - key
+                                      - operator
+                                      type: object
+                                    maxItems: 64
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                  matchLabels:
+                                    additionalProperties:
+                                      type: string
+                                    description: matchLabels are labels that the Namespace
+                                      must have.
+                                    type: object
+                                type: object
+                                x-kubernetes-map-type: atomic
+                                x-kubernetes-validations:
+                                - message: want the operator In or NotIn with values,
+                                    or Exists or DoesNotExist without
+                                  rule: '!has(self.matchExpressions) || self.matchExpressions.all(e,
+                                    has(e.values) && e.values.size() > 0 ? e.operator
+                                    == ''In'' || e.operator == ''NotIn'' : e.operator
+                                    == ''Exists'' || e.operator == ''DoesNotExist'')'
+                              sameNamespace:
+                                description: |-
+                                  sameNamespace selects the members in the namespace of the frame's other end. It defaults
+                                  to false.
+                                type: boolean
+                            type: object
+                          maxItems: 16
                           minItems: 1
                           type: array
-                          x-kubernetes-list-type: set
+                          x-kubernetes-list-type: atomic
                         to:
-                          description: to lists the receiving segments, from 1 to
-                            16777214.
+                          description: to lists the receivers.
                           items:
                             description: |-
-                              Segment is a number that groups the endpoints of a network for the isolation
-                              rules. 0 means no segment.
-                            format: int32
-                            maximum: 16777214
-                            minimum: 1
-                            type: integer
-                          maxItems: 1024
+                              IsolationPeer selects the members that meet all of its fields, or the outside hosts. It needs
+                              namespaceSelector, sameNamespace or outside.
+                            properties:
+                              namespaceSelector:
+                                description: |-
+                                  namespaceSelector selects the members in these namespaces; {} selects all members. Select
+                                  by kubernetes.io/metadata.name if tenants may edit their Namespace.
+                                properties:
+                                  matchExpressions:
+                                    description: matchExpressions are requirements
+                                      that the labels of the Namespace must all meet.
+                                    items:
+                                      description: |-
+                                        A label selector requirement is a selector that contains values, a key, and an operator that
+                                        relates the key and values.
+                                      properties:
+                                        key:
+                                          description: key is the label key that the
+                                            selector applies to.
+                                          type: string
+                                        operator:
+                                          description: |-
+                                            operator represents a key's relationship to a set of values.
+                                            Valid operators are In, NotIn, Exists and DoesNotExist.
+                                          type: string
+                                        values:
+                                          description: |-
+                                            values is an array of string values. If the operator is In or NotIn,
+                                            the values array must be non-empty. If the operator is Exists or DoesNotExist,
+                                            the values array must be empty. This array is replaced during a strategic
+                                            merge patch.
+                                          items:
+                                            type: string
+                                          type: array
+                                          x-kubernetes-list-type: atomic
+                                      required:
+                                      - key
+                                      - operator
+                                      type: object
+                                    maxItems: 64
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                  matchLabels:
+                                    additionalProperties:
+                                      type: string
+                                    description: matchLabels are labels that the Namespace
+                                      must have.
+                                    type: object
+                                type: object
+                                x-kubernetes-map-type: atomic
+                                x-kubernetes-validations:
+                                - message: want the operator In or NotIn with values,
+                                    or Exists or DoesNotExist without
+                                  rule: '!has(self.matchExpressions) || self.matchExpressions.all(e,
+                                    has(e.values) && e.values.size() > 0 ? e.operator
+                                    == ''In'' || e.operator == ''NotIn'' : e.operator
+                                    == ''Exists'' || e.operator == ''DoesNotExist'')'
+                              outside:
+                                description: outside selects the hosts behind the
+                                  external port. It defaults to false.
+                                type: boolean
+                              podSelector:
+                                description: |-
+                                  podSelector narrows namespaceSelector or sameNamespace by the members' labels. Anyone who
+                                  may create pods in a namespace chooses these labels.
+                                properties:
+                                  matchExpressions:
+                                    description: matchExpressions are requirements
+                                      that the labels of the Namespace must all meet.
+                                    items:
+                                      description: |-
+                                        A label selector requirement is a selector that contains values, a key, and an operator that
+                                        relates the key and values.
+                                      properties:
+                                        key:
+                                          description: key is the label key that the
+                                            selector applies to.
+                                          type: string
+                                        operator:
+                                          description: |-
+                                            operator represents a key's relationship to a set of values.
+                                            Valid operators are In, NotIn, Exists and DoesNotExist.
+                                          type: string
+                                        values:
+                                          description: |-
+                                            values is an array of string values. If the operator is In or NotIn,
+                                            the values array must be non-empty. If the operator is Exists or DoesNotExist,
+                                            the values array must be empty. This array is replaced during a strategic
+                                            merge patch.
+                                          items:
+                                            type: string
+                                          type: array
+                                          x-kubernetes-list-type: atomic
+                                      required:
+                                      - key
+                                      - operator
+                                      type: object
+                                    maxItems: 64
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                  matchLabels:
+                                    additionalProperties:
+                                      type: string
+                                    description: matchLabels are labels that the Namespace
+                                      must have.
+                                    type: object
+                                type: object
+                                x-kubernetes-map-type: atomic
+                                x-kubernetes-validations:
+                                - message: want the operator In or NotIn with values,
+                                    or Exists or DoesNotExist without
+                                  rule: '!has(self.matchExpressions) || self.matchExpressions.all(e,
+                                    has(e.values) && e.values.size() > 0 ? e.operator
+                                    == ''In'' || e.operator == ''NotIn'' : e.operator
+                                    == ''Exists'' || e.operator == ''DoesNotExist'')'
+                              sameNamespace:
+                                description: |-
+                                  sameNamespace selects the members in the namespace of the frame's other end. It defaults
+                                  to false.
+                                type: boolean
+                            type: object
+                          maxItems: 16
                           minItems: 1
                           type: array
-                          x-kubernetes-list-type: set
+                          x-kubernetes-list-type: atomic
                       required:
                       - from
                       - to
                       type: object
-                    maxItems: 1024
+                    maxItems: 256
                     type: array
                     x-kubernetes-list-type: atomic
                 required:

@@ -30,6 +30,7 @@ func testAgreement(t *testing.T, s *apitest.Server) {
 		gateway = `prefixes: [%s], gateway: {mac: "02:00:00:00:00:fe", addresses: [%s]}`
 		dual    = `10.0.0.0/24, "fd00::/64"`
 		host    = `nodeName: n1, mac: "02:00:00:00:00:0a", addresses: `
+		peer    = "isolation: {default: deny, rules: [{from: [{outside: true}], to: [%s]}]}"
 		locator = `locator: "2001:db8::/64", `
 	)
 	for _, c := range []struct {
@@ -39,6 +40,7 @@ func testAgreement(t *testing.T, s *apitest.Server) {
 		{v1alpha1.KindNetwork, "namespaceSelector: {}, id: 1, ", []string{
 			fmt.Sprintf(gateway, dual, `10.0.0.1, "fd00::1", "fe80::1"`), fmt.Sprintf(gateway, dual, `"FD00::1"`),
 			`prefixes: [0.0.0.0/0, "::/0", 169.254.0.0/16]`, "prefixes: [10.0.0.0/24, 10.0.0.0/16]", "mtu: 68",
+			fmt.Sprintf(peer, "{sameNamespace: true}, {namespaceSelector: {}, podSelector: {matchLabels: {a: b}}, outside: false}"),
 			"offloads: true, bandwidth: {ingress: 1k, egress: 1P}", `bandwidth: {ingress: 2.5Gi, egress: "1000"}`,
 			`grants: [{namespaces: [a], podLabels: {app: x}, roles: [router, dhcpServer], portSecurity: "off", bandwidth: {egress: 1G}}, {namespaces: ["*"], chooseAddress: none, chooseMAC: false}]`,
 			`portSecurity: mac, dhcp: {server: network, routerAdvertisements: picot, dnsServers: [10.9.0.53, "fd09::53"], searchDomains: [a.example], leaseSeconds: 20}`,
@@ -55,8 +57,10 @@ func testAgreement(t *testing.T, s *apitest.Server) {
 			`gateway: {mac: "02:00:00:00:00:fe", addresses: [10.0.0.1]}`,
 			"prefixes: [127.0.0.0/8]", "prefixes: [224.0.0.0/24]", `prefixes: ["ff02::/64"]`, `prefixes: ["::1/128"]`, "prefixes: [10.0.0.1/24]",
 			`prefixes: ["fd00::/64", "FD00:0::/64"]`, "mtu: 67", "mtu: 65536", `prefixes: ["fd00::/64"], mtu: 1279`,
-			"portSecurity: strict", "learning: {limits: {macs: 65536}}", "isolation: {default: deny, rules: [{from: [16777216], to: [1]}]}",
-			"isolation: {default: deny, rules: [{from: [0], to: [1]}]}", "isolation: {default: allow, rules: [{from: [1], to: [0]}]}",
+			"portSecurity: strict", "learning: {limits: {macs: 65536}}",
+			fmt.Sprintf(peer, "1"), fmt.Sprintf(peer, ""), fmt.Sprintf(peer, "{}"), fmt.Sprintf(peer, "{podSelector: {}}"), fmt.Sprintf(peer, "{outside: false}"),
+			fmt.Sprintf(peer, "{outside: true, podSelector: {}}"), fmt.Sprintf(peer, "{outside: true, sameNamespace: true}"),
+			fmt.Sprintf(peer, "{sameNamespace: true, podSelectr: {}}"), fmt.Sprintf(peer, "{namespaceSelector: {matchExpressions: [{key: a, operator: In}]}}"),
 			"bandwidth: {egress: 100m}", "bandwidth: {egress: 100Mbit}", "bandwidth: {ingress: 10K}", "bandwidth: {ingress: 0.9k}", "bandwidth: {egress: 1.1P}",
 		}},
 		{v1alpha1.KindNetworkEndpoint, "network: red, ", []string{

@@ -83,7 +83,7 @@ func testCreation(t *testing.T, s *apitest.Server) {
 		neigh = "apiVersion: picot.dev/v1alpha1\nkind: Neighbor\nmetadata: {name: NAME, labels: {picot.dev/network: red}}\nspec: "
 	)
 	for _, c := range []struct{ name, object, text, refusal string }{
-		{"network", "", net + `{namespaceSelector: {}, id: 1, prefixes: [10.0.0.0/24, "fd00::/64"], mtu: 1446, gateway: {addresses: [10.0.0.1], mac: "02:00:00:00:00:fe"}, portSecurity: mac+ip, learning: {enabled: false, limits: {macs: 5}}, isolation: {default: deny, rules: [{from: [1], to: [2, 3]}]}}`, ""},
+		{"network", "", net + `{namespaceSelector: {}, id: 1, prefixes: [10.0.0.0/24, "fd00::/64"], mtu: 1446, gateway: {addresses: [10.0.0.1], mac: "02:00:00:00:00:fe"}, portSecurity: mac+ip, learning: {enabled: false, limits: {macs: 5}}, isolation: {default: deny, rules: [{from: [{outside: true}], to: [{namespaceSelector: {}}]}]}}`, ""},
 		{"id 0", "", net + "{namespaceSelector: {}, id: 0}", "spec.id"},
 		{"id 2^24", "", net + "{namespaceSelector: {}, id: 16777216}", "spec.id"},
 		{"no id", "", net + "{namespaceSelector: {}, mtu: 1500}", ""},
@@ -118,7 +118,7 @@ func testCreation(t *testing.T, s *apitest.Server) {
 		{"external with DHCP outside", "", net + "{namespaceSelector: {}, prefixes: [10.0.0.0/24], portSecurity: mac, dhcp: {server: network}, external: {device: eth1}}", ""},
 		{"external without prefixes", "", net + "{namespaceSelector: {}, external: {device: eth1}}", ""},
 		{"isolation", "", net + "{namespaceSelector: {}, id: 1, isolation: {default: maybe}}", "default"},
-		{"empty rule", "", net + "{namespaceSelector: {}, id: 1, isolation: {default: deny, rules: [{from: [], to: [1]}]}}", "from"},
+		{"empty rule", "", net + "{namespaceSelector: {}, id: 1, isolation: {default: deny, rules: [{from: [], to: [{outside: true}]}]}}", "from"},
 
 		{"endpoint", "", ep + `{network: red, nodeName: n1, mac: "02:00:00:00:00:0a", addresses: [10.0.0.10, "fd00::a"], segment: 7, interface: veth-a}`, ""},
 		{"endpoint without MAC", "", ep + "{network: red, nodeName: n1}", ""},

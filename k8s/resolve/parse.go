@@ -16,8 +16,8 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
-// ParseNetwork validates a Network without regard to other objects. If it returns problems, the returned
-// network is incomplete.
+// ParseNetwork validates a Network without regard to other objects. If it returns a problem that is not
+// Kept, the returned network is incomplete.
 func ParseNetwork(o *v1alpha1.Network) (model.Network, []model.Problem) {
 	p := problems{object: model.Ref{Kind: v1alpha1.KindNetwork, Name: o.Name}}
 	s := &o.Spec
@@ -106,40 +106,6 @@ func (p *problems) limit(name string, v, hi int32) int {
 		return 0
 	}
 	return p.rangeOf("spec.learning.limits."+name, v, 1, hi)
-}
-
-func (p *problems) isolation(i *v1alpha1.Isolation) model.Isolation {
-	if i == nil {
-		return model.Isolation{}
-	}
-	var out model.Isolation
-	switch i.Default {
-	case v1alpha1.IsolationDeny:
-		out.DefaultDeny = true
-	case v1alpha1.IsolationAllow:
-	default:
-		p.invalid("spec.isolation.default", "write allow or deny", "invalid default %q", i.Default)
-	}
-	for n, r := range i.Rules {
-		field := fmt.Sprintf("spec.isolation.rules[%d]", n)
-		out.Rules = append(out.Rules, model.IsolationRule{
-			From: p.segments(field+".from", r.From),
-			To:   p.segments(field+".to", r.To),
-		})
-	}
-	return out
-}
-
-func (p *problems) segments(field string, in []v1alpha1.Segment) []model.IsolationPeer {
-	if len(in) == 0 {
-		p.invalid(field, "list at least one segment, or remove the rule", "the rule has no segments")
-	}
-	out := make([]model.IsolationPeer, 0, len(in))
-	for i, s := range in {
-		// A rule cannot name segment 0, which means that an endpoint has no segment.
-		out = append(out, model.IsolationPeer{Segment: uint32(p.rangeOf(fmt.Sprintf("%s[%d]", field, i), int32(s), 1, v1alpha1.MaxSegment))})
-	}
-	return out
 }
 
 // ParseEndpoint validates a NetworkEndpoint without regard to other objects. The Resolver adds the port

@@ -352,19 +352,6 @@ func TestMergeIsLatestWins(t *testing.T) {
 	}
 }
 
-func TestIsolationRulesAreExceptions(t *testing.T) {
-	rules := []model.IsolationRule{{From: []model.IsolationPeer{{Segment: 1}, {Segment: 2}}, To: []model.IsolationPeer{{Segment: 3}}}}
-	deny, allow := model.Isolation{DefaultDeny: true, Rules: rules}, model.Isolation{Rules: rules}
-	for _, c := range []struct {
-		from, to uint32
-		named    bool
-	}{{1, 3, true}, {2, 3, true}, {3, 1, false}, {1, 1, false}} {
-		if deny.Allowed(c.from, c.to) != c.named || allow.Allowed(c.from, c.to) == c.named {
-			t.Errorf("%d -> %d", c.from, c.to)
-		}
-	}
-}
-
 func TestParseRefusals(t *testing.T) {
 	meta := metav1.ObjectMeta{Name: "a", Namespace: "default"}
 	ep := func(f func(*v1alpha1.NetworkEndpointSpec)) []model.Problem {
@@ -453,8 +440,8 @@ func TestParseRefusals(t *testing.T) {
 		}), "spec.gateway.addresses[0]", ""},
 		{"gateway without address", net(func(s *ns) { s.Gateway = &v1alpha1.Gateway{MAC: "02:00:00:00:00:fe"} }), "spec.gateway.addresses", ""},
 		{"isolation default", net(func(s *ns) { s.Isolation = &v1alpha1.Isolation{} }), "spec.isolation.default", "allow or deny"},
-		{"isolation segment", net(func(s *ns) {
-			s.Isolation = &v1alpha1.Isolation{Default: "deny", Rules: []v1alpha1.IsolationRule{{From: []v1alpha1.Segment{1}, To: []v1alpha1.Segment{2, -1}}}}
+		{"isolation peer", net(func(s *ns) {
+			s.Isolation = &v1alpha1.Isolation{Default: "deny", Rules: []v1alpha1.IsolationRule{{From: []v1alpha1.IsolationPeer{{Outside: true}}, To: []v1alpha1.IsolationPeer{{SameNamespace: true}, {}}}}}
 		}), "spec.isolation.rules[0].to[1]", ""},
 
 		{"node", node(func(*ss) {}), "", ""},

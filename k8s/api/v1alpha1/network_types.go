@@ -153,9 +153,9 @@ type NetworkSpec struct {
 	// +optional
 	Segments []NamespaceSegments `json:"segments,omitempty"`
 
-	// isolation restricts which segments may send to which. If it is unset, all endpoints may
-	// send to each other. With rules or the default deny, endpoints in segment 0 can neither
-	// send nor receive.
+	// isolation restricts which hosts may send to which, whatever the tenants' policies allow.
+	// It keeps no state, and applies to all frames. If it is unset, all hosts may send to each
+	// other.
 	// +optional
 	Isolation *Isolation `json:"isolation,omitempty"`
 }
@@ -257,54 +257,6 @@ type LearningLimits struct {
 	// +kubebuilder:validation:Maximum=1000000
 	// +optional
 	ObservationsPerSecond int32 `json:"observationsPerSecond,omitempty"`
-}
-
-// IsolationDefault sets whether traffic is allowed between two segments for which there is no isolation rule.
-// +kubebuilder:validation:Enum=allow;deny
-type IsolationDefault string
-
-const (
-	// IsolationAllow lets every segment send to every other segment, unless a rule
-	// denies it.
-	IsolationAllow IsolationDefault = "allow"
-	// IsolationDeny lets no segment send to any segment, including itself, unless a
-	// rule allows it.
-	IsolationDeny IsolationDefault = "deny"
-)
-
-// Isolation restricts which segments may send to which. A rule is an exception to
-// the default: it allows traffic if the default is deny, and denies traffic if the
-// default is allow. A rule applies in one direction only, so two-way traffic must
-// be allowed in both directions.
-type Isolation struct {
-	// default is allow or deny. It applies to the pairs of segments that no rule covers, also
-	// to traffic within one segment.
-	// +required
-	Default IsolationDefault `json:"default"`
-	// rules are the exceptions to the default: they allow traffic if it is deny, and deny
-	// traffic if it is allow. A rule covers one direction.
-	// +kubebuilder:validation:MaxItems=1024
-	// +listType=atomic
-	// +optional
-	Rules []IsolationRule `json:"rules,omitempty"`
-}
-
-// IsolationRule matches traffic from any segment in From to any segment in To.
-type IsolationRule struct {
-	// from lists the sending segments, from 1 to 16777214.
-	// +kubebuilder:validation:MinItems=1
-	// +kubebuilder:validation:MaxItems=1024
-	// +kubebuilder:validation:items:Minimum=1
-	// +listType=set
-	// +required
-	From []Segment `json:"from"`
-	// to lists the receiving segments, from 1 to 16777214.
-	// +kubebuilder:validation:MinItems=1
-	// +kubebuilder:validation:MaxItems=1024
-	// +kubebuilder:validation:items:Minimum=1
-	// +listType=set
-	// +required
-	To []Segment `json:"to"`
 }
 
 // Conditions of a Network.

@@ -1,0 +1,35 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package model
+
+import "testing"
+
+func TestIsolationRulesAreExceptionsForWhomTheyName(t *testing.T) {
+	member := func(namespace, app string) Party {
+		return Party{Namespace: namespace, Label: NewProfile(map[string]string{"app": app}, nil).Label}
+	}
+	web, db, guest, stranger, outside := member("shop", "web"), member("shop", "db"), member("lab", "web"), member("new", "web"), Party{Outside: true}
+	namespaces := map[string]Namespace{"shop": {Labels: map[string]string{"team": "a"}}, "lab": {}}
+	members, team := IsolationPeer{}, IsolationPeer{Namespaces: Selector{{Key: "team", Values: []string{"a"}}}}
+	ownDB := IsolationPeer{SameNamespace: true, Pods: Selector{{Key: "app", Values: []string{"db"}}}}
+	for i, c := range []struct {
+		senders, receivers    IsolationPeer
+		from, to              Party
+		underDeny, underAllow bool
+	}{
+		{members, ownDB, web, db, true, false},
+		{members, ownDB, db, web, false, true},
+		{members, ownDB, guest, db, false, true},
+		{members, members, outside, db, false, true},
+		{IsolationPeer{Outside: true}, team, outside, db, true, false},
+		{IsolationPeer{Outside: true}, ownDB, outside, db, false, true},
+		{team, members, guest, db, false, true},
+		{team, members, stranger, db, false, false}, // the labels of its namespace are unknown
+	} {
+		rules := []IsolationRule{{From: []IsolationPeer{c.senders}, To: []IsolationPeer{c.receivers}}}
+		deny, allow := Isolation{DefaultDeny: true, Rules: rules}, Isolation{Rules: rules}
+		if d, a := deny.Allows(c.from, c.to, namespaces), allow.Allows(c.from, c.to, namespaces); d != c.underDeny || a != c.underAllow {
+			t.Errorf("case %d: allowed under deny: %t, under allow: %t", i, d, a)
+		}
+	}
+}
