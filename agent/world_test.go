@@ -147,7 +147,7 @@ var families = []struct {
 func endpoint(i int) model.Endpoint {
 	return model.Endpoint{
 		EndpointRef: model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: fmt.Sprintf("p%d", i)}},
-		Network:     "red", Node: "node1", MAC: packet.MAC{2, 0, 0, 0, 0, byte(i)}, Interface: fmt.Sprintf("v%d", i),
+		Profile:     ";", Network: "red", Node: "node1", MAC: packet.MAC{2, 0, 0, 0, 0, byte(i)}, Interface: fmt.Sprintf("v%d", i),
 		Addresses: []netip.Addr{families[0].of(i), families[1].of(i)},
 	}
 }

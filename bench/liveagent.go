@@ -165,7 +165,7 @@ spec: {locator: "2001:db8:0:2::/64", nextHop: "fd00:99::2"}
 apiVersion: picot.dev/v1alpha1
 kind: NetworkEndpoint
 metadata: {name: pod-%d, namespace: default}
-spec: {network: red, nodeName: node1, mac: %q, addresses: [%s, "fd00:10::%x"], segment: 7, interface: %s}
+spec: {network: red, nodeName: node1, mac: %q, addresses: [%s, "fd00:10::%x"], interface: %s}
 `, i, portMAC(i), portAddr(i).Addr(), i+10, name)
 	}
 	if err := netns.Veth(netns.End{In: host, Name: "up0"}, netns.End{In: pods, Name: "up0", MAC: macSink}); err != nil {

@@ -235,6 +235,14 @@ spec:
                   with the same instanceID may take over the static binding.
                 maxLength: 253
                 type: string
+              labels:
+                description: |-
+                  labels are the current labels of the owning endpoint's workload, like app=db,tier=back.
+                  Other nodes need them to apply policies and isolation rules. The text is empty if the
+                  workload has no labels. If the field is unset, they are unknown, and no rule allows
+                  anything because of the workload's labels or namespace.
+                maxLength: 16384
+                type: string
               lastObserved:
                 description: |-
                   lastObserved is when the managing node last saw the binding in traffic.
@@ -256,6 +264,10 @@ spec:
                 description: movesSince is the start of the time window in which status.moves
                   is counted.
                 format: date-time
+                type: string
+              ports:
+                description: ports are the named ports of that workload, like dns=UDP/53,sql=TCP/5432.
+                maxLength: 16384
                 type: string
               reservation:
                 description: |-
@@ -281,8 +293,8 @@ spec:
                 x-kubernetes-list-type: set
               segment:
                 description: |-
-                  segment is the segment of the owning endpoint. Sending nodes need it to apply
-                  the isolation rules.
+                  segment is status.segment of the owning endpoint. With status.managingNode it identifies
+                  the sender of a frame.
                 format: int32
                 maximum: 16777214
                 minimum: 0
@@ -797,9 +809,42 @@ spec:
                   type: string
                 description: |-
                   podLabels are the labels that the pod had when it started, for spec.grants of the Network.
-                  In an endpoint that you write by hand, set those that its grant asks for.
-                maxProperties: 64
+                  Policies and isolation rules follow the pod's current labels. In an endpoint that you write
+                  by hand, all three use this field.
+                maxProperties: 256
                 type: object
+              ports:
+                description: |-
+                  ports are the workload's ports that a policy can refer to by name. For a pod they are the
+                  named ports of its containers.
+                items:
+                  description: NamedPort gives a name to a port of a workload.
+                  properties:
+                    name:
+                      description: name is the name that policies use.
+                      maxLength: 15
+                      minLength: 1
+                      type: string
+                    port:
+                      description: port is the port's number.
+                      format: int32
+                      maximum: 65535
+                      minimum: 1
+                      type: integer
+                    protocol:
+                      description: protocol is TCP, UDP or SCTP. It defaults to TCP.
+                      enum:
+                      - TCP
+                      - UDP
+                      - SCTP
+                      type: string
+                  required:
+                  - name
+                  - port
+                  type: object
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: atomic
               requestedBandwidth:
                 description: |-
                   requestedBandwidth holds the rate limits that the pod asked for. Each applies only
@@ -886,14 +931,6 @@ spec:
                 maxItems: 64
                 type: array
                 x-kubernetes-list-type: atomic
-              segment:
-                description: |-
-                  segment is the group that the endpoint belongs to in the Network's spec.isolation, up to
-                  16777214. It defaults to 0, which means no segment.
-                format: int32
-                maximum: 16777214
-                minimum: 0
-                type: integer
               virtualAddresses:
                 description: |-
                   virtualAddresses are IP addresses that the workload shares with other endpoints
@@ -1015,6 +1052,14 @@ spec:
                   is none.
                 maxLength: 64
                 type: string
+              segment:
+                description: |-
+                  segment is the number by which other nodes recognise the endpoint's frames. Its node
+                  assigns it. It is unique on that node, and stays the same while the endpoint exists.
+                format: int32
+                maximum: 16777214
+                minimum: 0
+                type: integer
             type: object
         required:
         - spec
@@ -1328,14 +1373,6 @@ spec:
                         has(e.values) && e.values.size() > 0 ? e.operator == ''In''
                         || e.operator == ''NotIn'' : e.operator == ''Exists'' || e.operator
                         == ''DoesNotExist'')'
-                  segment:
-                    description: |-
-                      segment is the segment of the outside hosts, for spec.isolation. It defaults to 0, which
-                      means no segment.
-                    format: int32
-                    maximum: 16777214
-                    minimum: 0
-                    type: integer
                   vlan:
                     description: |-
                       vlan is the VLAN ID of the link, from 1 to 4094. picot creates the VLAN device itself.
@@ -1996,92 +2033,6 @@ spec:
                     message: give next hops of the same address family as the destination
                     rule: self.via.all(a, a.contains(':') == self.to.contains(':'))
                 maxItems: 10000
-                type: array
-                x-kubernetes-list-type: atomic
-              segments:
-                description: |-
-                  segments assigns segments to namespaces. A segment is a number that groups endpoints for
-                  spec.isolation. A pod uses the first entry that selects its namespace. Pods of other
-                  namespaces are in segment 0, which means no segment.
-                items:
-                  description: |-
-                    NamespaceSegments lists the segments that the pods of the selected namespaces
-                    may use.
-                  properties:
-                    ids:
-                      description: |-
-                        ids are the segments that a pod may choose with the annotation picot.dev/segment. A pod
-                        that chooses none is in the first segment of the list.
-                      items:
-                        description: |-
-                          Segment is a number that groups the endpoints of a network for the isolation
-                          rules. 0 means no segment.
-                        format: int32
-                        maximum: 16777214
-                        minimum: 0
-                        type: integer
-                      maxItems: 1024
-                      minItems: 1
-                      type: array
-                      x-kubernetes-list-type: atomic
-                    namespaceSelector:
-                      description: namespaceSelector selects the namespaces; {} selects
-                        all.
-                      properties:
-                        matchExpressions:
-                          description: matchExpressions are requirements that the
-                            labels of the Namespace must all meet.
-                          items:
-                            description: |-
-                              A label selector requirement is a selector that contains values, a key, and an operator that
-                              relates the key and values.
-                            properties:
-                              key:
-                                description: key is the label key that the selector
-                                  applies to.
-                                type: string
-                              operator:
-                                description: |-
-                                  operator represents a key's relationship to a set of values.
-                                  Valid operators are In, NotIn, Exists and DoesNotExist.
-                                type: string
-                              values:
-                                description: |-
-                                  values is an array of string values. If the operator is In or NotIn,
-                                  the values array must be non-empty. If the operator is Exists or DoesNotExist,
-                                  the values array must be empty. This array is replaced during a strategic
-                                  merge patch.
-                                items:
-                                  type: string
-                                type: array
-                                x-kubernetes-list-type: atomic
-                            required:
-                            - key
-                            - operator
-                            type: object
-                          maxItems: 64
-                          type: array
-                          x-kubernetes-list-type: atomic
-                        matchLabels:
-                          additionalProperties:
-                            type: string
-                          description: matchLabels are labels that the Namespace must
-                            have.
-                          type: object
-                      type: object
-                      x-kubernetes-map-type: atomic
-                      x-kubernetes-validations:
-                      - message: want the operator In or NotIn with values, or Exists
-                          or DoesNotExist without
-                        rule: '!has(self.matchExpressions) || self.matchExpressions.all(e,
-                          has(e.values) && e.values.size() > 0 ? e.operator == ''In''
-                          || e.operator == ''NotIn'' : e.operator == ''Exists'' ||
-                          e.operator == ''DoesNotExist'')'
-                  required:
-                  - ids
-                  - namespaceSelector
-                  type: object
-                maxItems: 256
                 type: array
                 x-kubernetes-list-type: atomic
             required:

@@ -34,9 +34,10 @@ type Core struct {
 	// Core.reconcile works on one MAC or IP address at a time. Core.wakeAt sets the field.
 	next int64
 
-	networks  map[string]*model.Network
-	endpoints map[model.EndpointKey]*model.Endpoint
-	ports     map[table.PortID]*port
+	networks   map[string]*model.Network
+	namespaces map[string]model.Namespace
+	endpoints  map[model.EndpointKey]*model.Endpoint
+	ports      map[table.PortID]*port
 	// portOf maps each endpoint to its port. A removed port stays in the map, marked as down, until its
 	// endpoint is removed too.
 	portOf map[model.EndpointKey]*port
@@ -212,7 +213,8 @@ func NewCore(node string, o Options) (*Core, error) {
 	}
 	c := &Core{
 		opt: o, node: node,
-		networks: map[string]*model.Network{}, endpoints: map[model.EndpointKey]*model.Endpoint{},
+		namespaces: map[string]model.Namespace{},
+		networks:   map[string]*model.Network{}, endpoints: map[model.EndpointKey]*model.Endpoint{},
 		ports: map[table.PortID]*port{}, portOf: map[model.EndpointKey]*port{},
 		entries: map[model.Key]*entry{}, staticClaims: map[model.Key][]model.EndpointKey{},
 		unbound: &model.Binding{}, noState: &localState{}, deadNodes: map[string]bool{}, held: map[model.EndpointKey]map[*entry]bool{}, bound: map[model.Key]map[packet.IP]bool{},

@@ -153,7 +153,7 @@ func (c *Core) wantedBinding(e *entry) model.Binding {
 			b.Router = e.b.Router
 		}
 	} else {
-		b.Segment = ep.Segment
+		b.Segment, b.Profile = ep.Segment, ep.Profile
 	}
 	return b
 }
@@ -227,7 +227,7 @@ func (c *Core) decideOurs(e *entry) (model.Op, model.Binding) {
 	if e.key.IsNeighbor() && e.router != model.RouterUnknown {
 		b.Router = e.router
 	} else if !e.key.IsNeighbor() {
-		b.Segment = ep.Segment
+		b.Segment, b.Profile = ep.Segment, ep.Profile
 	}
 	if !b.Same(*e.b) {
 		return model.OpUpdate, b

@@ -30,7 +30,7 @@
 //	its endpoint was deleted or recreated, its port is down, | delete at once
 //	 or its network no longer learns or contains it          |
 //	its freeze has ended, or Release was called              | unfreeze, and reset the move count
-//	the segment or the router flag has changed               | update
+//	the labels or the router flag have changed               | update
 //	the host was not seen for Expiry                         | delete, if the data path confirms that
 //	a Neighbor was not seen for Probe                        | probe the host, again every ProbeEvery
 //	the host was seen, and the last write is Refresh ago     | write lastObserved, within the budget
@@ -44,7 +44,7 @@
 //
 //   - An address is learned only on the port that has its MAC. It must belong to the network and
 //     must not be the gateway's.
-//   - A port cannot take over a binding from a segment that the isolation rules deny, and may cause
+//   - A port cannot take over a binding from a host that the isolation rules keep from it, and may cause
 //     only a limited number of changes per second (fairness.go).
 //   - When a MAC moves to this node, its learned Neighbors move with it. That includes the static
 //     MAC of a migrating VM, whose Neighbors then count no move.

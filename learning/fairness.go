@@ -3,6 +3,8 @@
 package learning
 
 import (
+	"slices"
+
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 )
@@ -13,14 +15,14 @@ import (
 // host has the given MAC and is behind the endpoint ep.
 //
 // A takeover diverts the current owner's traffic. The rules must therefore allow traffic in both directions
-// between the segments of the old and the new owner. A host may always move within its segment and namespace,
-// as a migrating VM does.
+// between the old and the new owner. A host may always move between endpoints of one namespace that the rules
+// treat alike, as a migrating VM does.
 func (c *Core) isolated(e *entry, n *model.Network, ep *model.Endpoint, mac packet.MAC) bool {
 	if !n.Isolation.Restricts() || e == nil || !e.have || e.b.Endpoint == ep.EndpointRef {
 		return false
 	}
 	holder := e
-	// A Neighbor has no segment of its own, so use the segment from the FDB entry of its MAC. If the
+	// A Neighbor has no labels of its own, so use those from the FDB entry of its MAC. If the
 	// Neighbor's MAC stays the same, allow the move: the IP address merely moves along with that MAC.
 	if e.key.IsNeighbor() {
 		if e.b.MAC == mac {
@@ -32,19 +34,26 @@ func (c *Core) isolated(e *entry, n *model.Network, ep *model.Endpoint, mac pack
 			}
 		}
 	}
-	from, to := segmentOf(n, holder.b.Endpoint, holder.b.Segment), segmentOf(n, ep.EndpointRef, ep.Segment)
-	if from == to && holder.b.Endpoint.Namespace == ep.Namespace {
+	from, to := party(holder.b.Endpoint, holder.b.Profile), party(ep.EndpointRef, ep.Profile)
+	switch {
+	case !from.Outside && !holder.b.Profile.Known():
+		return true
+	case from.Namespace == to.Namespace && alike(&n.Isolation, holder.b.Profile, ep.Profile):
 		return false
 	}
-	return !n.Isolation.Allowed(to, from) || !n.Isolation.Allowed(from, to)
+	return !n.Isolation.Allows(to, from, c.namespaces) || !n.Isolation.Allows(from, to, c.namespaces)
 }
 
-// segmentOf returns the segment of the outside hosts if ref is the external port, and otherwise own.
-func segmentOf(n *model.Network, ref model.EndpointRef, own uint32) uint32 {
-	if ref.IsExternal() {
-		return n.External.Segment
-	}
-	return own
+func party(e model.EndpointRef, p model.Profile) model.Party {
+	return model.Party{Outside: e.IsExternal(), Namespace: e.Namespace, Label: p.Label}
+}
+
+// alike reports whether each pod selector of the rules selects both workloads or neither.
+func alike(i *model.Isolation, a, b model.Profile) bool {
+	differs := func(p model.IsolationPeer) bool { return p.Pods.Matches(a.Label) != p.Pods.Matches(b.Label) }
+	return !slices.ContainsFunc(i.Rules, func(r model.IsolationRule) bool {
+		return slices.ContainsFunc(r.From, differs) || slices.ContainsFunc(r.To, differs)
+	})
 }
 
 // learnable reports whether an address may have a Neighbor that was learned from the endpoint ep.

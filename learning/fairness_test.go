@@ -62,21 +62,37 @@ func TestLearnedAddressGoesWhenTheGatewayGetsIt(t *testing.T) {
 	r.lines("neigh 10.0.0.1 none")
 }
 
-// A host may move within its segment and namespace even if the rules deny all traffic, as a migrating VM does.
-func TestIsolatedMACMovesOnlyWithinItsSegmentAndNamespace(t *testing.T) {
+// group selects the members with a value of the label "group".
+func group(value string) []model.IsolationPeer {
+	return []model.IsolationPeer{{Pods: model.Selector{{Key: "group", Operator: model.OpIn, Values: []string{value}}}}}
+}
+
+// A host may move between such endpoints even if the rules deny all traffic, as a migrating VM does.
+func TestIsolatedMACMovesOnlyBetweenEndpointsThatTheRulesTreatAlike(t *testing.T) {
 	in := func(namespace, name string) model.EndpointRef {
 		return model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: namespace, Name: name}}
 	}
-	n := &model.Network{Name: "red", Isolation: model.Isolation{DefaultDeny: true}}
-	e := &entry{key: model.MACKey("red", macN(1)), have: true, b: &model.Binding{Endpoint: in("a", "vm"), Segment: 1}}
-	for ep, want := range map[*model.Endpoint]bool{
-		{EndpointRef: in("a", "target"), Segment: 1}:         false,
-		{EndpointRef: in("a", "target"), Segment: 1 | 1<<23}: true,
-		{EndpointRef: in("b", "target"), Segment: 1}:         true,
-		{EndpointRef: in("b", "vm"), Segment: 1}:             true,
+	friends := []model.IsolationPeer{{Namespaces: model.Selector{{Key: "friend", Operator: model.OpExists}}}}
+	n := &model.Network{Name: "red", Isolation: model.Isolation{DefaultDeny: true, Rules: []model.IsolationRule{
+		{From: group("1"), To: group("2")}, {From: friends, To: group("1")}, {From: group("1"), To: friends},
+	}}}
+	core := &Core{namespaces: map[string]model.Namespace{}}
+	core.SetNamespace("c", &model.Namespace{Labels: map[string]string{"friend": ""}})
+	for _, c := range []struct {
+		holder, claimant model.Profile
+		at               model.EndpointRef
+		want             bool
+	}{
+		{"group=1;", "group=1,migration=7;", in("a", "target"), false},
+		{"group=1;", "group=2;", in("a", "target"), true},
+		{"group=1;", ";", in("a", "target"), true},
+		{"group=1;", "group=1;", in("b", "vm"), true},
+		{"group=1;", ";", in("c", "target"), false},
+		{"", ";", in("a", "target"), true},
 	} {
-		if got := new(Core).isolated(e, n, ep, macN(1)); got != want {
-			t.Errorf("endpoint %s in segment %d: isolated %t, want %t", ep.EndpointKey, ep.Segment, got, want)
+		e := &entry{key: model.MACKey("red", macN(1)), have: true, b: &model.Binding{Endpoint: in("a", "vm"), Profile: c.holder}}
+		if got := core.isolated(e, n, &model.Endpoint{EndpointRef: c.at, Profile: c.claimant}, macN(1)); got != c.want {
+			t.Errorf("%+v: isolated %t", c, got)
 		}
 	}
 }

@@ -27,6 +27,13 @@ func (c *Core) NetworkGone(name string, now Now) {
 	c.reconcileAll(name)
 }
 
+// SetNamespace stores the labels of a Namespace for the isolation rules, or deletes them if n is nil.
+func (c *Core) SetNamespace(name string, n *model.Namespace) {
+	if delete(c.namespaces, name); n != nil {
+		c.namespaces[name] = *n
+	}
+}
+
 // SetEndpoint adds or updates an endpoint of this node.
 func (c *Core) SetEndpoint(ep model.Endpoint, now Now) {
 	c.now = now

@@ -4,7 +4,6 @@ package learning
 
 import (
 	"bufio"
-	"fmt"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -137,10 +136,10 @@ func (r *script) run(w []string) {
 		s.setNetwork(n)
 	case "endpoint-gone":
 		s.endpointGone(s.node(w[1]), w[2])
-	case "segment":
+	case "group":
 		n := s.node(w[1])
 		ep := n.eps[w[2]]
-		ep.Segment = uint32(r.number(w[3]))
+		ep.Profile = model.NewProfile(map[string]string{"group": w[3]}, nil)
 		s.setEndpoint(n, ep)
 	case "secure":
 		n := s.node(w[1])
@@ -151,11 +150,8 @@ func (r *script) run(w []string) {
 		n := s.nodes[0].nets[0]
 		n.Isolation = model.Isolation{DefaultDeny: true}
 		for _, pair := range w[1:] {
-			var from, to uint32
-			if _, err := fmt.Sscanf(pair, "%d>%d", &from, &to); err != nil {
-				r.t.Fatalf("segments %q: %v", pair, err)
-			}
-			n.Isolation.Rules = append(n.Isolation.Rules, model.IsolationRule{From: []model.IsolationPeer{{Segment: from}}, To: []model.IsolationPeer{{Segment: to}}})
+			from, to, _ := strings.Cut(pair, ">")
+			n.Isolation.Rules = append(n.Isolation.Rules, model.IsolationRule{From: group(from), To: group(to)})
 		}
 		s.setNetwork(n)
 	case "port":

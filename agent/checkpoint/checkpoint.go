@@ -144,6 +144,11 @@ func (c *File) load(bindings bool) (s model.State, ok bool, err error) {
 		if !bindings {
 			p.FDB, p.Neighbors = nil, nil
 		}
+		for _, entry := range p.FDB {
+			if b := entry.Value; b != nil {
+				b.Profile = b.Profile.Shared()
+			}
+		}
 		s.Apply(p.delta())
 	}
 }

@@ -24,7 +24,7 @@ spec: {id: 100, prefixes: [10.0.0.0/24, "fd00:10::/64"], mtu: 1446}
 apiVersion: picot.dev/v1alpha1
 kind: NetworkEndpoint
 metadata: {name: pod-a, namespace: default}
-spec: {network: red, nodeName: node1, mac: "02:00:00:00:00:0a", addresses: [10.0.0.10, "fd00:10::a"], segment: 7, interface: veth-a}
+spec: {network: red, nodeName: node1, mac: "02:00:00:00:00:0a", addresses: [10.0.0.10, "fd00:10::a"], podLabels: {app: web}, interface: veth-a}
 ---
 apiVersion: picot.dev/v1alpha1
 kind: SRv6Node
@@ -71,7 +71,7 @@ func TestLoadTheExample(t *testing.T) {
 		t.Errorf("network %+v", n)
 	}
 	e := s.Endpoints[model.EndpointKey{Namespace: "default", Name: "pod-a"}]
-	if e.Node != "node1" || e.MAC.String() != "02:00:00:00:00:0a" || len(e.Addresses) != 2 || e.Segment != 7 || e.Interface != "veth-a" {
+	if e.Node != "node1" || e.MAC.String() != "02:00:00:00:00:0a" || len(e.Addresses) != 2 || e.Profile != "app=web;" || e.Interface != "veth-a" {
 		t.Errorf("endpoint %+v", e)
 	}
 	if s.Nodes["node1"].Locator != netip.MustParsePrefix("2001:db8:0:1::/64") {
@@ -227,9 +227,9 @@ func TestBadFileKeepsTheLastGoodState(t *testing.T) {
 		{"garbage", "\x00\x01 not yaml: [", 1, nil},
 		{"half written", lab[:len(lab)-20] + "{", 1, nil},
 		{"one object refused", strings.Replace(lab, "id: 100", "id: 0", 1), 1, nil},
-		{"one object refused, another changed", strings.Replace(strings.Replace(lab, "id: 100", "id: 0", 1), "segment: 7", "segment: 8", 1), 1,
+		{"one object refused, another changed", strings.Replace(strings.Replace(lab, "id: 100", "id: 0", 1), "app: web", "app: db", 1), 1,
 			func(s State) bool {
-				return s.Networks["red"].ID == 100 && s.Endpoints[model.EndpointKey{Namespace: "default", Name: "pod-a"}].Segment == 8
+				return s.Networks["red"].ID == 100 && s.Endpoints[model.EndpointKey{Namespace: "default", Name: "pod-a"}].Profile == "app=db;"
 			}},
 		{"unknown kind takes nothing away", strings.Replace(lab, "kind: SRv6Node", "kind: SRv6Nod", 1), 1, nil},
 		{"wrong version of one", strings.Replace(lab, "v1alpha1\nkind: SRv6Node", "v1alpha2\nkind: SRv6Node", 1), 1, nil},

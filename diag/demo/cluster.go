@@ -48,7 +48,6 @@ func Build(l *lab.Lab) (*Cluster, error) {
 				Name: fmt.Sprintf("%s-%d%s", net.name, node, letter), Node: c.Nodes[node-1], Network: net.name,
 				MAC:       fmt.Sprintf("02:00:00:00:0%d:0%s", node, letter),
 				Addresses: []string{fmt.Sprintf("10.0.0.%d%d", node, i%2+1), fmt.Sprintf("fd00:10::%d%d", node, i%2+1)},
-				Segment:   7,
 			}
 			if net.name == "blue" && i == 0 {
 				o.Addresses = append(o.Addresses, c.OnlyBlue)

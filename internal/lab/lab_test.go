@@ -65,7 +65,7 @@ func twoNodes(t *testing.T, l *Lab, o NodeOptions) (nodes [2]*Node, pods [2]*Pod
 		n := string(rune('1' + i))
 		pods[i], err = l.AddPod(PodOptions{
 			Name: "pod" + n, Node: nodes[i], Network: "red", MAC: "02:00:00:00:00:0" + n,
-			Addresses: []string{"10.0.0.1" + n, "fd00:10::1" + n}, Segment: 7,
+			Addresses: []string{"10.0.0.1" + n, "fd00:10::1" + n},
 		})
 		testnet.Must(t, err)
 	}

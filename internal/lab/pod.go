@@ -5,6 +5,7 @@ package lab
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -24,13 +25,13 @@ type PodOptions struct {
 	Name      string
 	Node      *Node
 	Network   string
-	MAC       string   // the pod's MAC address; if empty, the kernel picks one and the endpoint has no spec.mac
-	Addresses []string // the pod's IP addresses; the default prefix length is /24 or /64
-	Segment   int
-	MTU       int    // the MTU at both ends of the veth pair; the default is 1446
-	Queues    int    // the number of receive and transmit queues at both ends of the veth pair; the default is 1
-	Interface string // the name of the veth's host end; the default is v- followed by the pod's name
-	Spec      string // further fields of the NetworkEndpoint's spec, as lines of YAML
+	MAC       string            // the pod's MAC address; if empty, the kernel picks one and the endpoint has no spec.mac
+	Addresses []string          // the pod's IP addresses; the default prefix length is /24 or /64
+	Labels    map[string]string // the endpoint's spec.podLabels
+	MTU       int               // the MTU at both ends of the veth pair; the default is 1446
+	Queues    int               // the number of receive and transmit queues at both ends of the veth pair; the default is 1
+	Interface string            // the name of the veth's host end; the default is v- followed by the pod's name
+	Spec      string            // further fields of the NetworkEndpoint's spec, as lines of YAML
 	// NoEndpoint creates the pod without a NetworkEndpoint, so that no agent knows its device.
 	NoEndpoint bool
 	// DAD enables duplicate address detection (RFC 4862) for the pod's IPv6 addresses.
@@ -129,8 +130,12 @@ func (p *Pod) WriteEndpoint() error {
 		spec = append(spec, fmt.Sprintf("mac: %q", o.MAC))
 		spec = append(spec, "addresses: "+flow(p.Addresses))
 	}
-	if o.Segment != 0 {
-		spec = append(spec, fmt.Sprintf("segment: %d", o.Segment))
+	if len(o.Labels) > 0 {
+		labels, err := json.Marshal(o.Labels)
+		if err != nil {
+			return err
+		}
+		spec = append(spec, "podLabels: "+string(labels))
 	}
 	return p.lab.WriteManifest("endpoint-"+o.Name, object("NetworkEndpoint", o.Name, EndpointNamespace, append(spec, lines(o.Spec)...)))
 }

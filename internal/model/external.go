@@ -7,9 +7,8 @@ import "fmt"
 // External describes a network's external port, which connects the network to a physical link. A network
 // without such a port has the zero value.
 type External struct {
-	Device  string // name of the device on each selected node
-	VLAN    uint16 // VLAN ID on the device; 0 if the port is the device itself
-	Segment uint32 // segment of the outside hosts, for the isolation rules
+	Device string // name of the device on each selected node
+	VLAN   uint16 // VLAN ID on the device; 0 if the port is the device itself
 	// NodeSelector selects the nodes that may hold the port, in the text form of a label selector. The empty
 	// string selects all nodes.
 	NodeSelector string

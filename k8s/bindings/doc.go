@@ -19,6 +19,7 @@
 //	                                       try again when the holder is deleted
 //	it is a virtual address of both        take it over when the workload announces it (virtual.go)
 //	an endpoint of the same VM holds it    wait, and claim it when the guest arrives (migration.go)
+//	the workload's labels change           update the FDBEntry: 1 write
 //	a prefix is removed from the Network   delete the Neighbors in it; set the condition Conflict
 //	an endpoint is deleted                 delete the bindings, then the finalizer: 2 + n writes
 //	it has spec.reservation                the same, but keep the bindings as reserved (k8s/ipam)

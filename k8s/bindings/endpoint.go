@@ -79,7 +79,7 @@ func (p *Static) status(k source.Object, e *resolve.Endpoint) writer.Op {
 		return writer.Op{}
 	}
 	next := *e.Status.DeepCopy()
-	next.Port = port
+	next.Port, next.Segment = port, v1alpha1.Segment(e.Segment)
 	ready, conflict := conditions(problems, whole, port, why)
 	if holder := p.migratesFrom(e); holder != nil && (ready.Status == metav1.ConditionTrue || ready.Reason == v1alpha1.ReasonFramesDropped) {
 		ready.Status = metav1.ConditionFalse
@@ -99,7 +99,7 @@ func (p *Static) status(k source.Object, e *resolve.Endpoint) writer.Op {
 	if equality.Semantic.DeepEqual(next, e.Status) {
 		return writer.Op{}
 	}
-	op := patch(k, &e.Version, map[string]any{"status": map[string]any{"conditions": next.Conditions, "port": client.OrNull(port)}})
+	op := patch(k, &e.Version, map[string]any{"status": map[string]any{"conditions": next.Conditions, "port": client.OrNull(port), "segment": next.Segment}})
 	op.Subresource = "status"
 	return op
 }

@@ -21,7 +21,7 @@ func forBothKinds(t *testing.T, test func(*rig, model.Key, model.Binding)) {
 	entry := model.Binding{Node: "n1", Endpoint: model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "vm"}, UID: "uid-vm"},
 		LastObserved: 1e15, Moves: 6, MovesSince: 2e15, FrozenUntil: 3e15}
 	neighbor := entry
-	entry.Segment, neighbor.MAC, neighbor.Router = 7, mac(1), model.RouterYes
+	entry.Segment, entry.Profile, neighbor.MAC, neighbor.Router = 7, "app=db;sql=TCP/5432", mac(1), model.RouterYes
 	for k, b := range map[model.Key]model.Binding{model.MACKey("red", mac(1)): entry, model.IPKey("red", packet.IPFromAddr(netip.MustParseAddr("10.0.0.1"))): neighbor} {
 		vm := pod("vm", 0)
 		vm.Spec.MAC = ""

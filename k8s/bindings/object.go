@@ -35,10 +35,12 @@ func create(k model.Key, b *model.Binding, networkUID string) writer.Op {
 	ref := &v1alpha1.EndpointReference{Namespace: b.Endpoint.Namespace, Name: b.Endpoint.Name, UID: b.Endpoint.UID}
 	kind := metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: k.Kind()}
 	if !k.IsNeighbor() {
+		labels, ports := profile(b.Profile)
 		op.Object = &v1alpha1.FDBEntry{TypeMeta: kind, ObjectMeta: meta,
 			Spec: v1alpha1.FDBEntrySpec{Network: v1alpha1.NetworkName(k.Network), MAC: v1alpha1.MACAddress(k.MAC.String()), Source: origin},
 			Status: &v1alpha1.FDBEntryStatus{Endpoint: ref, ManagingNode: b.Node, InstanceID: b.InstanceID,
-				Segment: v1alpha1.Segment(b.Segment), Roles: roles(b.Roles), AutoconfigureIPv6: b.AutoconfigureIPv6, Reservation: b.Reservation,
+				Segment: v1alpha1.Segment(b.Segment), Labels: labels, Ports: ports,
+				Roles: roles(b.Roles), AutoconfigureIPv6: b.AutoconfigureIPv6, Reservation: b.Reservation,
 				LastObserved: stamp(b.LastObserved), Moves: int32(b.Moves), MovesSince: stamp(b.MovesSince), FrozenUntil: stamp(b.FrozenUntil)}}
 		return op
 	}
@@ -65,6 +67,8 @@ func statusPatch(k model.Key, b *model.Binding) map[string]any {
 		status["mac"], status["router"], status["virtual"] = b.MAC.String(), router(b.Router), client.OrNull(b.Virtual)
 	} else {
 		status["segment"], status["roles"], status["autoconfigureIPv6"] = b.Segment, roles(b.Roles), client.OrNull(b.AutoconfigureIPv6)
+		labels, ports := profile(b.Profile)
+		status["labels"], status["ports"] = labels, client.OrNull(ports)
 	}
 	return status
 }
@@ -122,6 +126,15 @@ func stamp(micros int64) *metav1.MicroTime {
 	}
 	t := metav1.NewMicroTime(time.UnixMicro(micros))
 	return &t
+}
+
+// profile returns status.labels and status.ports of an FDBEntry.
+func profile(p model.Profile) (*string, string) {
+	if !p.Known() {
+		return nil, ""
+	}
+	labels, ports := p.Text()
+	return &labels, ports
 }
 
 func roles(set model.Roles) (list []v1alpha1.Role) {

@@ -244,14 +244,14 @@ func (p *Static) differs(k model.Key, r *model.Binding, e *resolve.Endpoint) boo
 		return true
 	}
 	if !k.IsNeighbor() {
-		return r.Segment != e.Segment || r.Roles != p.roles(e) || r.AutoconfigureIPv6 != e.Guest.AutoconfigureIPv6
+		return r.Segment != e.Segment || r.Profile != e.Profile || r.Roles != p.roles(e) || r.AutoconfigureIPv6 != e.Guest.AutoconfigureIPv6
 	}
 	return r.MAC != e.MAC || r.Virtual != e.IsVirtual(k)
 }
 
 // wanted returns the static binding that the endpoint e should have.
 func (p *Static) wanted(k model.Key, e *resolve.Endpoint) *model.Binding {
-	return &model.Binding{Static: true, Node: p.o.Node, Endpoint: e.EndpointRef, InstanceID: e.InstanceID, Segment: e.Segment, MAC: e.MAC,
+	return &model.Binding{Static: true, Node: p.o.Node, Endpoint: e.EndpointRef, InstanceID: e.InstanceID, Segment: e.Segment, Profile: e.Profile, MAC: e.MAC,
 		Reservation: reservationOf(k, e), Virtual: e.IsVirtual(k), Roles: p.roles(e), AutoconfigureIPv6: e.Guest.AutoconfigureIPv6}
 }
 

@@ -26,10 +26,10 @@ func TestBindingsFollowTheirEndpoint(t *testing.T) {
 	inRig(t, nil, func(r *rig) {
 		r.Put(pod("a", 1, "10.0.0.1", "10.0.1.1"))
 		r.want(5, "a:Programmed mac1=a 10.0.0.1/mac1=a 10.0.1.1/mac1=a")
-		r.patch(endpoints, "a", `{"spec":{"addresses":["10.0.0.2","10.0.1.1"],"segment":7}}`)
+		r.patch(endpoints, "a", `{"spec":{"addresses":["10.0.0.2","10.0.1.1"],"podLabels":{"app":"db"}}}`)
 		r.want(4, "a:Programmed mac1=a 10.0.0.2/mac1=a 10.0.1.1/mac1=a")
 		entry := apisim.All[*v1alpha1.FDBEntry](r.Server)[0]
-		if e := apisim.All[*v1alpha1.NetworkEndpoint](r.Server)[0]; entry.Status.Segment != 7 || e.Status.Port != "a" {
+		if e := apisim.All[*v1alpha1.NetworkEndpoint](r.Server)[0]; *entry.Status.Labels != "app=db" || e.Status.Segment == 0 || entry.Status.Segment != e.Status.Segment || e.Status.Port != "a" {
 			r.t.Errorf("%+v, %+v", entry.Status, e.Status)
 		}
 		r.Delete(entry)

@@ -157,7 +157,7 @@ func testAccess(t *testing.T, s *apitest.Server) {
 		{"its endpoint", func() error {
 			return patch(a, resource(epA), epA.Name, "", `{"metadata":{"finalizers":["picot.dev/bindings"]}}`)
 		}, ""},
-		{"its endpoint's segment", func() error { return patch(a, resource(epA), epA.Name, "", `{"spec":{"segment":2}}`) }, onlyStatus},
+		{"its endpoint's labels", func() error { return patch(a, resource(epA), epA.Name, "", `{"spec":{"podLabels":{"a":"b"}}}`) }, onlyStatus},
 		{"its endpoint's addresses", func() error { return patch(a, resource(epA), epA.Name, "", `{"spec":{"addresses":["10.0.0.9"]}}`) }, onlyStatus},
 		{"its endpoint's podLabels", func() error { return patch(a, resource(epA), epA.Name, "", `{"spec":{"podLabels":{"app":"router"}}}`) }, onlyStatus},
 		{"its endpoint's interface", func() error { return patch(a, resource(epA), epA.Name, "", `{"spec":{"interface":"eth9"}}`) }, "denied request"},

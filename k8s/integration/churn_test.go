@@ -31,7 +31,6 @@ func TestChurn(t *testing.T) {
 		node := []string{"node-a", "node-b"}[made%2]
 		e := endpoint(unique("ep"), nets[made/2%2], node, mac(made),
 			v1alpha1.IPAddress(fmt.Sprintf("10.0.%d.%d", made>>8&255, made&255)), v1alpha1.IPAddress(fmt.Sprintf("fd00::%x:%x", 1+made>>16, made&0xffff)))
-		e.Spec.Segment = v1alpha1.Segment(made % 16)
 		return e
 	}
 	began := time.Now()

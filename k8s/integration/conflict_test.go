@@ -87,14 +87,14 @@ func TestConflicts(t *testing.T) {
 		r.untilReady(t, e)
 	}
 	for i, e := range eps { // claims that change
-		testnet.Must(t, r.c.Patch(ctx(), resource(e), e.Name, "", []byte(fmt.Sprintf(`{"spec":{"segment":%d}}`, 1+i)), &v1alpha1.NetworkEndpoint{}))
+		testnet.Must(t, r.c.Patch(ctx(), resource(e), e.Name, "", []byte(fmt.Sprintf(`{"spec":{"podLabels":{"n":"%d"}}}`, 1+i)), &v1alpha1.NetworkEndpoint{}))
 	}
 	for _, e := range eps {
 		r.untilReady(t, e)
 	}
 	r.bothAgree(t)
 	for i := range eps {
-		if f := r.fdb(t, net, mac(i+1)); f == nil || int(f.Status.Segment) != 1+i || f.Status.ManagingNode != "node-a" {
+		if f := r.fdb(t, net, mac(i+1)); f == nil || *f.Status.Labels != fmt.Sprint("n=", 1+i) || f.Status.ManagingNode != "node-a" {
 			t.Errorf("entry %d: %+v", i, f)
 		}
 	}

@@ -52,7 +52,7 @@ func TestWatchExpired(t *testing.T) {
 		testnet.Must(t, create(r.c, e))
 	}
 	r.untilReady(t, late[1])
-	testnet.Must(t, r.c.Patch(ctx(), resource(eps[11]), eps[11].Name, "", []byte(`{"spec":{"segment":9}}`), &v1alpha1.NetworkEndpoint{}))
+	testnet.Must(t, r.c.Patch(ctx(), resource(eps[11]), eps[11].Name, "", []byte(`{"spec":{"podLabels":{"a":"b"}}}`), &v1alpha1.NetworkEndpoint{}))
 	r.b.quiet(t)
 	if after := r.a.snapshot(); len(after.FDB) != len(before.FDB) || len(after.Neighbors) != len(before.Neighbors) {
 		t.Errorf("%d entries while the watches are broken, %d before", len(after.FDB), len(before.FDB))
@@ -71,8 +71,8 @@ func TestWatchExpired(t *testing.T) {
 		r.untilGone(t, e)
 	}
 	r.bothAgree(t)
-	if f := r.fdb(t, net, mac(12)); f == nil || f.Status.Segment != 9 {
-		t.Errorf("the entry whose segment changed: %+v", f)
+	if f := r.fdb(t, net, mac(12)); f == nil || *f.Status.Labels != "a=b" {
+		t.Errorf("the entry whose labels changed: %+v", f)
 	}
 	if n := said.count("too old resource version"); n == 0 {
 		t.Error("no watch was refused with 410: the test tests nothing")

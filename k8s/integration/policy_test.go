@@ -227,7 +227,7 @@ func writeForeign(t *testing.T, rc *rest.Config) error {
 	if err := create(c, e); err != nil {
 		return err
 	}
-	if err := c.Patch(ctx(), resource(e), e.Name, "", []byte(`{"spec":{"segment":3}}`), e); err != nil {
+	if err := c.Patch(ctx(), resource(e), e.Name, "", []byte(`{"spec":{"podLabels":{"a":"b"}}}`), e); err != nil {
 		return err
 	}
 	return c.Delete(ctx(), resource(e), e.Name, "", "")

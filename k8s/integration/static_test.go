@@ -171,7 +171,7 @@ func (r *rig) life(t *testing.T) {
 	r.a.countedWrites()
 
 	e := endpoint(unique("ep"), net, "node-a", mac(1), "10.0.0.1", "fd00::1")
-	e.Spec.Segment = 7
+	e.Spec.Ports = []v1alpha1.NamedPort{{Name: "sql", Port: 5432}}
 	testnet.Must(t, create(r.c, e))
 	r.untilReady(t, e)
 	r.bothAgree(t)
@@ -184,7 +184,7 @@ func (r *rig) life(t *testing.T) {
 		t.Errorf("writes to carry it: %v, want %v", got, want)
 	}
 	f := r.fdb(t, net, mac(1))
-	if f == nil || f.Spec.Source != "static" || f.Status.ManagingNode != "node-a" || f.Status.Segment != 7 || f.Status.Endpoint.UID != string(e.UID) ||
+	if f == nil || f.Spec.Source != "static" || f.Status.ManagingNode != "node-a" || f.Status.Segment == 0 || f.Status.Endpoint.UID != string(e.UID) ||
 		f.Labels[v1alpha1.NetworkLabel] != net || len(f.OwnerReferences) != 1 || f.OwnerReferences[0].Name != net {
 		t.Errorf("entry %+v", f)
 	}
@@ -197,7 +197,7 @@ func (r *rig) life(t *testing.T) {
 	// link-local address.
 	r.b.mu.Lock()
 	m, _ := packet.ParseMAC(mac(1))
-	if x := r.b.state.FDB[model.MACKey(net, m)]; x.Node != "node-a" || x.Segment != 7 {
+	if x := r.b.state.FDB[model.MACKey(net, m)]; x.Node != "node-a" || x.Segment != uint32(f.Status.Segment) || x.Profile != ";sql=TCP/5432" {
 		t.Errorf("node-b carries %+v", x)
 	}
 	if x := r.b.state.Neighbors[model.IPKey(net, m.LinkLocal())]; !x.Derived || x.MAC != m {
@@ -326,9 +326,9 @@ func (r *rig) addressesChange(t *testing.T) {
 	e := endpoint(unique("ep"), net, "node-a", mac(1), "10.0.0.1", "10.0.0.2")
 	testnet.Must(t, create(r.c, e))
 	r.untilReady(t, e)
-	testnet.Must(t, r.c.Patch(ctx(), resource(e), e.Name, "", []byte(`{"spec":{"addresses":["10.0.0.2","10.0.0.3"],"segment":9}}`), &v1alpha1.NetworkEndpoint{}))
+	testnet.Must(t, r.c.Patch(ctx(), resource(e), e.Name, "", []byte(`{"spec":{"addresses":["10.0.0.2","10.0.0.3"],"podLabels":{"a":"b"}}}`), &v1alpha1.NetworkEndpoint{}))
 	testnet.Eventually(t, 0, "the addresses to follow", func() error {
-		if r.neighbor(t, net, "10.0.0.1") != nil || r.neighbor(t, net, "10.0.0.3") == nil || r.fdb(t, net, mac(1)).Status.Segment != 9 {
+		if r.neighbor(t, net, "10.0.0.1") != nil || r.neighbor(t, net, "10.0.0.3") == nil || *r.fdb(t, net, mac(1)).Status.Labels != "a=b" {
 			return errors.New("not yet")
 		}
 		return nil

@@ -24,49 +24,22 @@ func Joined(o *v1alpha1.NetworkEndpoint) bool {
 	return o.Status.Connected() || ready != nil && ready.Reason == v1alpha1.ReasonNoPort
 }
 
-// segmentGrant is an entry of a network's spec.segments.
-type segmentGrant struct {
-	selector labels.Selector
-	ids      []v1alpha1.Segment
-}
-
-// parseSelectors parses spec.namespaceSelector and spec.segments of a Network, and stores them in n. If
-// either is invalid it stores neither. Without a selector no new endpoint can join the network, so none can
-// end up in a wrong segment.
-func (n *networkRow) parseSelectors(o *v1alpha1.Network) []model.Problem {
-	problem := func(field, reason string) []model.Problem {
-		return []model.Problem{{Object: networkRef(o.Name), Field: field, Is: model.ErrNotSelected, Kept: true,
+// parseSelector parses spec.namespaceSelector of a Network, and stores it in n. Without a valid selector no new
+// endpoint can join the network.
+func (n *networkRow) parseSelector(o *v1alpha1.Network) []model.Problem {
+	problem := func(reason string) []model.Problem {
+		return []model.Problem{{Object: networkRef(o.Name), Field: "spec.namespaceSelector", Is: model.ErrNotSelected, Kept: true,
 			Reason: "no new endpoint can join: " + reason, Remedy: "select the namespaces by their labels, or write {} for all"}}
 	}
 	if o.Spec.NamespaceSelector == nil {
-		return problem("spec.namespaceSelector", "the selector is missing")
+		return problem("the selector is missing")
 	}
 	selector, err := metav1.LabelSelectorAsSelector((*metav1.LabelSelector)(o.Spec.NamespaceSelector))
 	if err != nil {
-		return problem("spec.namespaceSelector", err.Error())
+		return problem(err.Error())
 	}
-	grants := make([]segmentGrant, len(o.Spec.Segments))
-	for i, x := range o.Spec.Segments {
-		grants[i].ids = x.IDs
-		if grants[i].selector, err = metav1.LabelSelectorAsSelector((*metav1.LabelSelector)(&x.NamespaceSelector)); err != nil {
-			return problem(fmt.Sprintf("spec.segments[%d].namespaceSelector", i), err.Error())
-		}
-	}
-	n.selector, n.segments = selector, grants
+	n.selector = selector
 	return nil
-}
-
-// Segments returns the segments that a network allows for the pods of a namespace with the given labels. The
-// first segment is the default.
-func (r *Resolver) Segments(network string, with map[string]string) []v1alpha1.Segment {
-	if n := r.networks[network]; n != nil {
-		for _, x := range n.segments {
-			if len(x.ids) > 0 && x.selector.Matches(labels.Set(with)) {
-				return x.ids
-			}
-		}
-	}
-	return []v1alpha1.Segment{0}
 }
 
 // selects reports whether a network's namespaceSelector matches a namespace. The result known is false if the

@@ -41,7 +41,7 @@ func (r *Resolver) ChangeBinding(k model.Key, edit func()) (claimed bool) {
 		r.putNetwork(k.Network, n)
 	}
 	for _, e := range r.claimed[k] {
-		r.dirty[e] = true
+		r.followLabels(r.endpoints[e])
 	}
 	return len(r.claimed[k]) > 0
 }

@@ -19,6 +19,7 @@
 //	namespace   the Network must select it                             admission.go
 //	rights      the Network's grants                                   endpoints.go
 //	policy-for  a NetworkAttachmentDefinition, else a Network          policies.go
+//	segment     a hash that no other endpoint of the node has          segments.go
 //	bad edit    the object keeps its last valid state                  lastvalid.go
 //
 // The order in which objects arrive does not matter, except for the last valid state. The cost of

@@ -74,6 +74,14 @@ type endpointRow struct {
 	age        Age
 	ignored    []model.Problem // the errors of the endpoint's current spec, while its last valid spec stays in effect
 	admittedBy string          // the UID of the Network that admitted the endpoint; "" if not known yet
+	// segmentStored is true if an agent has stored the endpoint's segment, so that no other endpoint may have it.
+	segmentStored bool
+	podProfile    *model.Profile // the current profile of the endpoint's pod; nil until the agent has seen the Pod
+}
+
+// continues reports whether e is the same attachment as old, which may be nil.
+func (e *endpointRow) continues(old *endpointRow) bool {
+	return old != nil && (old.UID == e.UID || old.Kept && e.Kept)
 }
 
 func newEndpointRow(o *v1alpha1.NetworkEndpoint) *endpointRow {

@@ -30,7 +30,11 @@ func (r *Resolver) SetEndpoint(k model.EndpointKey, o *v1alpha1.NetworkEndpoint)
 	if e == nil && o != nil {
 		e = newEndpointRow(o)
 	}
+	old := r.endpoints[k]
 	r.putEndpoint(k, e)
+	if r.assignSegment(e, old); e != nil {
+		r.inheritLabels(e, old)
+	}
 }
 
 // putEndpoint stores e as the endpoint k and updates the indexes. If e is nil, it deletes the endpoint.
@@ -46,7 +50,7 @@ func (r *Resolver) putEndpoint(k model.EndpointKey, e *endpointRow) {
 	if last, ok := r.lastEndpoint(e, old); ok && len(e.Problems) > 0 {
 		e.Endpoint.Endpoint, e.ignored, e.Problems = last, markKept(e.Problems), nil
 	}
-	if old != nil && (old.UID == e.UID || old.Kept && e.Kept) {
+	if e.continues(old) {
 		e.Admitted, e.admittedBy = old.Admitted, old.admittedBy
 	}
 	r.addEndpoint(e)
@@ -134,7 +138,7 @@ func (r *Resolver) effectiveEndpoint(e *Endpoint) (*model.Endpoint, []model.Prob
 		return nil, r.admissionProblems(e)
 	}
 	macProblem, standby := r.macConflict(e, &n)
-	if p := cmp.Or(r.deviceConflict(e), macProblem); p != nil {
+	if p := cmp.Or(r.deviceConflict(e), macProblem, profileProblem(e)); p != nil {
 		return nil, []model.Problem{*p}
 	}
 	next := e.Endpoint

@@ -16,8 +16,7 @@ func (p *problems) external(e *v1alpha1.External, n *model.Network) model.Extern
 		return model.External{}
 	}
 	out := model.External{
-		Device:  p.device("spec.external.device", e.Device),
-		Segment: p.segment("spec.external.segment", e.Segment),
+		Device: p.device("spec.external.device", e.Device),
 	}
 	if e.Device == "" {
 		p.invalid("spec.external.device", "give the name of a device of the selected nodes", "the external port has no device")

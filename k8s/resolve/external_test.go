@@ -50,7 +50,6 @@ func TestInvalidExternalPorts(t *testing.T) {
 	for field, change := range map[string]func(*v1alpha1.NetworkSpec){
 		"spec.external.device":  func(s *v1alpha1.NetworkSpec) { s.External.Device = "" },
 		"spec.external.vlan":    func(s *v1alpha1.NetworkSpec) { s.External.VLAN = 4095 },
-		"spec.external.segment": func(s *v1alpha1.NetworkSpec) { s.External.Segment = model.ExternalSegment },
 		"spec.learning.enabled": func(s *v1alpha1.NetworkSpec) { s.Learning = &v1alpha1.Learning{Enabled: new(false)} },
 		"spec.external.nodeSelector": func(s *v1alpha1.NetworkSpec) {
 			s.External.NodeSelector = &v1alpha1.NodeSelector{LabelSelector: metav1.LabelSelector{MatchLabels: map[string]string{"a b": "c"}}}

@@ -22,6 +22,11 @@ import (
 func (r *Resolver) Remember(last model.State) {
 	r.previous = model.State{Networks: maps.Clone(last.Networks), Endpoints: maps.Clone(last.Endpoints), Nodes: maps.Clone(last.Nodes),
 		Policies: maps.Clone(last.Policies)}
+	for _, e := range last.Endpoints {
+		if r.segments.holders[e.Segment] == nil {
+			r.segments.retire(&e) // only that endpoint gets it again
+		}
+	}
 }
 
 // ForgetPrevious discards the objects of one kind that Remember received from the previous agent process.

@@ -24,7 +24,6 @@ type networkRow struct {
 	statusLink link            // the link that status.external names
 	valid      bool            // true if model.Network is usable, because it holds the current spec or the last valid one
 	selector   labels.Selector // selects the namespaces that may join; nil if spec.namespaceSelector is missing or invalid
-	segments   []segmentGrant
 	problems   []model.Problem // the Network's problems, other than conflicts with other objects
 }
 
@@ -64,7 +63,7 @@ func (r *Resolver) SetNetwork(name string, o *v1alpha1.Network) {
 	// A Network without an ID is not reported as a problem, because the controller is about to allocate an
 	// ID for it.
 	list = slices.DeleteFunc(list, func(p model.Problem) bool { return errors.Is(p.Is, model.ErrNoID) })
-	n.problems = slices.Concat(list, closed, n.parseSelectors(o))
+	n.problems = slices.Concat(list, closed, n.parseSelector(o))
 	if c := apimeta.FindStatusCondition(o.Status.Conditions, v1alpha1.ConditionOverlap); c != nil && c.Status == metav1.ConditionTrue {
 		n.problems = append(n.problems, model.Problem{Object: networkRef(name), Field: "spec.prefixes", Reason: c.Message, Is: model.ErrOverlap, Kept: true})
 	}

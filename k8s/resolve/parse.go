@@ -5,6 +5,7 @@ package resolve
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"net/netip"
 	"slices"
 
@@ -120,9 +121,9 @@ func ParseEndpoint(o *v1alpha1.NetworkEndpoint) (model.Endpoint, []model.Problem
 		},
 		Network:   p.networkName("spec.network", string(s.Network)),
 		Node:      p.subdomain("spec.nodeName", s.NodeName),
-		Segment:   p.segment("spec.segment", s.Segment),
 		Interface: p.device("spec.interface", s.Interface),
 		PodLabels: s.PodLabels,
+		Profile:   Profile(s.PodLabels, s.Ports),
 		Guest:     p.guest(s),
 
 		RequestedBandwidth: p.bandwidth("spec.requestedBandwidth", s.RequestedBandwidth),
@@ -130,6 +131,11 @@ func ParseEndpoint(o *v1alpha1.NetworkEndpoint) (model.Endpoint, []model.Problem
 	}
 	if s.MTU != 0 {
 		e.MTU = p.rangeOf("spec.mtu", s.MTU, 68, 65535)
+	}
+	for i, port := range s.Ports {
+		if !Profile(nil, s.Ports[i:i+1]).Known() {
+			p.invalid(fmt.Sprintf("spec.ports[%d]", i), "give a name, a port from 1 to 65535, and TCP, UDP or SCTP", "invalid port %.20q", port.Name)
+		}
 	}
 	if s.InstanceID != "" {
 		e.InstanceID = p.subdomain("spec.instanceID", s.InstanceID)
@@ -145,6 +151,18 @@ func ParseEndpoint(o *v1alpha1.NetworkEndpoint) (model.Endpoint, []model.Problem
 	e.Addresses = p.distinct(FieldAddresses, s.Addresses, nil)
 	e.VirtualAddresses = p.distinct(FieldVirtualAddresses, s.VirtualAddresses, e.Addresses)
 	return e, p.list
+}
+
+// Profile returns the profile of a workload. It is unknown if a port is invalid, or if it would exceed the limits.
+func Profile(labels map[string]string, ports []v1alpha1.NamedPort) model.Profile {
+	named := make([]model.NamedPort, len(ports))
+	for i, x := range ports {
+		if x.Name == "" || x.Port < 1 || x.Port > math.MaxUint16 {
+			return ""
+		}
+		named[i] = model.NamedPort{Name: x.Name, Protocol: model.ProtocolNumber(cmp.Or(x.Protocol, "TCP")), Port: uint16(x.Port)}
+	}
+	return model.NewProfile(labels, named)
 }
 
 // distinct parses a list of addresses. None may occur twice, or in the list "others".
@@ -252,7 +270,10 @@ func ParseFDB(o *v1alpha1.FDBEntry) (k model.Key, e model.Binding, ok bool, list
 	}
 	e.Node, e.InstanceID = p.subdomain("status.managingNode", st.ManagingNode), st.InstanceID
 	e.Endpoint = parseEndpointRef(st.Endpoint)
-	e.Segment, e.Reservation = p.segment("status.segment", st.Segment), st.Reservation
+	e.Segment, e.Reservation = uint32(p.rangeOf("status.segment", int32(st.Segment), 0, v1alpha1.MaxSegment)), st.Reservation
+	if st.Labels != nil {
+		e.Profile = model.ParseProfile(*st.Labels, st.Ports)
+	}
 	e.Roles, e.AutoconfigureIPv6 = p.roles("status.roles", st.Roles), st.AutoconfigureIPv6
 	e.LastObserved, e.Moves = micro(st.LastObserved), int(st.Moves)
 	e.MovesSince, e.FrozenUntil = micro(st.MovesSince), micro(st.FrozenUntil)

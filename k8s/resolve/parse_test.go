@@ -16,8 +16,8 @@ import (
 
 // The API server accepts a field that ParseNetwork forgets, but the field has no effect.
 func TestEveryFieldOfANetworkReachesTheModel(t *testing.T) {
-	// Admission and the CNI server read these fields from the object.
-	notInModel := []string{"namespaceSelector", "segments"}
+	// Admission reads this field from the object.
+	notInModel := []string{"namespaceSelector"}
 	// A boolean needs no example.
 	examples := map[string]string{
 		"id":           "2",

@@ -41,7 +41,7 @@ func network(name string, id uint32, prefixes ...string) model.Network {
 }
 
 func endpoint(name, net, node string, m int, ips ...string) model.Endpoint {
-	e := model.Endpoint{Network: net, Node: node, Interface: "veth-" + name}
+	e := model.Endpoint{Network: net, Node: node, Interface: "veth-" + name, Profile: ";"}
 	e.EndpointKey = model.EndpointKey{Namespace: "default", Name: name}
 	if m != 0 {
 		e.MAC = mac(m)
@@ -224,10 +224,11 @@ func TestBindingsFollowFromEndpoints(t *testing.T) {
 	red := network("red", 1, "10.0.0.0/24", "fd00::/64")
 	red.PortSecurity = model.SecurityMAC
 	e := endpoint("a", "red", "n1", 0xa, "10.0.0.5", "fd00::5")
-	e.Segment = 7
+	e.Profile = "app=db;"
 	s, list := new(Standalone).Resolve(Candidates{Networks: []model.Network{red}, Endpoints: []model.Endpoint{e}})
 	wantProblems(t, list)
-	wantFDB := map[model.Key]*model.Binding{{Network: "red", MAC: mac(0xa)}: {Static: true, Node: "n1", Endpoint: e.EndpointRef, Segment: 7}}
+	wantFDB := map[model.Key]*model.Binding{{Network: "red", MAC: mac(0xa)}: {Static: true, Node: "n1", Endpoint: e.EndpointRef, Profile: e.Profile,
+		Segment: s.Endpoints[e.EndpointKey].Segment}}
 	if !reflect.DeepEqual(s.FDB, wantFDB) {
 		t.Errorf("FDB %v", s.FDB)
 	}
@@ -418,7 +419,7 @@ func TestParseRefusals(t *testing.T) {
 		{"v6 twice", ep(func(s *es) { s.Addresses = []v1alpha1.IPAddress{"fd00::5", "fd00:0::5"} }), "spec.addresses[1]", "once"},
 		{"long device", ep(func(s *es) { s.Interface = "a23456789012345x" }), "spec.interface", "15 bytes"},
 		{"device with a slash", ep(func(s *es) { s.Interface = "../eth0" }), "spec.interface", ""},
-		{"segment", ep(func(s *es) { s.Segment = 1 << 24 }), "spec.segment", ""},
+		{"named port", ep(func(s *es) { s.Ports = []v1alpha1.NamedPort{{Name: "sql", Port: 1<<16 + 22}} }), "spec.ports[0]", ""},
 		{"picot's own MAC", ep(func(s *es) { s.MAC = "02:70:69:63:6f:74" }), "spec.mac", "another MAC"},
 		{"network name", ep(func(s *es) { s.Network = "Red" }), "spec.network", ""},
 		{"node name", ep(func(s *es) { s.NodeName = "" }), "spec.nodeName", ""},

@@ -38,11 +38,12 @@ type Resolver struct {
 	links    map[link]map[string]bool // for each link, the networks that ask for an external port on it
 	// The map "blocked" holds the updated SRv6Nodes whose new locator overlaps the locator of another node.
 	// These updates are not in effect yet.
-	blocked map[string]model.Node
-	claimed map[model.Key][]model.EndpointKey     // for each MAC or IP address, the endpoints that ask for it
-	devices map[device][]model.EndpointKey        // for each device, the endpoints that name it
-	members map[string]map[model.EndpointKey]bool // for each network, the endpoints that name it
-	dirty   map[model.EndpointKey]bool            // the endpoints whose state must be computed again after a change
+	blocked  map[string]model.Node
+	claimed  map[model.Key][]model.EndpointKey     // for each MAC or IP address, the endpoints that ask for it
+	devices  map[device][]model.EndpointKey        // for each device, the endpoints that name it
+	members  map[string]map[model.EndpointKey]bool // for each network, the endpoints that name it
+	segments segments
+	dirty    map[model.EndpointKey]bool // the endpoints whose state must be computed again after a change
 
 	// The field state holds the objects that are in effect. It omits the bindings,
 	// because the caller already stores them, and a second copy would waste memory.
@@ -75,6 +76,7 @@ func New(node string, bindings Bindings) *Resolver {
 		dirty:    map[model.EndpointKey]bool{},
 		state:    model.NewState(),
 		problems: map[model.Ref][]model.Problem{},
+		segments: segments{holders: map[uint32]*endpointRow{}},
 	}
 }
 

@@ -142,10 +142,6 @@ func (p *problems) rangeOf(field string, v, lo, hi int32) int {
 	return int(v)
 }
 
-func (p *problems) segment(field string, s v1alpha1.Segment) uint32 {
-	return uint32(p.rangeOf(field, int32(s), 0, v1alpha1.MaxSegment))
-}
-
 func (p *problems) security(field string, s v1alpha1.PortSecurity) model.PortSecurity {
 	switch s {
 	case "":

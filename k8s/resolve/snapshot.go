@@ -120,7 +120,8 @@ func (s *Snapshot) bind(e *Endpoint, k model.Key) bool {
 		b.MAC = e.MAC
 	} else {
 		n, _ := s.Network(e.Network)
-		b.Segment, b.Roles, b.AutoconfigureIPv6 = e.Segment, n.RightsOf(e.Namespace, e.PodLabels).Roles, e.Guest.AutoconfigureIPv6
+		b.Segment, b.Profile = e.Segment, e.Profile
+		b.Roles, b.AutoconfigureIPv6 = n.RightsOf(e.Namespace, e.PodLabels).Roles, e.Guest.AutoconfigureIPv6
 	}
 	s.SetBinding(k, b)
 	return true

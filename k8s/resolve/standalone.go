@@ -4,6 +4,7 @@ package resolve
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"net/netip"
 	"slices"
@@ -98,6 +99,7 @@ func (s *Standalone) Resolve(c Candidates) (model.State, []model.Problem) {
 		r.putPolicy(p.PolicyKey, &policyRow{Policy: p})
 	}
 	r.addNamespaces(&c)
+	numberManifests(slices.Collect(maps.Values(r.endpoints)))
 	r.bindEndpoints(s.last.Neighbors)
 	var ofBindings []model.Problem
 	for _, x := range c.Bindings {

@@ -14,7 +14,7 @@ func TestRejectedManifestNeverDisplacesAnObjectInEffect(t *testing.T) {
 		return model.Node{Name: name, Locator: netip.MustParsePrefix(locator)}
 	}
 	endpoint := func(name, network string) (e model.Endpoint) {
-		e.Namespace, e.Name, e.Network, e.Node, e.Interface = "default", name, network, "node1", "tap0"
+		e.Namespace, e.Name, e.Network, e.Node, e.Interface, e.Profile = "default", name, network, "node1", "tap0", ";"
 		return e
 	}
 	first, typo, works := node("first", "2001:db8:0:1::/64"), node("typo", "2001:db8::/48"), node("works", "2001:db8:0:2::/64")
@@ -52,7 +52,7 @@ func TestManifestsShareAVirtualAddressWithinANamespace(t *testing.T) {
 	ip := netip.MustParseAddr("10.0.0.1")
 	c := Candidates{Networks: []model.Network{{Name: "red", ID: 1, Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}}}}
 	for i, k := range []model.EndpointKey{{Namespace: "default", Name: "a"}, {Namespace: "default", Name: "b"}, {Namespace: "other", Name: "c"}} {
-		e := model.Endpoint{Network: "red", Node: "node1", MAC: [6]byte{2, 5: byte(i)}, VirtualAddresses: []netip.Addr{ip}}
+		e := model.Endpoint{Network: "red", Node: "node1", Profile: ";", MAC: [6]byte{2, 5: byte(i)}, VirtualAddresses: []netip.Addr{ip}}
 		e.EndpointKey = k
 		c.Endpoints = append(c.Endpoints, e)
 	}

@@ -148,12 +148,14 @@ func (s *Source) Concerned(k model.Key) []Object {
 	return keys
 }
 
-// Segments returns the segments that a network allows for the pods of a namespace with the given labels. The
-// first segment is the default.
-func (s *Source) Segments(network string, labels map[string]string) []v1alpha1.Segment {
+// SetPodProfile records the current labels and named ports of the pod whose attachment has the endpoint k.
+func (s *Source) SetPodProfile(k model.EndpointKey, attachment string, profile model.Profile) {
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.p.Segments(network, labels)
+	changed := s.p.SetPodProfile(k, attachment, profile)
+	s.mu.Unlock()
+	if changed {
+		s.update(nil, func(p *projection) []Object { return p.endpointObjects(k) })
+	}
 }
 
 // CheckNamespace returns an error if new endpoints of a namespace with these labels may not join a network.

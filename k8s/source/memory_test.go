@@ -78,8 +78,9 @@ func objectMeta(name string, i int) metav1.ObjectMeta {
 func bigFDB(i int) *v1alpha1.FDBEntry {
 	ep, node := owner(i)
 	return &v1alpha1.FDBEntry{ObjectMeta: objectMeta(model.FDBName("red", macOf(i+1)), i),
-		Spec:   v1alpha1.FDBEntrySpec{Network: "red", MAC: macText(i + 1), Source: v1alpha1.SourceStatic},
-		Status: &v1alpha1.FDBEntryStatus{Endpoint: ep, ManagingNode: node}}
+		Spec: v1alpha1.FDBEntrySpec{Network: "red", MAC: macText(i + 1), Source: v1alpha1.SourceStatic},
+		Status: &v1alpha1.FDBEntryStatus{Endpoint: ep, ManagingNode: node,
+			Labels: new("app.kubernetes.io/instance=shop,app.kubernetes.io/name=database,pod-template-hash=5d9c7b8f6d")}}
 }
 
 func bigNeighbor(i int, ip netip.Addr) *v1alpha1.Neighbor {

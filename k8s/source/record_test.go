@@ -182,6 +182,7 @@ func TestScannerReadsWhatServersWrite(t *testing.T) {
 	e.Labels, e.CreationTimestamp, e.Generation = map[string]string{"a": "b"}, metav1.Now(), 4
 	e.ManagedFields = []metav1.ManagedFieldsEntry{{Manager: "picot", FieldsV1: metav1.NewFieldsV1(`{"f:spec":{"f:mac":{}}}`)}}
 	e.OwnerReferences = []metav1.OwnerReference{{Kind: "Network", Name: "red"}}
+	e.Status.Ports = "sql=TCP/5432"
 	e.Status.Segment, e.Status.Moves, e.Status.LastObserved = 5, 3, &at
 	n.Status.Router, n.Status.MovesSince, n.Status.FrozenUntil = &yes, &at, &at
 	var se stored[v1alpha1.FDBEntrySpec, v1alpha1.FDBEntryStatus]

@@ -192,6 +192,10 @@ func (s *scanner) fdb(to *stored[v1alpha1.FDBEntrySpec, v1alpha1.FDBEntryStatus]
 			st.Segment = v1alpha1.Segment(s.integer(32))
 		case "reservation":
 			st.Reservation = s.text()
+		case "labels":
+			st.Labels = new(s.text())
+		case "ports":
+			st.Ports = s.text()
 		case "autoconfigureIPv6":
 			st.AutoconfigureIPv6 = s.boolean()
 		default:

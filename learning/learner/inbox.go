@@ -51,7 +51,7 @@ func (i *inbox) addDesired(d model.Delta, listed map[string]bool, open bool) {
 	if i.desired == nil {
 		i.desired = &desiredUpdate{}
 	}
-	i.desired.delta.Merge(model.Delta{Networks: d.Networks, Endpoints: d.Endpoints, Nodes: d.Nodes})
+	i.desired.delta.Merge(model.Delta{Networks: d.Networks, Endpoints: d.Endpoints, Nodes: d.Nodes, Namespaces: d.Namespaces})
 	i.desired.listed, i.desired.open = listed, i.desired.open || open
 }
 

@@ -27,6 +27,9 @@ func (l *Learner) NodeDown(node string, down bool) {
 }
 
 func (l *Learner) setDesired(n *desiredUpdate) {
+	for name, namespace := range n.delta.Namespaces {
+		l.core.SetNamespace(name, namespace)
+	}
 	changed := map[string]bool{}
 	for name, n := range n.delta.Networks {
 		changed[name] = true

@@ -45,7 +45,7 @@ func newDuoWith(t *testing.T, prefixes []string, spec string, pod func(*lab.PodO
 	for i, p := range []**lab.Pod{&d.a, &d.b, &d.c, &d.d} {
 		name := string(rune('a' + i))
 		o := lab.PodOptions{
-			Name: name, Node: []*lab.Node{d.n1, d.n1, d.n2, d.n2}[i], Network: "red", Segment: 1,
+			Name: name, Node: []*lab.Node{d.n1, d.n1, d.n2, d.n2}[i], Network: "red",
 			MAC:       fmt.Sprintf("02:00:00:00:00:0%s", name),
 			Addresses: []string{fmt.Sprintf("10.0.0.%d", 10+i), fmt.Sprintf("fd00:10::%s", name)},
 		}
@@ -512,7 +512,7 @@ func TestMovedAddressIsReachedThoughCachesHaveTheOldMAC(t *testing.T) {
 	}
 	testnet.Must(t, d.DeletePod(testnet.Within(t, 20*time.Second), d.b))
 	e, err := d.AddPod(lab.PodOptions{
-		Name: "e", Node: d.n2, Network: "red", Segment: 1, MAC: "02:00:00:00:00:ee", Addresses: []string{v4, v6},
+		Name: "e", Node: d.n2, Network: "red", MAC: "02:00:00:00:00:ee", Addresses: []string{v4, v6},
 	})
 	testnet.Must(t, err)
 	testnet.Must(t, d.n2.WaitReady(testnet.Within(t, 10*time.Second), 3))

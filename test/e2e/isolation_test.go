@@ -104,7 +104,7 @@ func TestIsolationOnTheSendingSide(t *testing.T) {
 			c.node(lab.NodeOptions{})
 		}
 		o := podOptions(c.Nodes()[(number-1)/2], number)
-		o.Segment = 2 - number%2 // 1, 2, 1, 2
+		o.Labels = map[string]string{"group": fmt.Sprint(2 - number%2)} // 1, 2, 1, 2
 		p, err := c.AddPod(o)
 		c.must(err)
 		pods = append(pods, p)

@@ -48,7 +48,8 @@ func TestLocatorLengths(t *testing.T) {
 				}
 				// Bits between the locator's end and the function stay zero.
 				b := dst.As16()
-				if want := c.sid(map[bool]*lab.Node{true: nodes[1], false: nodes[0]}[forth], 7); netip.AddrFrom16(b) != want {
+				clear(b[13:]) // the sender's segment
+				if want := c.sid(map[bool]*lab.Node{true: nodes[1], false: nodes[0]}[forth], 0); netip.AddrFrom16(b) != want {
 					t.Errorf("destination %s, want %s", dst, want)
 				}
 			}

@@ -38,7 +38,7 @@ func routedAddresses(n int) []string {
 
 func newRoutedToOutside(t *testing.T) *duo {
 	t.Helper()
-	d := newDuo(t, routesSpec, func(o *lab.PodOptions) { o.Segment = 0 })
+	d := newDuo(t, routesSpec, nil)
 	d.run(d.a, "sh", "-ec", "ip route add default via 10.0.0.1; ip -6 route add default via fd00:10::1")
 	for _, p := range []*lab.Pod{d.b, d.c, d.d} {
 		d.run(p, "sh", "-ec", "ip link set lo up; for n in 1 2 3; do ip addr add 192.0.2.$n dev lo; ip addr add 2001:db8:9::$n dev lo; done")

@@ -74,7 +74,7 @@ func (c *cluster) pod(n *lab.Node, number int) *lab.Pod {
 func podOptions(n *lab.Node, number int) lab.PodOptions {
 	return lab.PodOptions{
 		Name: fmt.Sprintf("pod%d", number), Node: n, Network: "red", MAC: fmt.Sprintf("02:00:00:00:00:%02x", number),
-		Addresses: []string{fmt.Sprintf("10.0.0.1%d", number), fmt.Sprintf("fd00:10::1%d", number)}, Segment: 7,
+		Addresses: []string{fmt.Sprintf("10.0.0.1%d", number), fmt.Sprintf("fd00:10::1%d", number)},
 	}
 }
 

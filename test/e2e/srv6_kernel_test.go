@@ -59,11 +59,11 @@ func (c *cluster) sid(n *lab.Node, segment uint32) netip.Addr {
 	return srv6.NewSID(l, srv6.DefaultFunction, 100, segment).Addr()
 }
 
-// decapsulate has the kernel take off what picot sends for segment 7.
+// decapsulate has the kernel take off what picot sends from any segment.
 func (k *kernelPeer) decapsulate() {
 	k.t.Helper()
-	k.on(k.linux, fmt.Sprintf("ip -6 route add %s/128 encap seg6local action End.DX2 oif %s dev %s",
-		k.sid(k.linux, 7), k.host.Device, lab.UplinkDevice))
+	k.on(k.linux, fmt.Sprintf("ip -6 route add %s/104 encap seg6local action End.DX2 oif %s dev %s",
+		k.sid(k.linux, 0), k.host.Device, lab.UplinkDevice))
 }
 
 // encapsulate has the kernel send what the host has for the pod to picot.
@@ -119,7 +119,7 @@ func kernelBothWays(t *testing.T, mode, segmentsLeft string) {
 	for _, a := range k.pod.Addresses {
 		k.iperf(k.host, k.pod, a.String(), true)
 	}
-	ours := wire.tshark(fmt.Sprintf("ipv6.dst == %s", k.sid(k.linux, 7)), "ipv6.nxt")
+	ours := wire.tshark(fmt.Sprintf("ipv6.dst == %s/104", k.sid(k.linux, 0)), "ipv6.nxt")
 	theirs := wire.tshark(fmt.Sprintf("ipv6.src == %s", source), "ipv6.routing.segleft")
 	if len(ours) < 70 || len(theirs) < 70 {
 		t.Errorf("on the wire: %d frames of picot's, %d of the kernel's; want 70 of each", len(ours), len(theirs))

@@ -54,7 +54,7 @@ func newTracing(t *testing.T) *tracing {
 		spec    string
 	}{{&d.a, d.n1, 7, ""}, {&d.b, d.n1, 7, ""}, {&d.s, d.n1, 7, "podLabels: {app: secured}"}, {&d.c, d.n2, 7, ""}, {&d.x, d.n2, 66, ""}} {
 		*p.at, err = d.AddPod(lab.PodOptions{
-			Name: string(rune('a' + i)), Node: p.node, Network: "red", Segment: p.segment, Spec: p.spec, MTU: 1500,
+			Name: string(rune('a' + i)), Node: p.node, Network: "red", Labels: map[string]string{"group": fmt.Sprint(p.segment)}, Spec: p.spec, MTU: 1500,
 			MAC: fmt.Sprintf("02:00:00:00:00:1%d", i), Addresses: []string{fmt.Sprintf("10.0.0.1%d", i), fmt.Sprintf("fd00:10::1%d", i)},
 		})
 		testnet.Must(t, err)

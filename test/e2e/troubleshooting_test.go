@@ -38,7 +38,7 @@ func TestTroubleshootingPage(t *testing.T) {
 	for i, p := range []**lab.Pod{&d.a, &d.b, &d.c} {
 		var err error
 		*p, err = d.AddPod(lab.PodOptions{
-			Name: []string{"web", "db", "private"}[i], Node: []*lab.Node{d.n1, d.n2, d.n2}[i], Network: "red", Segment: []int{7, 7, 66}[i],
+			Name: []string{"web", "db", "private"}[i], Node: []*lab.Node{d.n1, d.n2, d.n2}[i], Network: "red", Labels: map[string]string{"group": []string{"7", "7", "66"}[i]},
 			MAC: fmt.Sprintf("02:00:00:00:00:0%d", i+1), Addresses: []string{fmt.Sprintf("10.0.0.1%d", i+1), fmt.Sprintf("fd00:10::1%d", i+1)},
 		})
 		testnet.Must(t, err)

@@ -27,7 +27,7 @@ import (
 	"picot.dev/picot/k8s/ipam"
 )
 
-// Every pod reaches every other one in both networks and families by ping, TCP and UDP: unless segment rules forbid it.
+// Every pod reaches every other one in both networks and families by ping, TCP and UDP: unless isolation rules forbid it.
 func TestFortyPodsOnTwoNetworks(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -297,7 +297,7 @@ func questionsOf(name string, pods map[string][]v1alpha1.NetworkEndpoint) (text 
 			from := pods[name][i]
 			for _, ip := range to.Spec.Addresses {
 				who := other
-				if to.Spec.Network == "east" && to.Spec.Segment != from.Spec.Segment {
+				if to.Spec.Network == "east" && to.Spec.PodLabels["app"] != from.Spec.PodLabels["app"] {
 					who = "-"
 				}
 				text += fmt.Sprintf("net%d %s %s\n", i+1, ip, who)

@@ -53,7 +53,7 @@ func TestRightsOfTheAgent(t *testing.T) {
 	}
 }
 
-// A pod gets no network and no segment that are not for its namespace, and an event has the reason.
+// A pod gets no network that is not for its namespace, and an event has the reason.
 func TestNamespaceLimitsItsPods(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -64,10 +64,7 @@ func TestNamespaceLimitsItsPods(t *testing.T) {
 			"spec": {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "peers"}}, "prefixes": ["10.9.0.0/24"]}}'
 		kubectl -n limited wait --for=create serviceaccount/default
 		kubectl -n limited run network --image=busybox:1.35 --annotations=picot.dev/networks=private
-		kubectl -n limited run segment --image=busybox:1.35 --annotations=picot.dev/networks=east --annotations=picot.dev/segment=7
-		for pod in network segment; do
-			timeout 60 bash -c "until kubectl -n limited events --for pod/$pod | grep -E 'does not (allow|select) Namespace limited'; do sleep 1; done"
-		done
+		timeout 60 bash -c "until kubectl -n limited events --for pod/network | grep -E 'does not select Namespace limited'; do sleep 1; done"
 		test -z "$(kubectl -n limited get nep -o name)"`)
 }
 

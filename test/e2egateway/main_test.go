@@ -88,12 +88,12 @@ spec: {id: 100, prefixes: [10.7.0.0/24], mtu: 1400}
 apiVersion: picot.dev/v1alpha1
 kind: NetworkEndpoint
 metadata: {name: a}
-spec: {network: red, nodeName: node1, mac: "02:00:00:00:00:0a", addresses: [10.7.0.10], segment: 1, interface: l2a}
+spec: {network: red, nodeName: node1, mac: "02:00:00:00:00:0a", addresses: [10.7.0.10], interface: l2a}
 ---
 apiVersion: picot.dev/v1alpha1
 kind: NetworkEndpoint
 metadata: {name: b}
-spec: {network: red, nodeName: node1, mac: "02:00:00:00:00:0b", addresses: [10.7.0.11], segment: 1, interface: l2b}
+spec: {network: red, nodeName: node1, mac: "02:00:00:00:00:0b", addresses: [10.7.0.11], interface: l2b}
 `
 
 // start runs a program in the node's namespace.

@@ -167,24 +167,3 @@ func TestPodsCannotSpoofByDefault(t *testing.T) {
 		c.eventually(0, s.name+" to be answered at "+source, func() error { return spoof(s, source) })
 	}
 }
-
-// A tenant that may edit its Namespace gets no segment by that.
-func TestTenantCannotLabelItselfIntoASegment(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t)
-	testnet.Must(t, c.AddNetwork("red", 100, []string{"10.0.0.0/24"}, `isolation: {default: deny}
-segments:
-- {namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: other}}, ids: [20]}
-- {namespaceSelector: {}, ids: [10]}`))
-	c.start(0)
-	r := c.runtime(c.n1)
-	red := r.list("1.1.0", `"network": "red"`)
-	_, err := r.add(red, r.sandbox("honest", ""))
-	testnet.Must(t, err)
-	if e, err := c.endpoint("honest.net1"); err != nil || e.Spec.Segment != 10 {
-		t.Errorf("endpoint %+v, %v, want segment 10", e, err)
-	}
-	c.server.Patch(t, "/api/v1/namespaces/default", `{"metadata": {"labels": {"picot.dev/segment": "20"}}}`)
-	_, err = r.add(red, r.sandbox("intruder", ""))
-	wantCode(t, "a pod of the labeled namespace", err, types.ErrInvalidNetworkConfig, "does not allow Namespace default segment 20")
-}

@@ -88,7 +88,7 @@ func (c *campaign) addWitnesses() {
 			segment int
 		}{{"a", c.n1, 7}, {"b", c.n2, 7}, {"c", c.n1, 7}, {"d", c.n2, 8}, {"e", c.Nodes()[i], 8}, {"f", c.visitor, 8}} {
 			pod := c.addPod(at.node, at.name, func(o *lab.PodOptions) {
-				o.Name, o.Network, o.Segment, o.NoEndpoint = network+"-"+at.name, network, at.segment, at.node == c.visitor
+				o.Name, o.Network, o.Labels, o.NoEndpoint = network+"-"+at.name, network, map[string]string{"group": fmt.Sprint(at.segment)}, at.node == c.visitor
 			})
 			c.sh(at.node, "ip link set "+pod.Device+" "+podGroup)
 			c.pods = append(c.pods, &witness{Pod: pod, network: network, segment: at.segment})

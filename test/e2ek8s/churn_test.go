@@ -35,7 +35,7 @@ func manyEndpoint(i int) *v1alpha1.NetworkEndpoint {
 		TypeMeta:   metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetworkEndpoint},
 		ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprintf("many-%d", i)},
 		Spec: v1alpha1.NetworkEndpointSpec{
-			Network: "red", NodeName: fmt.Sprintf("node%d", 1+i%2), Segment: v1alpha1.Segment(i % 5),
+			Network: "red", NodeName: fmt.Sprintf("node%d", 1+i%2),
 			MAC:       v1alpha1.MACAddress(fmt.Sprintf("02:00:00:01:%02x:%02x", i>>8, i&255)),
 			Addresses: []v1alpha1.IPAddress{v1alpha1.IPAddress(fmt.Sprintf("10.1.%d.%d", host>>8, host&255)), v1alpha1.IPAddress(fmt.Sprintf("fd00:11::1:%x", i))},
 			Interface: fmt.Sprintf("x-%d", i),

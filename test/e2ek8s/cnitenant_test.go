@@ -33,8 +33,7 @@ func (r *cri) nextIndex() (index int) {
 func TestCNIRefusesBeforeItMakesAnything(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	testnet.Must(t, c.AddNetwork("red", 100, []string{"10.0.0.0/24"}, `gateway: {addresses: [10.0.0.1], mac: "02:00:00:00:00:fe"}
-isolation: {default: deny}`))
+	testnet.Must(t, c.AddNetwork("red", 100, []string{"10.0.0.0/24"}, `gateway: {addresses: [10.0.0.1], mac: "02:00:00:00:00:fe"}`))
 	for i := range cniapi.MaxInterfaces + 1 {
 		testnet.Must(t, c.AddNetwork(fmt.Sprint("n", i), 200+i, []string{fmt.Sprintf("10.1.%d.0/24", i)}, ""))
 	}
@@ -49,7 +48,6 @@ isolation: {default: deny}`))
 		{"red,red'", "listed twice"},
 		{"red,closed'", "closed"},
 		{"red,podrange'", "prefix 10.88.0.0/16 of Network podrange contains the pod's address"},
-		{"red', picot.dev/segment: '7'", "does not allow Namespace default segment 7"},
 		{"red,n0@eth0'", "already has an interface eth0"},
 		{`[{"name": "n0"}, {"name": "red", "ips": ["10.0.0.1"]}]'`, "is the gateway"},
 		{`[{"name": "red", "mac": "02:00:00:00:00:FE"}]'`, "MAC address of the gateway"},

@@ -51,7 +51,7 @@ func TestWatchExpired(t *testing.T) {
 	testnet.Must(t, c.api.Create(testnet.Within(t, 10*time.Second), endpoints, &v1alpha1.NetworkEndpoint{
 		TypeMeta:   metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetworkEndpoint},
 		ObjectMeta: metav1.ObjectMeta{Name: "e"},
-		Spec: v1alpha1.NetworkEndpointSpec{Network: "red", NodeName: "node2", MAC: "02:00:00:00:00:0e", Segment: 7,
+		Spec: v1alpha1.NetworkEndpointSpec{Network: "red", NodeName: "node2", MAC: "02:00:00:00:00:0e",
 			Addresses: []v1alpha1.IPAddress{"10.0.0.14", "fd00:10::e"}, Interface: "x-e"},
 	}))
 	c.server.Kill(t)

@@ -17,13 +17,14 @@ import (
 )
 
 // TestAnnouncementsHarmNoOtherWorkload: a workload without port security keeps announcing all
-// free addresses of a pool, and those of a host in a segment that it may not reach.
+// free addresses of a pool, and those of a host that it may not reach.
 func TestAnnouncementsHarmNoOtherWorkload(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, patient...)
 	l.server.Patch(t, "/apis/picot.dev/v1alpha1/networks/red",
-		`{"spec":{"allocation":{"ranges":["10.0.0.100/30"]},"isolation":{"default":"allow","rules":[{"from":[8],"to":[7]}]}}}`)
-	hostile := l.addPod(l.n2, "hostile", func(o *lab.PodOptions) { o.MAC, o.Addresses, o.Segment = "", nil, 8 })
+		`{"spec":{"allocation":{"ranges":["10.0.0.100/30"]},"isolation":{"default":"allow",
+		"rules":[{"from":[{"namespaceSelector":{},"podSelector":{"matchLabels":{"app":"hostile"}}}],"to":[{"namespaceSelector":{}}]}]}}}`)
+	hostile := l.addPod(l.n2, "hostile", func(o *lab.PodOptions) { o.MAC, o.Addresses, o.Labels = "", nil, map[string]string{"app": "hostile"} })
 	l.wantReady(hostile)
 	victim, hoarder := hostN(0), hostN(50)
 	stop := l.w1.repeat(200*time.Millisecond, victim.garp(t), victim.na(t, 0x20))
@@ -53,7 +54,7 @@ func TestAnnouncementsHarmNoOtherWorkload(t *testing.T) {
 			l.reaches(l.c, p)
 		}
 	})
-	t.Run("nothing moves across denied segments", func(t *testing.T) {
+	t.Run("nothing moves against the isolation rules", func(t *testing.T) {
 		l.wantHolder(victim, "node1", victim.v4, victim.v6)
 		l.eventually(20*time.Second, "node2 to count the claims", func() error {
 			s, err := l.n2.Status(testnet.Within(t, 10*time.Second))

@@ -91,6 +91,9 @@ func (l *keptLab) wantRecreated() {
 		if !reflect.DeepEqual(e.Spec, l.last.Spec) || e.OwnerReferences[0].UID != l.podObject("a").UID {
 			l.t.Errorf("recreated as %+v of %v, want %+v", e.Spec, e.OwnerReferences, l.last.Spec)
 		}
+		if e.Status.Segment != l.last.Status.Segment {
+			l.t.Errorf("the segment has changed from %d to %d", l.last.Status.Segment, e.Status.Segment)
+		}
 		l.last = e
 		return nil
 	})
@@ -126,9 +129,9 @@ func TestDeletedEndpointOfARunningPodIsRecreated(t *testing.T) {
 	l.wantPodEvent("a", "NetworkEndpointRecreated", "a.net1")
 
 	t.Log("an administrator's change stays, and a change of the Pod has no effect")
-	l.server.Patch(t, keptPath, `{"spec": {"segment": 9}}`)
-	l.last.Spec.Segment = 9
-	l.server.Patch(t, podsPath+"a", `{"metadata": {"annotations": {"picot.dev/keep-addresses": "true", "picot.dev/segment": "0"}}}`)
+	l.server.Patch(t, keptPath, `{"spec": {"hostname": "edited"}}`)
+	l.last.Spec.Hostname = "edited"
+	l.server.Patch(t, podsPath+"a", `{"metadata": {"annotations": {"picot.dev/keep-addresses": "true", "picot.dev/gro": "false"}}}`)
 	l.server.Patch(t, keptPath, `{"metadata": {"finalizers": ["example.com/hold"]}}`)
 	l.server.Delete(t, keptPath)
 	l.wantProblemsOf(l.n1, "Pod ", "a: interface net1 in Network red works, but .*foreign finalizer")

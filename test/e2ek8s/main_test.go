@@ -227,7 +227,7 @@ func (c *cluster) addRed() {
 func (c *cluster) addPod(n *lab.Node, name string, change ...func(*lab.PodOptions)) *lab.Pod {
 	c.t.Helper()
 	o := lab.PodOptions{
-		Name: name, Node: n, Network: "red", Segment: 7, MAC: "02:00:00:00:00:0" + name,
+		Name: name, Node: n, Network: "red", MAC: "02:00:00:00:00:0" + name,
 		Addresses: []string{fmt.Sprintf("10.0.0.%d", 10+name[0]-'a'), "fd00:10::" + name},
 	}
 	for _, f := range change {

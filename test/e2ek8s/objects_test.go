@@ -118,7 +118,7 @@ func (c *cluster) implied() []binding {
 			Label: "red", Network: "red", Source: "static", Node: e.Spec.NodeName, Owner: "Network/red/" + string(red.UID),
 			Endpoint: v1alpha1.EndpointReference{Namespace: e.Namespace, Name: e.Name, UID: string(e.UID)},
 		}
-		b.Key, b.Segment = string(e.Spec.MAC), int32(e.Spec.Segment)
+		b.Key, b.Segment = string(e.Spec.MAC), int32(e.Status.Segment)
 		b.Name = name("red", b.Key)
 		out = append(out, b)
 		b.MAC, b.Segment = b.Key, 0

@@ -12,11 +12,6 @@ type External struct {
 	// unset, all nodes are selected.
 	// +optional
 	NodeSelector *NodeSelector `json:"nodeSelector,omitempty"`
-	// segment is the segment of the outside hosts, for spec.isolation. It defaults to 0, which
-	// means no segment.
-	// +kubebuilder:validation:Minimum=0
-	// +optional
-	Segment Segment `json:"segment,omitempty"`
 }
 
 // ExternalLink names a device, or a VLAN on a device. Only one Network can use it.

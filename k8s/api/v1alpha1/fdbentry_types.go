@@ -72,11 +72,22 @@ type FDBEntryStatus struct {
 	// +kubebuilder:validation:MaxLength=253
 	// +optional
 	InstanceID string `json:"instanceID,omitempty"`
-	// segment is the segment of the owning endpoint. Sending nodes need it to apply
-	// the isolation rules.
+	// segment is status.segment of the owning endpoint. With status.managingNode it identifies
+	// the sender of a frame.
 	// +kubebuilder:validation:Minimum=0
 	// +optional
 	Segment Segment `json:"segment,omitempty"`
+	// labels are the current labels of the owning endpoint's workload, like app=db,tier=back.
+	// Other nodes need them to apply policies and isolation rules. The text is empty if the
+	// workload has no labels. If the field is unset, they are unknown, and no rule allows
+	// anything because of the workload's labels or namespace.
+	// +kubebuilder:validation:MaxLength=16384
+	// +optional
+	Labels *string `json:"labels,omitempty"`
+	// ports are the named ports of that workload, like dns=UDP/53,sql=TCP/5432.
+	// +kubebuilder:validation:MaxLength=16384
+	// +optional
+	Ports string `json:"ports,omitempty"`
 	// roles are the roles of the owning endpoint, if the binding is static. Other nodes need them to
 	// relay DHCP requests and Router Solicitations to the endpoint. An endpoint that was
 	// written by hand with the address of a next hop also has the role router here.

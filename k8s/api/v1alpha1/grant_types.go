@@ -2,8 +2,7 @@
 
 package v1alpha1
 
-// MaxGrants is the number of grants that a Network can have, and MaxPodLabels the number of labels in a grant
-// or an endpoint.
+// MaxGrants is the number of grants that a Network can have, and MaxPodLabels the number of labels in a grant.
 const (
 	MaxGrants    = 256
 	MaxPodLabels = 64

@@ -145,14 +145,6 @@ type NetworkSpec struct {
 	// +optional
 	Offloads bool `json:"offloads,omitempty"`
 
-	// segments assigns segments to namespaces. A segment is a number that groups endpoints for
-	// spec.isolation. A pod uses the first entry that selects its namespace. Pods of other
-	// namespaces are in segment 0, which means no segment.
-	// +kubebuilder:validation:MaxItems=256
-	// +listType=atomic
-	// +optional
-	Segments []NamespaceSegments `json:"segments,omitempty"`
-
 	// isolation restricts which hosts may send to which, whatever the tenants' policies allow.
 	// It keeps no state, and applies to all frames. If it is unset, all hosts may send to each
 	// other.
@@ -174,22 +166,6 @@ type NamespaceSelector struct {
 	// +listType=atomic
 	// +optional
 	MatchExpressions []metav1.LabelSelectorRequirement `json:"matchExpressions,omitempty"`
-}
-
-// NamespaceSegments lists the segments that the pods of the selected namespaces
-// may use.
-type NamespaceSegments struct {
-	// namespaceSelector selects the namespaces; {} selects all.
-	// +required
-	NamespaceSelector NamespaceSelector `json:"namespaceSelector"`
-	// ids are the segments that a pod may choose with the annotation picot.dev/segment. A pod
-	// that chooses none is in the first segment of the list.
-	// +kubebuilder:validation:MinItems=1
-	// +kubebuilder:validation:MaxItems=1024
-	// +kubebuilder:validation:items:Minimum=0
-	// +listType=atomic
-	// +required
-	IDs []Segment `json:"ids"`
 }
 
 // Allocation limits which addresses of a network are allocated. picot never

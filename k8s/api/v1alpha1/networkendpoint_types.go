@@ -133,12 +133,6 @@ type NetworkEndpointSpec struct {
 	// +optional
 	AutoconfigureIPv6 bool `json:"autoconfigureIPv6,omitempty"`
 
-	// segment is the group that the endpoint belongs to in the Network's spec.isolation, up to
-	// 16777214. It defaults to 0, which means no segment.
-	// +kubebuilder:validation:Minimum=0
-	// +optional
-	Segment Segment `json:"segment,omitempty"`
-
 	// interface is the name of the device on the node, not of the one in the pod: a veth, tap
 	// or SR-IOV representor. The endpoint is not ready without it. In the reservation of a
 	// VM it identifies the VM's interface instead, by the name that KubeVirt derives for it.
@@ -158,10 +152,18 @@ type NetworkEndpointSpec struct {
 	MTU int32 `json:"mtu,omitempty"`
 
 	// podLabels are the labels that the pod had when it started, for spec.grants of the Network.
-	// In an endpoint that you write by hand, set those that its grant asks for.
-	// +kubebuilder:validation:MaxProperties=64
+	// Policies and isolation rules follow the pod's current labels. In an endpoint that you write
+	// by hand, all three use this field.
+	// +kubebuilder:validation:MaxProperties=256
 	// +optional
 	PodLabels map[string]string `json:"podLabels,omitempty"`
+
+	// ports are the workload's ports that a policy can refer to by name. For a pod they are the
+	// named ports of its containers.
+	// +kubebuilder:validation:MaxItems=256
+	// +listType=atomic
+	// +optional
+	Ports []NamedPort `json:"ports,omitempty"`
 
 	// requestedBandwidth holds the rate limits that the pod asked for. Each applies only
 	// if it is lower than the limit that the endpoint would have without it.
@@ -182,6 +184,24 @@ type NetworkEndpointSpec struct {
 	// +kubebuilder:validation:Pattern=`^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$`
 	// +optional
 	InstanceID string `json:"instanceID,omitempty"`
+}
+
+// NamedPort gives a name to a port of a workload.
+type NamedPort struct {
+	// name is the name that policies use.
+	// +kubebuilder:validation:MinLength=1
+	// +kubebuilder:validation:MaxLength=15
+	// +required
+	Name string `json:"name"`
+	// port is the port's number.
+	// +kubebuilder:validation:Minimum=1
+	// +kubebuilder:validation:Maximum=65535
+	// +required
+	Port int32 `json:"port"`
+	// protocol is TCP, UDP or SCTP. It defaults to TCP.
+	// +kubebuilder:validation:Enum=TCP;UDP;SCTP
+	// +optional
+	Protocol string `json:"protocol,omitempty"`
 }
 
 // ConditionConflict is true on a NetworkEndpoint that did not get its MAC or one
@@ -237,6 +257,12 @@ type NetworkEndpointStatus struct {
 	// +kubebuilder:validation:MaxLength=64
 	// +optional
 	Port string `json:"port,omitempty"`
+
+	// segment is the number by which other nodes recognise the endpoint's frames. Its node
+	// assigns it. It is unique on that node, and stays the same while the endpoint exists.
+	// +kubebuilder:validation:Minimum=0
+	// +optional
+	Segment Segment `json:"segment,omitempty"`
 }
 
 // NetworkEndpointList is a list of endpoints.

@@ -47,8 +47,7 @@ type Prefix string
 // +kubebuilder:validation:Pattern=`^[a-z0-9]([-a-z0-9]*[a-z0-9])?$`
 type NetworkName string
 
-// Segment is a number that groups the endpoints of a network for the isolation
-// rules. 0 means no segment.
+// Segment is the number by which other nodes recognise the frames of an endpoint.
 //
 // +kubebuilder:validation:Maximum=16777214
 type Segment int32

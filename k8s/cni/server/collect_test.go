@@ -40,7 +40,7 @@ func TestGCDeletesOnlyTheEndpointThatItSaw(t *testing.T) {
 		apisim.Test(t, func(t *testing.T) {
 			endpoint := func(uid types.UID) *v1alpha1.NetworkEndpoint {
 				r := &cniapi.Request{ID: cniapi.ID("red", string(uid), "net1"), Pod: cniapi.Pod{Namespace: "default"}}
-				e := endpointOf(r, &cniapi.Attachment{Endpoint: "pod-net1", Network: "red", Device: "pod0", MAC: "02:00:00:00:00:01"}, &podWithUID(uid).ObjectMeta, "node", 0)
+				e := endpointOf(r, &cniapi.Attachment{Endpoint: "pod-net1", Network: "red", Device: "pod0", MAC: "02:00:00:00:00:01"}, &podWithUID(uid).ObjectMeta, "node")
 				e.UID, e.Finalizers = uid, nil
 				return e
 			}
@@ -109,7 +109,7 @@ func TestOnlyTheEndpointsOfEndedPodsAreDeleted(t *testing.T) {
 			api := apisim.New()
 			for name, id := range ids {
 				a := &cniapi.Attachment{Endpoint: name, Network: "red", Device: cniapi.DeviceName(name, "net1"), MAC: "02:00:00:00:00:01"}
-				e := endpointOf(&cniapi.Request{ID: id, Pod: cniapi.Pod{Namespace: "default"}}, a, &podWithUID("first").ObjectMeta, "node", 0)
+				e := endpointOf(&cniapi.Request{ID: id, Pod: cniapi.Pod{Namespace: "default"}}, a, &podWithUID("first").ObjectMeta, "node")
 				if e.UID, e.Finalizers = types.UID(name), nil; name == "elsewhere" {
 					e.Spec.NodeName = "other"
 				}

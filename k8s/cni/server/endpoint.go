@@ -79,6 +79,9 @@ func (s *Server) attach(ctx context.Context, r *cniapi.Request) (_ []cniapi.Atta
 		return nil, err
 	}
 	pod := objects.pod
+	if err := checkProfile(objects); err != nil {
+		return nil, err
+	}
 	namespace, err := s.namespace(ctx, objects)
 	if err != nil {
 		return nil, err
@@ -99,16 +102,12 @@ func (s *Server) attach(ctx context.Context, r *cniapi.Request) (_ []cniapi.Atta
 		if err := s.checkNetwork(namespace, a.Network); err != nil {
 			return nil, err
 		}
-		segment, err := s.segmentIn(a.Network, pod, namespace)
-		if err != nil {
-			return nil, err
-		}
 		if a.Device != cniapi.DeviceName(r.ID, a.Interface) {
 			if err := s.claim(ctx, r, a.Device); err != nil {
 				return nil, err
 			}
 		}
-		if made[i], err = s.create(ctx, r, a, objects, segment, releaseSlot); err != nil {
+		if made[i], err = s.create(ctx, r, a, objects, releaseSlot); err != nil {
 			return nil, err
 		}
 	}
@@ -154,7 +153,7 @@ func (s *Server) checkRoom(r *cniapi.Request) error {
 // create allocates the addresses of an attachment and creates its endpoint. It first waits until an older
 // endpoint with the same name is gone, because that endpoint holds the addresses. The older endpoint belongs
 // to an earlier sandbox of the pod, or to an earlier pod with the same name.
-func (s *Server) create(ctx context.Context, r *cniapi.Request, a *cniapi.Attachment, o *podObjects, segment v1alpha1.Segment, releaseSlot func()) (*v1alpha1.NetworkEndpoint, error) {
+func (s *Server) create(ctx context.Context, r *cniapi.Request, a *cniapi.Attachment, o *podObjects, releaseSlot func()) (*v1alpha1.NetworkEndpoint, error) {
 	key := types.NamespacedName{Namespace: r.Pod.Namespace, Name: a.Endpoint}
 	s.records.drop(func(x *record) bool { return x.key() == model.EndpointKey(key) })
 	for asked := 0; ; asked++ {
@@ -166,9 +165,8 @@ func (s *Server) create(ctx context.Context, r *cniapi.Request, a *cniapi.Attach
 			return nil, err
 		}
 		if older == "" {
-			e := endpointOf(r, a, o.pod, s.o.Node, segment)
-			network, _ := s.o.Source.Network(a.Network)
-			e.Spec.PodLabels = storedLabels(o.pod, &network)
+			e := endpointOf(r, a, o.pod, s.o.Node)
+			e.Spec.PodLabels, e.Spec.Ports = o.pod.Labels, o.ports
 			if o.vm != nil {
 				e.Spec.InstanceID = string(o.vm.InstanceUID)
 			}
@@ -248,7 +246,7 @@ func (s *Server) release(ctx context.Context, key types.NamespacedName, a *cniap
 	return s.o.Allocator.Release(context.WithoutCancel(ctx), a.Network, key)
 }
 
-func endpointOf(r *cniapi.Request, a *cniapi.Attachment, pod *metav1.ObjectMeta, node string, segment v1alpha1.Segment) *v1alpha1.NetworkEndpoint {
+func endpointOf(r *cniapi.Request, a *cniapi.Attachment, pod *metav1.ObjectMeta, node string) *v1alpha1.NetworkEndpoint {
 	e := &v1alpha1.NetworkEndpoint{
 		TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetworkEndpoint},
 		ObjectMeta: metav1.ObjectMeta{
@@ -260,7 +258,7 @@ func endpointOf(r *cniapi.Request, a *cniapi.Attachment, pod *metav1.ObjectMeta,
 		},
 		Spec: v1alpha1.NetworkEndpointSpec{
 			Network: v1alpha1.NetworkName(a.Network), NodeName: node, MAC: v1alpha1.MACAddress(a.MAC),
-			Segment: segment, Interface: a.Device,
+			Interface: a.Device,
 		},
 	}
 	if cniapi.IsDeviceName(a.Device) {

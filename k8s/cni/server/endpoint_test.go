@@ -77,10 +77,10 @@ func TestTenantCannotHoldATurn(t *testing.T) {
 	r := &cniapi.Request{Pod: cniapi.Pod{Namespace: "default", Name: "pod"}}
 	for name, wait := range map[string]func(context.Context, *Server, func()){
 		"it holds the older endpoint": func(ctx context.Context, s *Server, releaseSlot func()) {
-			_, _ = s.create(ctx, r, &cniapi.Attachment{Endpoint: "pod.net1"}, &podObjects{pod: object(nil, nil)}, 0, releaseSlot)
+			_, _ = s.create(ctx, r, &cniapi.Attachment{Endpoint: "pod.net1"}, &podObjects{pod: object(nil, nil)}, releaseSlot)
 		},
 		"it deletes the new endpoint": func(ctx context.Context, s *Server, releaseSlot func()) {
-			e := endpointOf(r, &cniapi.Attachment{Endpoint: "pod.net1", Network: "red"}, object(nil, nil), "node", 0)
+			e := endpointOf(r, &cniapi.Attachment{Endpoint: "pod.net1", Network: "red"}, object(nil, nil), "node")
 			s.o.Source.Keep(e, "")
 			time.AfterFunc(time.Second, func() { s.o.Source.Release(keyOf(e)) })
 			_, _ = s.waitReady(ctx, object(nil, nil), keyOf(e), "", releaseSlot)

@@ -30,7 +30,7 @@ const (
 
 // knownAnnotations returns the annotations that picot reads from a pod.
 func knownAnnotations() []string {
-	return []string{cniapi.NetworksAnnotation, segmentKey, keepKey, virtualKey, nextHopKey, router.Annotation, groKey, autoconfigureKey}
+	return []string{cniapi.NetworksAnnotation, keepKey, virtualKey, nextHopKey, router.Annotation, groKey, autoconfigureKey}
 }
 
 // isUnknown reports whether an annotation is meant for picot, which does not know it. The domain may be misspelt too.

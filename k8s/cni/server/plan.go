@@ -47,7 +47,7 @@ func (s *Server) plan(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachme
 		return nil, err
 	}
 	pod := objects.pod
-	if err := checkSwitches(pod); err != nil {
+	if err := cmp.Or(checkSwitches(pod), checkProfile(objects)); err != nil {
 		return nil, err
 	}
 	vm, err := s.virtualMachine(ctx, objects)
@@ -70,9 +70,6 @@ func (s *Server) plan(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachme
 		all[i].Tap = objects.tap
 		all[i].Tap.MultiQueue = vm != nil && vm.instance.Interface(w.Interface).MultiQueue
 		if err := s.checkNetwork(namespace, w.Network); err != nil {
-			return nil, err
-		}
-		if _, err := s.segmentIn(w.Network, pod, namespace); err != nil {
 			return nil, err
 		}
 		if _, err := nextHopRoutes(pod, w.Network, s.o.Source.Network); err != nil {

@@ -11,39 +11,11 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"picot.dev/picot/internal/model"
-	"picot.dev/picot/k8s/api/v1alpha1"
 	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
 func object(labels, annotations map[string]string) *metav1.ObjectMeta {
 	return &metav1.ObjectMeta{Name: "x", Labels: labels, Annotations: annotations}
-}
-
-func TestPodGetsOnlySegmentsThatTheNetworkAllows(t *testing.T) {
-	type ids = []v1alpha1.Segment
-	for _, c := range []struct {
-		name, pod, namespace string
-		isolated             bool
-		allowed              ids
-		want                 v1alpha1.Segment
-		cause                string
-	}{
-		{"no choice", "", "", true, ids{7, 8}, 7, ""},
-		{"the namespace's", "", "8", true, ids{7, 8}, 8, ""},
-		{"the pod's", "7", "8", true, ids{7, 8}, 7, ""},
-		{"the pod takes another", "9", "", true, ids{7, 8}, 0, "does not allow"},
-		{"the tenant labels its namespace", "", "9", true, ids{0}, 0, "does not allow"},
-		{"0, to escape the rules", "0", "", true, ids{7}, 0, "does not allow"},
-		{"before the network is isolated", "9", "", false, ids{0}, 0, ""},
-		{"25 bits", "", "16777216", true, ids{0}, 0, "invalid segment"},
-		{"no number", "red", "", false, ids{0}, 0, "invalid segment"},
-	} {
-		got, err := segmentOf(object(nil, map[string]string{segmentKey: c.pod}), object(map[string]string{segmentKey: c.namespace}, nil),
-			&model.Network{Isolation: model.Isolation{DefaultDeny: c.isolated}}, c.allowed)
-		if got != c.want || (err == nil) != (c.cause == "") || err != nil && !strings.Contains(err.Error(), c.cause) {
-			t.Errorf("%s: %d, %v, want %d, %q", c.name, got, err, c.want, c.cause)
-		}
-	}
 }
 
 func TestOnlyRoutersGetForwarding(t *testing.T) {

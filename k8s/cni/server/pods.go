@@ -90,13 +90,17 @@ type checker struct {
 // node may run it at a time.
 func (s *Server) Run(ctx context.Context) {
 	c := &checker{
-		Server: s, pods: client.NewInformer(s.o.Client.Core().Pods(""), client.InformerOptions[*corev1.Pod]{
-			// A tenant can bind any number of pods to a node, but the kubelet fails those for which it has no room.
-			FieldSelector: "spec.nodeName=" + s.o.Node + ",status.phase!=Failed,status.phase!=Succeeded",
-			Trim:          stripPod, Changed: func(*corev1.Pod, bool) { s.scheduleCheck() }, Synced: s.scheduleCheck, Log: s.o.Log,
-		}),
-		evictions: map[types.UID]*eviction{}, definitions: map[types.NamespacedName]definition{}, vms: map[types.UID]cachedVM{},
+		Server: s, evictions: map[types.UID]*eviction{}, definitions: map[types.NamespacedName]definition{}, vms: map[types.UID]cachedVM{},
 	}
+	c.pods = client.NewInformer(s.o.Client.Core().Pods(""), client.InformerOptions[*corev1.Pod]{
+		// A tenant can bind any number of pods to a node, but the kubelet fails those for which it has no room.
+		FieldSelector: "spec.nodeName=" + s.o.Node + ",status.phase!=Failed,status.phase!=Succeeded",
+		Trim:          stripPod, Synced: s.scheduleCheck, Log: s.o.Log,
+		Changed: func(pod *corev1.Pod, _ bool) {
+			c.relabel(pod.Namespace + "/" + pod.Name)
+			s.scheduleCheck()
+		},
+	})
 	var group sync.WaitGroup
 	defer group.Wait()
 	group.Go(func() { s.sweepAll(ctx) })
@@ -138,6 +142,7 @@ func (c *checker) checkAll(ctx context.Context) {
 		if r = c.records.refresh(r); r == nil {
 			continue
 		}
+		c.relabel(r.podKey()) // the labels may have changed before the record was made
 		if err := c.maintain(ctx, r); c.records.get(r.key()) != nil {
 			given[r.podKey()] = append(given[r.podKey()], attached{r, err})
 		}
@@ -189,6 +194,7 @@ func stripPod(pod *corev1.Pod) *corev1.Pod {
 		Spec:   corev1.PodSpec{HostNetwork: pod.Spec.HostNetwork},
 		Status: corev1.PodStatus{Phase: cut(pod.Status.Phase, cniapi.MaxName)},
 	}
+	out.Annotations[profileKey] = string(profileOf(pod))
 	if o := metav1.GetControllerOf(pod); o != nil {
 		const n = cniapi.MaxName
 		out.OwnerReferences = []metav1.OwnerReference{{APIVersion: cut(o.APIVersion, n), Kind: cut(o.Kind, n), Name: cut(o.Name, n), UID: cut(o.UID, n), Controller: o.Controller}}

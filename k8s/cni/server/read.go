@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
 	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
@@ -26,7 +27,8 @@ type podObjects struct {
 	namespace *metav1.ObjectMeta // namespace is nil until a request has read the pod's Namespace.
 	vm        *virtualMachine    // vm is nil until a request has found that the pod belongs to a VM.
 	tap       cniapi.Tap         // tap holds the settings for the pod's tap devices.
-	readAt    time.Time          // readAt is when the agent began to read the Pod from the API server.
+	ports     []v1alpha1.NamedPort
+	readAt    time.Time // readAt is when the agent began to read the Pod from the API server.
 }
 
 // nextRequest is the key of a cached Pod and Namespace. During one CNI ADD the plugin sends several requests
@@ -59,7 +61,7 @@ func (s *Server) objects(ctx context.Context, r *cniapi.Request, path string) (*
 	if err != nil {
 		return nil, err
 	}
-	return &podObjects{pod: &pod.ObjectMeta, tap: tapOf(pod), readAt: began}, nil
+	return &podObjects{pod: &pod.ObjectMeta, tap: tapOf(pod), ports: namedPorts(pod), readAt: began}, nil
 }
 
 // replacesEndpoint reports whether an attach request would create an endpoint whose name is already taken on

@@ -81,7 +81,7 @@ func TestAddReadsPodAndNamespaceOnceUnlessTheyMayHaveChanged(t *testing.T) {
 		"the runtime begins again": {func(_ *apisim.Server, s *Server, r *cniapi.Request) { _, _ = s.plan(context.Background(), r) }, 2, 2, ""},
 		"a newer Pod has the endpoint": {func(api *apisim.Server, _ *Server, r *cniapi.Request) {
 			newer := podWithUID("second")
-			api.Put(newer, endpointOf(r, &r.Attachments[0], &newer.ObjectMeta, "node", 0))
+			api.Put(newer, endpointOf(r, &r.Attachments[0], &newer.ObjectMeta, "node"))
 			time.Sleep(time.Millisecond)
 		}, 2, 1, "was replaced"},
 	} {

@@ -3,7 +3,6 @@
 package server
 
 import (
-	"maps"
 	"net/netip"
 	"slices"
 
@@ -23,25 +22,6 @@ const askForRouter = "ask an administrator to give this pod the role router in t
 // mayRoute reports whether a pod has the role router in a network.
 func mayRoute(pod *metav1.ObjectMeta, n *model.Network) bool {
 	return n.RightsOf(pod.Namespace, pod.Labels).Roles&model.RoleRouter != 0
-}
-
-// storedLabels returns the labels of a pod for its endpoint. Their number is limited, because the agent keeps them in
-// memory. Those that the network's grants ask for come first.
-func storedLabels(pod *metav1.ObjectMeta, n *model.Network) map[string]string {
-	if len(pod.Labels) <= v1alpha1.MaxPodLabels {
-		return pod.Labels
-	}
-	var keys []string
-	for _, g := range n.Grants {
-		keys = append(keys, slices.Sorted(maps.Keys(g.PodLabels))...)
-	}
-	stored := map[string]string{}
-	for _, key := range append(keys, slices.Sorted(maps.Keys(pod.Labels))...) {
-		if value, ok := pod.Labels[key]; ok && len(stored) < v1alpha1.MaxPodLabels {
-			stored[key] = value
-		}
-	}
-	return stored
 }
 
 // checkChosenMAC returns an error if a pod may not have the MAC of its attachment. It may always have the one that

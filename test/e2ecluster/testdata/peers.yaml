@@ -1,4 +1,4 @@
-# Pods in two networks and two segments. In the network east the segments do not reach each other.
+# Two kinds of pods in two networks. In the network east one kind does not reach the other.
 # One annotation is for the plain overlay, the other for Multus.
 apiVersion: picot.dev/v1alpha1
 kind: Network
@@ -7,12 +7,13 @@ spec:
   namespaceSelector: {}
   id: 1001
   prefixes: [10.101.0.0/24, "fd00:101::/64"]
-  segments: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: peers}}, ids: [7, 8]}]
   isolation:
     default: allow
     rules:
-    - {from: [7], to: [8]}
-    - {from: [8], to: [7]}
+    - from: [{namespaceSelector: {}, podSelector: {matchLabels: {app: peers}}}]
+      to: [{namespaceSelector: {}, podSelector: {matchLabels: {app: db}}}]
+    - from: [{namespaceSelector: {}, podSelector: {matchLabels: {app: db}}}]
+      to: [{namespaceSelector: {}, podSelector: {matchLabels: {app: peers}}}]
 ---
 apiVersion: picot.dev/v1alpha1
 kind: Network
@@ -21,7 +22,6 @@ spec:
   namespaceSelector: {}
   id: 1002
   prefixes: [10.102.0.0/24, "fd00:102::/64"]
-  segments: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: peers}}, ids: [7, 8]}]
 ---
 apiVersion: v1
 kind: Namespace
@@ -33,15 +33,15 @@ metadata: {name: peers, namespace: peers}
 spec:
   replicas: 0
   selector:
-    matchLabels: {segment: "7"}
+    matchLabels: {app: peers}
   template:
     metadata:
-      labels: {segment: "7"}
+      labels: {app: peers}
       annotations: {picot.dev/networks: "east, west", k8s.v1.cni.cncf.io/networks: "east, west"}
     spec:
       terminationGracePeriodSeconds: 0
       topologySpreadConstraints:
-      - {maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {segment: "7"}}}
+      - {maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {app: peers}}}
       containers:
       - name: peer
         image: picot.dev/peer:test
@@ -55,14 +55,14 @@ spec:
   replicas: 0
   podManagementPolicy: Parallel
   selector:
-    matchLabels: {segment: "8"}
+    matchLabels: {app: db}
   template:
     metadata:
-      labels: {segment: "8"}
-      annotations: {picot.dev/networks: "east, west", k8s.v1.cni.cncf.io/networks: "east, west", picot.dev/segment: "8"}
+      labels: {app: db}
+      annotations: {picot.dev/networks: "east, west", k8s.v1.cni.cncf.io/networks: "east, west"}
     spec:
       terminationGracePeriodSeconds: 0
       topologySpreadConstraints:
-      - {maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {segment: "8"}}}
+      - {maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {app: db}}}
       containers:
       - {name: peer, image: "picot.dev/peer:test", command: [/peer, serve], resources: {requests: {cpu: 10m}}}

@@ -215,6 +215,14 @@ spec:
                   with the same instanceID may take over the static binding.
                 maxLength: 253
                 type: string
+              labels:
+                description: |-
+                  labels are the current labels of the owning endpoint's workload, like app=db,tier=back.
+                  Other nodes need them to apply policies and isolation rules. The text is empty if the
+                  workload has no labels. If the field is unset, they are unknown, and no rule allows
+                  anything because of the workload's labels or namespace.
+                maxLength: 16384
+                type: string
               lastObserved:
                 description: |-
                   lastObserved is when the managing node last saw the binding in traffic.
@@ -236,6 +244,10 @@ spec:
                 description: movesSince is the start of the time window in which status.moves
                   is counted.
                 format: date-time
+                type: string
+              ports:
+                description: ports are the named ports of that workload, like dns=UDP/53,sql=TCP/5432.
+                maxLength: 16384
                 type: string
               reservation:
                 description: |-
@@ -261,8 +273,8 @@ spec:
                 x-kubernetes-list-type: set
               segment:
                 description: |-
-                  segment is the segment of the owning endpoint. Sending nodes need it to apply
-                  the isolation rules.
+                  segment is status.segment of the owning endpoint. With status.managingNode it identifies
+                  the sender of a frame.
                 format: int32
                 maximum: 16777214
                 minimum: 0

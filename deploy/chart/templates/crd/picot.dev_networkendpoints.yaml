@@ -193,9 +193,42 @@ spec:
                   type: string
                 description: |-
                   podLabels are the labels that the pod had when it started, for spec.grants of the Network.
-                  In an endpoint that you write by hand, set those that its grant asks for.
-                maxProperties: 64
+                  Policies and isolation rules follow the pod's current labels. In an endpoint that you write
+                  by hand, all three use this field.
+                maxProperties: 256
                 type: object
+              ports:
+                description: |-
+                  ports are the workload's ports that a policy can refer to by name. For a pod they are the
+                  named ports of its containers.
+                items:
+                  description: NamedPort gives a name to a port of a workload.
+                  properties:
+                    name:
+                      description: name is the name that policies use.
+                      maxLength: 15
+                      minLength: 1
+                      type: string
+                    port:
+                      description: port is the port's number.
+                      format: int32
+                      maximum: 65535
+                      minimum: 1
+                      type: integer
+                    protocol:
+                      description: protocol is TCP, UDP or SCTP. It defaults to TCP.
+                      enum:
+                      - TCP
+                      - UDP
+                      - SCTP
+                      type: string
+                  required:
+                  - name
+                  - port
+                  type: object
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: atomic
               requestedBandwidth:
                 description: |-
                   requestedBandwidth holds the rate limits that the pod asked for. Each applies only
@@ -282,14 +315,6 @@ spec:
                 maxItems: 64
                 type: array
                 x-kubernetes-list-type: atomic
-              segment:
-                description: |-
-                  segment is the group that the endpoint belongs to in the Network's spec.isolation, up to
-                  16777214. It defaults to 0, which means no segment.
-                format: int32
-                maximum: 16777214
-                minimum: 0
-                type: integer
               virtualAddresses:
                 description: |-
                   virtualAddresses are IP addresses that the workload shares with other endpoints
@@ -411,6 +436,14 @@ spec:
                   is none.
                 maxLength: 64
                 type: string
+              segment:
+                description: |-
+                  segment is the number by which other nodes recognise the endpoint's frames. Its node
+                  assigns it. It is unique on that node, and stays the same while the endpoint exists.
+                format: int32
+                maximum: 16777214
+                minimum: 0
+                type: integer
             type: object
         required:
         - spec

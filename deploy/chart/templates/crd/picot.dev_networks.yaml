@@ -296,14 +296,6 @@ spec:
                         has(e.values) && e.values.size() > 0 ? e.operator == ''In''
                         || e.operator == ''NotIn'' : e.operator == ''Exists'' || e.operator
                         == ''DoesNotExist'')'
-                  segment:
-                    description: |-
-                      segment is the segment of the outside hosts, for spec.isolation. It defaults to 0, which
-                      means no segment.
-                    format: int32
-                    maximum: 16777214
-                    minimum: 0
-                    type: integer
                   vlan:
                     description: |-
                       vlan is the VLAN ID of the link, from 1 to 4094. picot creates the VLAN device itself.
@@ -964,92 +956,6 @@ spec:
                     message: give next hops of the same address family as the destination
                     rule: self.via.all(a, a.contains(':') == self.to.contains(':'))
                 maxItems: 10000
-                type: array
-                x-kubernetes-list-type: atomic
-              segments:
-                description: |-
-                  segments assigns segments to namespaces. A segment is a number that groups endpoints for
-                  spec.isolation. A pod uses the first entry that selects its namespace. Pods of other
-                  namespaces are in segment 0, which means no segment.
-                items:
-                  description: |-
-                    NamespaceSegments lists the segments that the pods of the selected namespaces
-                    may use.
-                  properties:
-                    ids:
-                      description: |-
-                        ids are the segments that a pod may choose with the annotation picot.dev/segment. A pod
-                        that chooses none is in the first segment of the list.
-                      items:
-                        description: |-
-                          Segment is a number that groups the endpoints of a network for the isolation
-                          rules. 0 means no segment.
-                        format: int32
-                        maximum: 16777214
-                        minimum: 0
-                        type: integer
-                      maxItems: 1024
-                      minItems: 1
-                      type: array
-                      x-kubernetes-list-type: atomic
-                    namespaceSelector:
-                      description: namespaceSelector selects the namespaces; {} selects
-                        all.
-                      properties:
-                        matchExpressions:
-                          description: matchExpressions are requirements that the
-                            labels of the Namespace must all meet.
-                          items:
-                            description: |-
-                              A label selector requirement is a selector that contains values, a key, and an operator that
-                              relates the key and values.
-                            properties:
-                              key:
-                                description: key is the label key that the selector
-                                  applies to.
-                                type: string
-                              operator:
-                                description: |-
-                                  operator represents a key's relationship to a set of values.
-                                  Valid operators are In, NotIn, Exists and DoesNotExist.
-                                type: string
-                              values:
-                                description: |-
-                                  values is an array of string values. If the operator is In or NotIn,
-                                  the values array must be non-empty. If the operator is Exists or DoesNotExist,
-                                  the values array must be empty. This array is replaced during a strategic
-                                  merge patch.
-                                items:
-                                  type: string
-                                type: array
-                                x-kubernetes-list-type: atomic
-                            required:
-                            - key
-                            - operator
-                            type: object
-                          maxItems: 64
-                          type: array
-                          x-kubernetes-list-type: atomic
-                        matchLabels:
-                          additionalProperties:
-                            type: string
-                          description: matchLabels are labels that the Namespace must
-                            have.
-                          type: object
-                      type: object
-                      x-kubernetes-map-type: atomic
-                      x-kubernetes-validations:
-                      - message: want the operator In or NotIn with values, or Exists
-                          or DoesNotExist without
-                        rule: '!has(self.matchExpressions) || self.matchExpressions.all(e,
-                          has(e.values) && e.values.size() > 0 ? e.operator == ''In''
-                          || e.operator == ''NotIn'' : e.operator == ''Exists'' ||
-                          e.operator == ''DoesNotExist'')'
-                  required:
-                  - ids
-                  - namespaceSelector
-                  type: object
-                maxItems: 256
                 type: array
                 x-kubernetes-list-type: atomic
             required:

@@ -1,0 +1,148 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resolve
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	cniapi "picot.dev/picot/k8s/cni/api"
+)
+
+// colliding returns two names for which a seed gives the same first candidate.
+func colliding(seed func(name string) string) (a, b string) {
+	seen := map[uint32]string{}
+	for i := 0; ; i++ {
+		b = fmt.Sprint("p", i)
+		segment := hashedSegment(seed(b), 0)
+		if a = seen[segment]; a != "" {
+			return a, b
+		}
+		seen[segment] = b
+	}
+}
+
+// podEndpoint returns the endpoint of a pod on node n1 that started with the label app=old.
+func podEndpoint(name string, stored uint32) *v1alpha1.NetworkEndpoint {
+	return &v1alpha1.NetworkEndpoint{
+		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name, UID: types.UID("uid-" + name), Labels: map[string]string{cniapi.Label: "id"}},
+		Spec:       v1alpha1.NetworkEndpointSpec{Network: "red", NodeName: "n1", MAC: "02:00:00:00:00:01", PodLabels: map[string]string{"app": "old"}},
+		Status:     v1alpha1.NetworkEndpointStatus{Segment: v1alpha1.Segment(stored)},
+	}
+}
+
+func podKey(name string) model.EndpointKey {
+	return model.EndpointKey{Namespace: "default", Name: name}
+}
+
+func TestSegmentIsUniqueConstantAndNotReused(t *testing.T) {
+	a, b := colliding(func(name string) string { return "id/default/" + name })
+	first, second := hashedSegment("id/default/"+a, 0), hashedSegment("id/default/"+b, 1)
+	type step func(*Resolver)
+	set := func(name string, stored uint32) step {
+		return func(r *Resolver) { r.SetEndpoint(podKey(name), podEndpoint(name, stored)) }
+	}
+	deleteA := func(r *Resolver) { r.SetEndpoint(podKey(a), nil) }
+	remember := func(name string, segment uint32) step {
+		e := model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: podKey(name), UID: "uid-" + name}, Segment: segment}
+		return func(r *Resolver) {
+			r.Remember(model.State{Endpoints: map[model.EndpointKey]model.Endpoint{e.EndpointKey: e}})
+		}
+	}
+	recreateB := func(r *Resolver) {
+		o := podEndpoint(b, 0)
+		r.Keep(podKey(b), o, "")
+		r.SetEndpoint(podKey(b), nil)
+		o.UID = "new"
+		r.SetEndpoint(podKey(b), o)
+	}
+	for name, c := range map[string]struct {
+		steps []step
+		want  [2]uint32
+	}{
+		"the second takes another":     {[]step{set(a, 0), set(b, 0)}, [2]uint32{first, second}},
+		"and keeps it":                 {[]step{set(a, 0), set(b, 0), deleteA, set(b, 0)}, [2]uint32{0, second}},
+		"also when it is recreated":    {[]step{set(b, 9), recreateB}, [2]uint32{0, 9}},
+		"a deleted one is not reused":  {[]step{set(a, 0), deleteA, set(b, 0)}, [2]uint32{0, second}},
+		"nor after a restart":          {[]step{remember(a, first), set(b, 0)}, [2]uint32{0, second}},
+		"the checkpoint restores it":   {[]step{remember(b, 9), set(b, 0)}, [2]uint32{0, 9}},
+		"a stored one is listed later": {[]step{set(b, 0), set(a, first)}, [2]uint32{first, second}},
+		"the other agent stored it":    {[]step{set(a, 0), set(a, 9), set(b, 0)}, [2]uint32{9, second}},
+		"the status is edited":         {[]step{set(a, 0), set(a, first), set(a, 9)}, [2]uint32{first, 0}},
+		"two have stored the same":     {[]step{set(a, first), set(b, first)}, [2]uint32{first, second}},
+		"the external one is stored":   {[]step{set(a, model.ExternalSegment)}, [2]uint32{first, 0}},
+	} {
+		r := New("n1", bindingMap{})
+		for _, do := range c.steps {
+			do(r)
+		}
+		x, _ := r.Endpoint(podKey(a))
+		y, _ := r.Endpoint(podKey(b))
+		if got := [2]uint32{x.Segment, y.Segment}; got != c.want {
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestRetiredSegmentsAreBounded(t *testing.T) {
+	s := segments{holders: map[uint32]*endpointRow{}}
+	s.retire(&model.Endpoint{Segment: 1})
+	s.give(&endpointRow{}, 1, true)
+	for i := range uint32(2 * maxRetired) {
+		s.retire(&model.Endpoint{Segment: 2 + i})
+	}
+	if len(s.holders) != maxRetired+1 || s.holders[1] == nil {
+		t.Errorf("%d segments are taken, and the one in use has the holder %v", len(s.holders), s.holders[1])
+	}
+}
+
+func TestNodesAgreeOnTheSegmentsOfManifests(t *testing.T) {
+	nameA, nameB := colliding(func(name string) string { return fmt.Sprint("default/", name, "/red/", model.Endpoint{}.MAC) })
+	a, b := endpoint(nameA, "red", "n1", 0), endpoint(nameB, "red", "n1", 0)
+	resolve := func(s *Standalone, endpoints ...model.Endpoint) []uint32 {
+		state, _ := s.Resolve(Candidates{Networks: []model.Network{network("red", 1)}, Endpoints: endpoints})
+		return []uint32{state.Endpoints[a.EndpointKey].Segment, state.Endpoints[b.EndpointKey].Segment}
+	}
+	var running, restarted Standalone
+	alone := resolve(&running, a)[0]
+	both := resolve(&running, a, b)
+	if other := resolve(&restarted, b, a); !slices.Equal(both, other) || both[0] == both[1] || both[1] == alone || slices.Contains(both, 0) {
+		t.Errorf("first %d, then %v; another node has %v", alone, both, other)
+	}
+}
+
+func TestPodHasItsLatestKnownLabels(t *testing.T) {
+	k, s := podKey("a"), NewSnapshot("n1")
+	s.SetNetwork("red", &v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red"}, Spec: v1alpha1.NetworkSpec{ID: 1, NamespaceSelector: &v1alpha1.NamespaceSelector{}}})
+	set := func() { s.SetEndpoint(k, podEndpoint("a", 9)) }
+	entry := func(segment uint32, p model.Profile) func() {
+		b := model.Binding{Static: true, Node: "n1", Endpoint: model.EndpointRef{EndpointKey: k, UID: "uid-a"}, Segment: segment, Profile: p}
+		return func() { s.SetBinding(model.MACKey("red", mac(1)), b) }
+	}
+	for _, c := range []struct {
+		name string
+		do   func()
+		want model.Profile // unknown if the endpoint must not be in effect
+	}{
+		{"at its start", set, "app=old;"},
+		{"an entry from before labels existed", entry(7, ""), "app=old;"},
+		{"the entry of the previous agent", entry(9, "app=stored;"), "app=stored;"},
+		{"a later pod of the same name", func() { s.SetPodProfile(k, "other", "app=other;") }, "app=stored;"},
+		{"the Pod", func() { s.SetPodProfile(k, "id", "app=new;") }, "app=new;"},
+		{"the entry lags", entry(9, "app=stored;"), "app=new;"},
+		{"the status is written", set, "app=new;"},
+		{"too many labels", func() { s.SetPodProfile(k, "id", "") }, ""},
+		{"fewer again", func() { s.SetPodProfile(k, "id", ";") }, ";"},
+	} {
+		c.do()
+		if e, ok := s.State().Endpoints[k]; e.Profile != c.want || ok != c.want.Known() || ok != (len(s.EndpointProblems(k)) == 0) {
+			t.Errorf("%s: profile %q, in effect %t, problems %v; want %q", c.name, e.Profile, ok, s.EndpointProblems(k), c.want)
+		}
+	}
+}

@@ -1,0 +1,73 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+)
+
+// wantLabels waits until the FDBEntry of pod a has the labels, and returns it. Its segment must not have changed.
+func (l *keptLab) wantLabels(want string) (entry v1alpha1.FDBEntry) {
+	l.t.Helper()
+	l.eventually(30*time.Second, "the labels "+want, func() error {
+		_, fdb, _ := l.lists()
+		for _, entry = range fdb {
+			if s := entry.Status; s.Endpoint.Name == "a.net1" && (s.Labels == nil && want == "unknown" || s.Labels != nil && *s.Labels == want) {
+				return nil
+			}
+		}
+		return fmt.Errorf("%+v", fdb)
+	})
+	if got := entry.Status.Segment; got == 0 || got != l.last.Status.Segment {
+		l.t.Errorf("the FDBEntry has the segment %d, and the endpoint had %d", got, l.last.Status.Segment)
+	}
+	return entry
+}
+
+func TestFDBEntryFollowsThePodsLabels(t *testing.T) {
+	t.Parallel()
+	l := newKeptLab(t, "")
+	label := func(labels string) { l.server.Patch(t, podsPath+"a", `{"metadata": {"labels": {`+labels+`}}}`) }
+	before := l.wantLabels("")
+
+	t.Log("a change is one write, and neither a crash nor the loss of the agent's files brings the old labels back")
+	label(`"app": "db"`)
+	l.wantLabels("app=db")
+	testnet.Must(t, l.n1.Kill(), os.RemoveAll(filepath.Join(l.n1.RunDir(), "attachments")), os.RemoveAll(filepath.Join(l.n1.RunDir(), "checkpoint")))
+	testnet.Must(t, l.n1.Start(testnet.Within(t, time.Minute)))
+	label(`"tier": "back"`)
+	if writes := l.wantLabels("app=db,tier=back").Generation - before.Generation; writes != 2 {
+		t.Errorf("two changes caused %d writes of the FDBEntry", writes)
+	}
+	if e, err := l.endpoint("a.net1"); err != nil || e.Generation != l.last.Generation {
+		t.Errorf("the endpoint has changed: %+v, %v", e, err)
+	}
+
+	t.Log("a pod cannot hide a label behind too many others")
+	var many []string
+	for i := range model.MaxProfileItems {
+		many = append(many, fmt.Sprintf(`"a%d": "x"`, i))
+	}
+	label(strings.Join(many, ","))
+	l.wantLabels("unknown")
+	l.eventually(30*time.Second, "the port to close", func() error {
+		if e, err := l.endpoint("a.net1"); err != nil || e.Status.Port != "" || !strings.Contains(fmt.Sprint(e.Status.Conditions), "256 labels") {
+			return fmt.Errorf("%+v, %v", e, err)
+		}
+		return nil
+	})
+	label(strings.ReplaceAll(strings.Join(many, ","), `"x"`, "null"))
+	l.wantLabels("app=db,tier=back")
+	l.eventually(30*time.Second, "the pod to answer again", func() error {
+		return l.b.Command(testnet.Within(t, time.Minute), "ping", "-c", "1", "-W", "1", keptAddress).Run()
+	})
+}
