@@ -7,6 +7,9 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/gopacket/gopacket"
+	"github.com/gopacket/gopacket/layers"
+
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
@@ -117,6 +120,28 @@ func benchmarkWalk(b *testing.B, n *Node, want walk.Verdict, frame func(i int) [
 	}
 	b.StopTimer()
 	if frames[0].Verdict != want {
+		b.Fatalf("verdict %v, reason %v", frames[0].Verdict, frames[0].Reason)
+	}
+}
+
+// BenchmarkDecapsulate is the decision about 64-byte UDP frames from another node.
+func BenchmarkDecapsulate(b *testing.B) { benchmarkUplink(b, NewNode(b)) }
+
+func benchmarkUplink(b *testing.B, n *Node) {
+	s, w, frames := n.Snapshot(), walk.New(16, walk.DefaultLimits()), make([]walk.Frame, table.Batch)
+	for i := range frames {
+		inner := Serialize(b, Ether(MACA, MACD, layers.EthernetTypeIPv4), IP4(IPD, IPA, layers.IPProtocolUDP), gopacket.Payload(udpOf(uint16(i), 9)))
+		frames[i].Buf = Outer(b, inner, nil, uint32(Red), 7)
+	}
+	b.ReportAllocs()
+	b.ResetTimer()
+	for i := 0; i < b.N; i += table.Batch {
+		for j := range frames {
+			frames[j].Off, frames[j].Len = 0, len(frames[j].Buf)
+		}
+		w.FromUplink(s, 0, frames)
+	}
+	if frames[0].Verdict != walk.Local {
 		b.Fatalf("verdict %v, reason %v", frames[0].Verdict, frames[0].Reason)
 	}
 }

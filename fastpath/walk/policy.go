@@ -15,11 +15,26 @@ import (
 
 // policyState holds what the check of one frame needs, so that none of it is allocated.
 type policyState struct {
+	// The frames of a batch often belong to one flow, and the tables and the time are the same for all. So the last
+	// verdict of each direction is kept until the number of the batch changes.
+	batch uint64
+	last  [2]lastCheck
+
 	checker       flow.Checker
 	packet, quote flow.Packet
 	query         policyQuery
 	// Only a trace fills these: the questions of the current check, and the results of the earlier ones.
 	asked, checks []PolicyCheck
+}
+
+// lastCheck is a verdict with all that it depends on.
+type lastCheck struct {
+	batch   uint64
+	port    table.PortID
+	peer    table.Target
+	mac     uint64
+	packet  flow.Packet
+	verdict flow.Verdict
 }
 
 // policyQuery implements [flow.Rules] for a port and one other host.
@@ -97,7 +112,13 @@ func (w *Walk) policyVerdict(s *table.Snapshot, p *table.Port, d rules.Direction
 	if x.packet.IsError() && x.quote.ReadQuote(b, l, &x.packet) && w.tracksQuote(s, p, peer, mac) {
 		return flow.Error
 	}
-	return x.checker.Check(p.Flows, &x.packet, x.ask(s, p, peer, mac, &x.packet), w.Now)
+	last := &x.last[d]
+	if last.batch != x.batch || last.port != p.ID || last.peer != peer || last.mac != mac || last.packet != x.packet {
+		last.batch, last.port, last.peer, last.mac, last.packet = x.batch, p.ID, peer, mac, x.packet
+		last.verdict = x.checker.Check(p.Flows, &x.packet, x.ask(s, p, peer, mac, &x.packet), w.Now)
+		x.query.snapshot, x.query.port = nil, nil // an old snapshot must not stay in memory until the next check
+	}
+	return last.verdict
 }
 
 // tracksQuote reports whether the ICMP error in w.policy is about a flow of port p that the rules allow.

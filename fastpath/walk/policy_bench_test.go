@@ -16,6 +16,10 @@ import (
 func BenchmarkPolicies(b *testing.B) {
 	n := NewNode(b)
 	n.AddPolicies(1000, 10_000)
+	b.Run("uplink", func(b *testing.B) { benchmarkUplink(b, n) })
+	b.Run("local/one flow", func(b *testing.B) {
+		benchmarkWalk(b, n, walk.Local, func(int) []byte { return udp(1, 9).frame(b, MACB, MACA, IPA, IPB) })
+	})
 	for _, f := range Families {
 		b.Run("local/"+f.Name, func(b *testing.B) {
 			benchmarkWalk(b, n, walk.Local, func(i int) []byte { return udp(uint16(i), 9).frame(b, MACB, MACA, f.A, f.B) })

@@ -15,6 +15,7 @@ import (
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
+	"picot.dev/picot/internal/model"
 
 	"picot.dev/picot/internal/packet"
 )
@@ -227,6 +228,36 @@ func TestARPAndNDAndDHCPPassEveryPolicy(t *testing.T) {
 		x.passes("DHCP", slices.Concat(dhcp, serves)...)
 		x.denied("not DHCP", udp(68, 67).frame(t, mac, MACA, IPA, ip), udp(67, 68).frame(t, MACA, mac, ip, IPA), udp(67, 53).frame(t, MACA, mac, ip, IPA),
 			DHCPFrame(t, mac, MACA, MACA, IPA, Addr("192.0.2.1"), 67))
+	}
+}
+
+func TestEachFrameOfABatchHasItsOwnVerdict(t *testing.T) {
+	x := newTalk(t, MACD, IPA, IPD)
+	x.Must(x.SetMember(Red, "node2", 8, Member("other")))
+	x.Must(x.SetMember(Red, "node2", 9, Member("open")))
+	x.allow(x.onPorts(80), x.onPorts(53))
+	x.passes("the query", x.out(udp(9, 53)))
+	request, reply := x.in(udp(9, 80)), x.with(GatewayMAC, IPD).in(udp(53, 9))
+	var frames []walk.Frame
+	var want []bool
+	for _, c := range []struct {
+		frame   []byte
+		segment uint32
+		passes  bool
+	}{
+		{request, 7, true}, {request, 7, true}, {request, 8, false}, {request, 7, true}, {x.in(udp(9, 81)), 7, false},
+		{reply, 7, true}, {reply, 9, false}, {slices.Concat(MACB[:], reply[6:]), 9, true}, {reply, 9, false},
+	} {
+		b := Outer(t, c.frame, nil, uint32(Red), c.segment)
+		frames, want = append(frames, walk.Frame{Buf: b, Len: len(b)}), append(want, c.passes)
+	}
+	x.changePort(x.PortB, func(p *table.Port) { p.Member = Member("b") })
+	x.Must(x.SetPolicy(Red, &model.Policy{PolicyKey: model.PolicyKey{Namespace: "default", Name: "b"}, Pods: Apps("b")[0].Pods, Ingress: everything}))
+	x.w.FromUplink(x.Snapshot(), 0, frames)
+	for i, f := range frames {
+		if f.Verdict.Forwards() != want[i] {
+			t.Errorf("frame %d is %v (%v)", i, f.Verdict, f.Reason)
+		}
 	}
 }
 

@@ -29,6 +29,7 @@ func (w *Walk) FromPort(s *table.Snapshot, p *table.Port, frames []Frame) {
 		w.keys[i] = key
 	}
 	s.FDBBatch(&w.keys, len(frames), &w.targets)
+	w.policy.batch++
 	in := &w.ingress
 	in.network, in.sender, in.portMAC, in.outerTOS = nil, p.Target(), p.MAC.Uint64(), 0
 	if int(p.Net) < len(s.Networks) && s.Networks[p.Net].Known {

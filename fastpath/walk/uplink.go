@@ -26,6 +26,7 @@ func (w *Walk) FromUplink(s *table.Snapshot, uplink int, frames []Frame) {
 		w.keys[i], w.reasons[i] = checkOuter(s, mac, native, &frames[i], &w.outers[i], &w.nodes[i])
 	}
 	s.FDBBatch(&w.keys, n, &w.targets)
+	w.policy.batch++
 	for i := range frames[:n] {
 		f := &frames[i]
 		if r := w.reasons[i]; r != ReasonNone {
