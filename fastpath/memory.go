@@ -50,6 +50,10 @@ func (e *Engine) checkLimit(need int) error {
 	return e.config.MemoryLimit(need, e.mem.Allocated())
 }
 
+// CheckRoom returns the error of the MemoryLimit unless the process can allocate n more bytes, for a port that is open.
+// That may take half of the reserve for traffic.
+func (e *Engine) CheckRoom(n int) error { return e.checkLimit(n + e.config.memoryReserve()/2) }
+
 // unallocated returns the number of bytes of frame memory that have no pages.
 func (e *Engine) unallocated() int { return e.mem.Len() - e.mem.Allocated() }
 

@@ -77,11 +77,16 @@ func (m *Manager) track(now time.Time, a *port, e *model.Endpoint, inheriting bo
 		m.forgetFlows(a)
 		running = false
 	}
+	// A file that already exists has missed the flows of a port that has run without it.
+	missed := running && (x.clean || x.failed != nil)
 	x.owner, x.clean = owner, false
 	if x.file == nil && (x.failed == nil || !now.Before(x.failed.Due())) {
 		var err error
 		if x.file, err = m.openFlows(a, running, inheriting); err == nil {
 			x.table, x.failed = x.file.Table, nil
+			if missed {
+				x.table.PickUp()
+			}
 		} else {
 			m.trackInMemory(now, a, running, err)
 		}
@@ -116,9 +121,6 @@ func (m *Manager) openFlows(a *port, running, inheriting bool) (*flowfile.File, 
 	f, err := dir.Open(device, owner)
 	switch {
 	case err == nil:
-		if a.flows.failed != nil {
-			f.Table.PickUp() // the file has missed the flows of the table in memory
-		}
 		return f, nil
 	case errors.Is(err, flowfile.ErrOtherOwner) && !inheriting:
 		running = false
@@ -132,8 +134,10 @@ func (m *Manager) openFlows(a *port, running, inheriting bool) (*flowfile.File, 
 			return nil, err
 		}
 	}
-	if err := memlimit.Check(flowfile.Size, 0); err != nil {
-		return nil, err
+	if m.engine != nil { // a new agent has none while it inherits ports
+		if err := m.engine.CheckRoom(flowfile.Size); err != nil {
+			return nil, err
+		}
 	}
 	if f, err = dir.Create(device, owner, running); errors.Is(err, fs.ErrExist) {
 		return dir.Open(device, owner) // the old agent has just got the same policy

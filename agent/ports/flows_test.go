@@ -5,12 +5,15 @@ package ports
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"picot.dev/picot/agent/flowfile"
 	"picot.dev/picot/agent/linkmon"
 	"picot.dev/picot/agent/manager"
+	"picot.dev/picot/agent/memlimit"
 	"picot.dev/picot/agent/tables"
+	"picot.dev/picot/fastpath"
 	"picot.dev/picot/fastpath/flow"
 	"picot.dev/picot/fastpath/rules"
 	"picot.dev/picot/internal/finding"
@@ -87,6 +90,14 @@ func TestAPortKeepsItsFlowsAndInheritsNone(t *testing.T) {
 			}
 			n.isolate(true)
 		}, false, true},
+		"file of an agent that failed to take over": {func(t *testing.T, n *testNode) {
+			content, err := os.ReadFile(n.fileOfV1())
+			testnet.Must(t, err)
+			n.isolate(false)
+			n.settle()
+			testnet.Must(t, os.WriteFile(n.fileOfV1(), content, 0o600))
+			n.isolate(true)
+		}, true, true},
 		"damaged file": {func(t *testing.T, n *testNode) {
 			n.restart(t)
 			testnet.Must(t, os.Truncate(n.fileOfV1(), 100))
@@ -140,15 +151,31 @@ func TestFlowsOfAPodThatEndedWithoutAnAgentAreRemoved(t *testing.T) {
 }
 
 func TestAPortWithoutAFileTracksInMemory(t *testing.T) {
-	n := newTestNode(t)
-	dir := string(flowfile.In(n.config.RunDir))
-	testnet.Must(t, os.WriteFile(dir, nil, 0o600))
-	n.isolate(true)
-	if list := n.settle(); len(list) == 0 || list[0].Code != finding.FlowTableSmall || n.flowsOfV1() == nil {
-		t.Fatalf("findings %v, table %p", list, n.flowsOfV1())
-	}
-	testnet.Must(t, os.Remove(dir))
-	if list := n.settle(); len(list) != 0 || !n.flowsOfV1().PicksUp() {
-		t.Errorf("after the repair: findings %v, or the connections are not picked up", list)
+	for _, remedy := range []string{"make it writable", "raise the limit"} {
+		n := newTestNode(t)
+		dir, full := string(flowfile.In(n.config.RunDir)), false
+		c := fastpath.DefaultConfig()
+		c.Workers, c.MaxPorts, c.MemoryLimit = 1, 4, func(int, int) error {
+			if full {
+				return memlimit.ErrNoRoom
+			}
+			return nil
+		}
+		var err error
+		n.engine, err = fastpath.New(c)
+		testnet.Must(t, err)
+		t.Cleanup(func() { testnet.Must(t, n.engine.Stop()) })
+		if full = remedy == "raise the limit"; !full {
+			testnet.Must(t, os.WriteFile(dir, nil, 0o600))
+		}
+		n.isolate(true)
+		if list := n.settle(); len(list) == 0 || list[0].Code != finding.FlowTableSmall || !strings.Contains(list[0].Remedy, remedy) || n.flowsOfV1() == nil {
+			t.Fatalf("%s: findings %v, table %p", remedy, list, n.flowsOfV1())
+		}
+		full = false
+		testnet.Must(t, os.RemoveAll(dir))
+		if list := n.settle(); len(list) != 0 || !n.flowsOfV1().PicksUp() {
+			t.Errorf("%s: after the repair: findings %v, or the connections are not picked up", remedy, list)
+		}
 	}
 }
