@@ -33,10 +33,14 @@ type connection struct {
 	driver    string
 	transport string // empty if both pods are on one node
 	polling   bool   // true if the agent runs with --polling
+	policies  bool   // true if the pods are two of 10,000, and 1,000 policies select them
 }
 
 func (c connection) String() string {
 	switch {
+	case c.policies:
+		c.policies = false
+		return c.String() + "+policies"
 	case c.polling:
 		return c.driver + "+polling"
 	case c.transport != "":
@@ -218,8 +222,11 @@ func (p *podPair) manifests() (string, error) {
 	}
 	for i := range p.pods {
 		m += fmt.Sprintf(object, "NetworkEndpoint", fmt.Sprintf("pod-%d, namespace: default", i),
-			fmt.Sprintf("network: red, nodeName: node%d, mac: %q, addresses: [%s], interface: %s",
+			fmt.Sprintf("network: red, nodeName: node%d, mac: %q, addresses: [%s], interface: %s, podLabels: {app: measured}",
 				i%len(p.nodes)+1, portMAC(i), portAddr(i).Addr(), portName(i)))
+	}
+	if p.policies {
+		m += policyManifests()
 	}
 	return m, nil
 }
@@ -242,12 +249,15 @@ func (p *podPair) verify(ctx context.Context) error {
 		if !a.started {
 			continue
 		}
+		if err := p.verifyPolicies(i); err != nil {
+			return err
+		}
 		s, err := a.Status(ctx)
 		if err != nil {
 			return err
 		}
 		for _, n := range s.Nodes {
-			if n.Transport != p.transport {
+			if n.Transport != p.transport && n.Node != farNode {
 				return fmt.Errorf("%w: the transport to %s is %q: %s", errWrongPath, n.Node, n.Transport, n.TransportReason)
 			}
 		}

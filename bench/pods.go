@@ -38,6 +38,13 @@ func against(t traffic, ours connection, g Goal) comparison {
 	return comparison{ours: trial{t, ours}, peer: trial{t, peer}, goal: g}
 }
 
+// filtered returns the comparison of a connection with policies and without.
+func filtered(t traffic, without connection) comparison {
+	with := without
+	with.policies = true
+	return comparison{ours: trial{t, with}, peer: trial{t, without}, goal: atLeast(0.9)}
+}
+
 // podComparisons returns the rows of the benchmark with the given name.
 func podComparisons(benchmark string) []comparison {
 	packet, xdp := connection{driver: afPacket}, connection{driver: afXDP}
@@ -58,6 +65,7 @@ func podComparisons(benchmark string) []comparison {
 			against(oneStream, connection{driver: afXDP, transport: byNative}, Goal{}),
 		},
 		"datagrams": {against(datagrams, xdp, atLeast(0.6)), against(datagrams, packet, Goal{})},
+		"policies":  {filtered(oneStream, packet), filtered(oneStream, xdp), filtered(datagrams, xdp), filtered(oneStream, sealed)},
 		"ping": {
 			against(pings, xdp, Goal{}), against(pings, packet, Goal{}),
 			against(pings, connection{driver: afXDP, polling: true}, atMost(1.5)),

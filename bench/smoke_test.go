@@ -77,6 +77,7 @@ func TestAgent(t *testing.T) {
 	smoke(t, "streams", binary, 4)
 	smoke(t, "nodes", binary, 5)
 	smoke(t, "datagrams", binary, 2)
+	smoke(t, "policies/UDP", binary, 1)
 	smoke(t, "ping", binary, 3)
 	smoke(t, "ping/af_packet", binary, 1)
 }
