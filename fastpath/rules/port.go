@@ -45,6 +45,7 @@ type Query struct {
 	Service   Service
 	Direction Direction
 	NotIP     bool // true if the frame has no IP header, and so no Address
+	Borrowed  bool // true if Address is the static address of another host than the other end
 }
 
 // Verdict is the answer to a [Query].

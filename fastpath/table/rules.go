@@ -100,9 +100,9 @@ func (s *Snapshot) Explain(p *Port, other Target, q rules.Query) rules.Explanati
 }
 
 // labelled returns the other end of a flow if its labels count, and otherwise nil. They count only for the
-// network's own addresses, and not for a packet that a router forwards for another member.
+// network's own addresses, and not for a packet that a host forwards for another member.
 func (s *Snapshot) labelled(n *NetworkView, other Target, q *rules.Query) *rules.Peer {
-	if other.External() || !q.NotIP && !n.isOwn(q.Address) {
+	if other.External() || q.Borrowed || !q.NotIP && !n.isOwn(q.Address) {
 		return nil
 	}
 	peer := s.peer(n, other)
@@ -140,15 +140,18 @@ func (v *NetworkView) isOwn(ip packet.IP) bool {
 	return (len(v.prefixes) == 0 || v.Contains(ip)) && !v.RoutesLinkLocal6(ip)
 }
 
-// isForeign reports whether ip is a broadcast address, or is bound to another than the given host. A virtual
-// address belongs to all members of its owner's namespace.
+// isForeign reports whether ip is a broadcast address, is bound to another than the given host, or is free in a network
+// where no host can take it. A virtual address belongs to all members of its owner's namespace.
 func (s *Snapshot) isForeign(n *NetworkView, host Target, ip packet.IP) bool {
 	neighbor, known := s.Neighbor(n.index, ip)
 	if !known {
-		return n.isBroadcast(ip)
+		return n.isBroadcast(ip) || !n.Learning.Enabled && len(n.prefixes) > 0 && !ip.IsLinkLocal6()
 	}
 	owner := s.FDB(n.index, neighbor.MAC48())
-	if owner == 0 || owner.IsHost(host) {
+	if owner == 0 {
+		return !neighbor.Movable()
+	}
+	if owner.IsHost(host) {
 		return false
 	}
 	return neighbor&neighborVirtual == 0 || !s.peer(n, owner).SameNamespace(s.peer(n, host))

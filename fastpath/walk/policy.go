@@ -43,6 +43,7 @@ type policyQuery struct {
 	port     *table.Port
 	peer     table.Target
 	about    *flow.Packet
+	borrowed bool
 	log      *[]PolicyCheck // nil unless the frame is traced
 }
 
@@ -56,7 +57,7 @@ func (q *policyQuery) Permits(d rules.Direction, s rules.Service) bool {
 }
 
 func (q *policyQuery) question(d rules.Direction, s rules.Service) rules.Query {
-	return rules.Query{Direction: d, Service: s, Address: q.about.Remote, NotIP: q.about.NotIP}
+	return rules.Query{Direction: d, Service: s, Address: q.about.Remote, NotIP: q.about.NotIP, Borrowed: q.borrowed}
 }
 
 // passesBothPolicies is passesPolicies for the two ends of a frame to the local port "to". The argument "from" is nil
@@ -153,8 +154,8 @@ func ownerOf(s *table.Snapshot, net table.NetIndex, ip packet.IP) uint64 {
 // ask returns the rules of port p for a packet whose other end is "peer". It also sets the packet's Host. The argument
 // "mac" is that of the other end as the frame names it, which may be the gateway's.
 func (x *policyState) ask(s *table.Snapshot, p *table.Port, peer table.Target, mac uint64, about *flow.Packet) flow.Rules {
-	about.Host = hostOf(s, p.Net, peer, mac, about)
-	x.query = policyQuery{s, p, peer, about, nil}
+	x.query = policyQuery{snapshot: s, port: p, peer: peer, about: about}
+	about.Host, x.query.borrowed = hostOf(s, p.Net, peer, mac, about)
 	if x.checker.DryRun {
 		x.query.log = &x.asked
 	}
@@ -163,25 +164,22 @@ func (x *policyState) ask(s *table.Snapshot, p *table.Port, peer table.Target, m
 
 // hostOf returns the value of [flow.Packet.Host]. It must stay the same when the host migrates, when a virtual address
 // moves and when a route changes its next hop. It must differ for a later pod that gets the address, and for a host that
-// only claims to have it.
-func hostOf(s *table.Snapshot, net table.NetIndex, peer table.Target, mac uint64, about *flow.Packet) uint64 {
-	const unproven = 1 << 48
+// only claims to have it. The result "borrowed" is true if the address is the static one of another host.
+func hostOf(s *table.Snapshot, net table.NetIndex, peer table.Target, mac uint64, about *flow.Packet) (_ uint64, borrowed bool) {
 	if about.NotIP {
-		return mac
+		return mac, false
 	}
 	n, known := s.Neighbor(net, about.Remote)
 	switch {
-	case !known:
+	case !known, n.Static() && n.Movable(): // several hosts may send from a routed or virtual address
 		if s.MayUse(net, peer, about.Remote) {
-			return 0
+			return 0, false
 		}
-	case n.Static() && n.Movable(): // a virtual address, from which all its endpoints may send
-		return 0
+		return mac, false // the value stays if a static Neighbor arrives for this host
 	case n.MAC48() != mac && !peer.External() && !s.FDB(net, n.MAC48()).IsHost(peer):
+		return mac, n.Static()
 	case n.Static():
-		return n.MAC48()
-	default:
-		return 0
+		return n.MAC48(), false
 	}
-	return unproven | mac
+	return 0, false
 }
