@@ -28,8 +28,8 @@ const (
 	APIUnreachable Code = "APIUnreachable"
 	// APIForbidden means that the API server does not allow the agent to list or watch a kind of object.
 	APIForbidden Code = "APIForbidden"
-	// CRDMissing means that one of picot's CRDs is missing or is being deleted. The agent forwards with the last known
-	// state, is unready, and attaches no pod.
+	// CRDMissing means that a CRD that picot needs is missing, unusable or being deleted. The agent forwards with the last
+	// known state, is unready, and attaches no pod.
 	CRDMissing Code = "CRDMissing"
 	// DeletionsHeld means that the agent delays deletions for --deletion-hold, because they look like an accident.
 	DeletionsHeld Code = "DeletionsHeld"
