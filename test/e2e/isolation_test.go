@@ -11,9 +11,11 @@ import (
 	"testing"
 	"time"
 
+	"picot.dev/picot/agent/manifests"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
 )
 
 // isolate writes network red with an isolation, "" for none.
@@ -24,6 +26,12 @@ func (c *cluster) isolate(isolation string) {
 		extra += "\nisolation: " + isolation
 	}
 	c.must(c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, extra))
+}
+
+// oneWay returns an isolation whose only rule is about the frames from one group of pods to another.
+func oneWay(byDefault string, from, to int) string {
+	const group = `[{namespaceSelector: {}, podSelector: {matchLabels: {group: "%d"}}}]`
+	return fmt.Sprintf("{default: %s, rules: [{from: "+group+", to: "+group+"}]}", byDefault, from, to)
 }
 
 // outcome is the result of a few echo requests.
@@ -93,7 +101,7 @@ func (c *cluster) denied(p *lab.Pod) uint64 {
 	return portOf(c.t, c.status(p.Node), p.Device).Drops["segment_denied"]
 }
 
-// The segments' rules on the sending side, toward a pod of the same node and of
+// The isolation rules on the sending side, toward a pod of the same node and of
 // another one, v4 and v6 alike, changed while everything runs.
 func TestIsolationOnTheSendingSide(t *testing.T) {
 	t.Parallel()
@@ -119,12 +127,12 @@ func TestIsolationOnTheSendingSide(t *testing.T) {
 		deniedAtOne, deniedAtTwo, deniedAtFarTwo bool
 	}{
 		{name: "none", toTwo: yes, toFarOne: yes, toFarTwo: yes, fromTwo: yes},
-		{name: "allow but 1 to 2", isolation: "{default: allow, rules: [{from: [1], to: [2]}]}",
+		{name: "allow but 1 to 2", isolation: oneWay("allow", 1, 2),
 			toTwo: no, toFarOne: yes, toFarTwo: no, fromTwo: noAnswer, deniedAtOne: true},
 		{name: "deny", isolation: "{default: deny}", deniedAtOne: true, deniedAtTwo: true},
-		{name: "deny but 1 to 1", isolation: "{default: deny, rules: [{from: [1], to: [1]}]}",
+		{name: "deny but 1 to 1", isolation: oneWay("deny", 1, 1),
 			toFarOne: yes, deniedAtOne: true, deniedAtTwo: true},
-		{name: "deny but 1 to 2, one way", isolation: "{default: deny, rules: [{from: [1], to: [2]}]}",
+		{name: "deny but 1 to 2, one way", isolation: oneWay("deny", 1, 2),
 			toTwo: noAnswer, toFarTwo: noAnswer, deniedAtOne: true, deniedAtTwo: true, deniedAtFarTwo: true},
 		{name: "none again", toTwo: yes, toFarOne: yes, toFarTwo: yes, fromTwo: yes},
 	} {
@@ -155,16 +163,18 @@ func TestIsolationOnTheReceivingSide(t *testing.T) {
 	k := newKernelPeer(t)
 	k.decapsulate()
 	k.encapsulate("l2encap.red", k.linux.Locator.Addr().Next())
-	k.isolate("{default: deny, rules: [{from: [7], to: [7]}]}")
+	k.isolate("{default: deny, rules: [{from: [{namespaceSelector: {}}], to: [{sameNamespace: true}]}]}")
+	state, _ := manifests.Load(k.Manifests())
+	member := state.Endpoints[model.EndpointKey{Namespace: lab.EndpointNamespace, Name: k.host.Name}].Segment
 	denied := func() uint64 { return k.status(k.pod.Node).Uplinks[0].Drops["segment_denied"] }
 	number := 0
-	for _, segment := range []uint32{7, 9, 0, 7} {
+	for _, segment := range []uint32{member, member ^ 1, 0, member} {
 		t.Run(fmt.Sprint("from ", segment), func(t *testing.T) {
 			via := fmt.Sprintf("encap seg6 mode l2encap.red segs %s dev %s", k.sid(k.pod.Node, segment), lab.UplinkDevice)
 			k.on(k.linux,
 				fmt.Sprintf("ip route replace %s/32 %s", k.pod.IP4(), via),
 				fmt.Sprintf("ip -6 route replace %s/128 %s", k.pod.IP6(), via))
-			allowed := segment == 7
+			allowed := segment == member
 			all := trials(k.host, k.pod, outcome{allowed, allowed})
 			testnet.Eventually(t, patience, "the policy", func() error { number++; return k.run(number, all, 5*time.Second) })
 			before := denied()
