@@ -105,17 +105,20 @@ func TestPoliciesFollowTheirCRD(t *testing.T) {
 func TestNetworkWithSegmentNumbersStaysClosed(t *testing.T) {
 	t.Parallel()
 	const (
-		crd    = crdPath + "networks.picot.dev"
-		red    = "/apis/picot.dev/v1alpha1/networks/red"
-		spec   = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/"
-		old    = `{"type": "object", "x-kubernetes-preserve-unknown-fields": true}`
-		object = "{apiVersion: picot.dev/v1alpha1, kind: Network, metadata: {name: %s}, spec: {namespaceSelector: {}, isolation: {default: allow, rules: [{from: [1], to: [2]}]}}}"
+		crd     = crdPath + "networks.picot.dev"
+		binding = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings/picot-isolation"
+		red     = "/apis/picot.dev/v1alpha1/networks/red"
+		spec    = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/"
+		old     = `{"type": "object", "x-kubernetes-preserve-unknown-fields": true}`
+		object  = "{apiVersion: picot.dev/v1alpha1, kind: Network, metadata: {name: %s}, spec: {namespaceSelector: {}, isolation: {default: allow, rules: [{from: [1], to: [2]}]}}}"
 	)
 	s := server(t)
+	s.Patch(t, binding, `{"spec": {"validationActions": ["Audit"]}}`)
 	s.JSONPatch(t, crd, `[{"op": "move", "from": "`+spec+`isolation", "path": "`+spec+`next"}, {"op": "add", "path": "`+spec+`isolation", "value": `+old+`}]`)
 	testnet.Eventually(t, 0, "the old CRD", func() error { return s.TryApply(t, fmt.Sprintf(object, "red")) })
 	s.JSONPatch(t, crd, `[{"op": "move", "from": "`+spec+`next", "path": "`+spec+`isolation"}]`)
 	testnet.Until(t, "the new CRD", func() bool { return s.TryApply(t, fmt.Sprintf(object, unique("late"))) != nil })
+	s.Patch(t, binding, `{"spec": {"validationActions": ["Deny"]}}`)
 
 	startController(t, s, controller.Options{})
 	a, c := startNode(t, s, "node-a", config{}), s.Client(t)
@@ -131,6 +134,7 @@ func TestNetworkWithSegmentNumbersStaysClosed(t *testing.T) {
 		}
 		return err
 	})
+	s.Patch(t, red, `{"metadata": {"finalizers": null}}`)
 	s.Patch(t, red, `{"spec": {"isolation": {"rules": [{"from": [{"outside": true}], "to": [{"namespaceSelector": {"matchLabels": {"team": "a"}}}]}]}}}`)
 	a.until(t, "the rewritten rules and the labels that they need", func(s *model.State) bool {
 		i := s.Networks["red"].Isolation

@@ -1,0 +1,36 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package agent
+
+import (
+	"context"
+	"path/filepath"
+	"sync"
+	"testing"
+
+	"picot.dev/picot/internal/atomicfile"
+	"picot.dev/picot/internal/lab/testnet"
+)
+
+// A restart must not lift a policy whose manifest was broken meanwhile.
+func TestAgentDoesNotStartWithoutABrokenPolicy(t *testing.T) {
+	const valid = "{apiVersion: k8s.cni.cncf.io/v1beta1, kind: MultiNetworkPolicy, metadata: {name: db, annotations: {k8s.v1.cni.cncf.io/policy-for: red}}}"
+	a := &Agent{desired: make(chan update)}
+	a.config.Manifests = t.TempDir()
+	write := func(text string) {
+		testnet.Must(t, atomicfile.Write(filepath.Join(a.config.Manifests, "db.yaml"), []byte(text), atomicfile.Options{}))
+	}
+	write(valid[:len(valid)-1])
+	var group sync.WaitGroup
+	defer group.Wait()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	group.Go(func() { _ = a.follow(ctx) })
+	if u := <-a.desired; u.synced || u.findings.Ready() {
+		t.Errorf("synced %t, findings %v", u.synced, u.findings)
+	}
+	write(valid)
+	if u := <-a.desired; !u.synced || len(u.delta.Policies) != 1 {
+		t.Errorf("after the correction: %+v", u)
+	}
+}
