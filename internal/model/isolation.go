@@ -22,7 +22,6 @@ type IsolationPeer struct {
 	// SameNamespace narrows the selectors to the namespace of the member at the frame's other end.
 	SameNamespace    bool
 	Namespaces, Pods Selector
-	Segment          uint32 // the peer's number, for the rules that do not use selectors yet
 }
 
 // Restricts reports whether the isolation settings may deny any traffic.
@@ -55,14 +54,6 @@ func (i *Isolation) Allows(from, to Party, namespaces map[string]Namespace) bool
 			matches, known := p.Namespaces.MatchesNamespace(host.Namespace, namespaces)
 			return (matches || !known && !i.DefaultDeny) && (sameNamespace || !p.SameNamespace) && p.Pods.Matches(host.Label)
 		})
-	}
-	return i.DefaultDeny == slices.ContainsFunc(i.Rules, func(r IsolationRule) bool { return names(r.From, from) && names(r.To, to) })
-}
-
-// Allowed reports whether an endpoint in the first segment may send frames to an endpoint in the second.
-func (i *Isolation) Allowed(from, to uint32) bool {
-	names := func(peers []IsolationPeer, segment uint32) bool {
-		return slices.ContainsFunc(peers, func(p IsolationPeer) bool { return p.Segment == segment })
 	}
 	return i.DefaultDeny == slices.ContainsFunc(i.Rules, func(r IsolationRule) bool { return names(r.From, from) && names(r.To, to) })
 }
