@@ -26,7 +26,10 @@ const ForField = "metadata.annotations"
 const (
 	maxTargets   = 64
 	maxSelectors = 1000  // peers with selectors
-	maxEntries   = 10000 // rules, ports and prefixes
+	maxEntries   = 10000 // rules, ports, prefixes, and the requirements and values of selectors
+	// These limits hold for each selector.
+	maxRequirements = 64
+	maxValues       = 1000
 )
 
 // Parse validates a policy without regard to other objects, and returns its first mistake, if any. A policy with a
@@ -35,11 +38,11 @@ const (
 // The result's Networks are the names in policy-for, as if no NetworkAttachmentDefinition existed.
 func Parse(o *Object) (model.Policy, []model.Problem) {
 	p := parser{key: model.PolicyKey{Namespace: o.Namespace, Name: o.Name}}
+	out := model.Policy{PolicyKey: p.key, UID: string(o.UID), For: p.targets(o.Annotations[ForAnnotation])}
 	if o.specError != nil {
 		field, reason := describe(o.specError)
 		p.invalid(field, "write the spec of a NetworkPolicy", "%s", reason)
 	}
-	out := model.Policy{PolicyKey: p.key, UID: string(o.UID), For: p.targets(o.Annotations[ForAnnotation])}
 	for _, target := range out.For {
 		out.Networks = append(out.Networks, target.Name)
 	}
@@ -54,7 +57,7 @@ func Parse(o *Object) (model.Policy, []model.Problem) {
 		out.Egress.Rules = append(out.Egress.Rules, p.rule(fmt.Sprintf("spec.egress[%d]", i), "to", r.To, r.Ports))
 	}
 	if p.selectors > maxSelectors || p.entries > maxEntries {
-		p.invalid("spec", "use fewer and wider ones", "a policy can have %d peers with selectors, and %d rules, ports and prefixes", maxSelectors, maxEntries)
+		p.invalid("spec", "use fewer and wider ones", "a policy can have %d peers with selectors, and %d rules, ports, prefixes and terms of selectors", maxSelectors, maxEntries)
 	}
 	out.Invalid = len(p.problems) > 0
 	for _, d := range []*model.Direction{&out.Ingress, &out.Egress} {
@@ -125,6 +128,18 @@ func (p *parser) types(s *networkingv1.NetworkPolicySpec) (ingress, egress bool)
 }
 
 func (p *parser) selector(field string, in *metav1.LabelSelector) model.Selector {
+	if in == nil {
+		return nil
+	}
+	requirements, values := len(in.MatchLabels)+len(in.MatchExpressions), 0
+	for _, r := range in.MatchExpressions {
+		values += len(r.Values)
+	}
+	if requirements > maxRequirements || values > maxValues {
+		p.invalid(field, "give the pods or namespaces a common label", "a selector can have %d labels and expressions, and %d values", maxRequirements, maxValues)
+		return nil
+	}
+	p.entries += requirements + values
 	s, err := ParseSelector(in)
 	if err != nil {
 		p.invalid(field, SelectorRemedy, "%v", err)

@@ -79,6 +79,9 @@ func TestDefaultsAreThoseOfNetworkPolicy(t *testing.T) {
 
 func TestInvalidPolicyIsolatesAndAllowsNothing(t *testing.T) {
 	const db = "podSelector: {matchLabels: {app: db}}"
+	wide := func(n int) string {
+		return "{matchExpressions: [" + strings.Repeat("{key: a, operator: DoesNotExist}, ", n) + "]}"
+	}
 	rule := func(text string) string { return "{" + db + ", ingress: [{}, " + text + "]}" }
 	for _, c := range []struct{ spec, field, want string }{
 		{rule("{form: [{podSelector: {}}]}"), "[1].form", "{app=db} in"},
@@ -99,6 +102,10 @@ func TestInvalidPolicyIsolatesAndAllowsNothing(t *testing.T) {
 		{rule("{ports: [{port: sql, endPort: 8}]}"), "endPort", "{app=db} in"},
 		{rule("{ports: [{protocol: tcp}]}"), "protocol", "{app=db} in"},
 		{rule("{from: [" + strings.Repeat("{podSelector: {}}, ", maxSelectors+1) + "]}"), "spec", "{app=db} in"},
+		{rule("{from: [{podSelector: " + wide(maxRequirements+1) + "}]}"), "podSelector", "{app=db} in"},
+		{rule("{from: [" + strings.Repeat("{podSelector: "+wide(maxRequirements)+"}, ", 200) + "]}"), "spec", "{app=db} in"},
+		{"{podSelector: " + wide(maxRequirements+1) + "}", "podSelector", "{} in"},
+		{"{podSelector: {matchExpressions: [{key: a, operator: In, values: [" + strings.Repeat("v, ", maxValues+1) + "]}]}}", "podSelector", "{} in"},
 		{"{egress: [{ports: [{port: 99999999999}]}], " + db + "}", "spec", "{app=db} in out"},
 		{"{policyTypes: [egress]}", "policyTypes[0]", "{} in out"},
 		{"{policyTypes: Egress}", "policyTypes", "{} in out"},
