@@ -40,7 +40,7 @@ type File struct {
 	// failure is the error of the last write of the checkpoint file, or nil.
 	failure error
 	// writing is non-nil while a background goroutine writes the checkpoint. During that time only that
-	// goroutine may use the fields file and encoder.
+	// goroutine may use the fields file, encoder and maxSize.
 	writing chan error
 
 	created  bool        // true once this process has written a checkpoint file that it can append to
@@ -51,6 +51,7 @@ type File struct {
 
 	file    *os.File // the checkpoint file, open for appending; nil if it is closed
 	encoder *gob.Encoder
+	maxSize int64 // the size of the file above which the next write replaces it
 }
 
 // format is the version of the file layout. Increase it for a change that gob cannot decode compatibly.
@@ -71,6 +72,8 @@ const (
 	// minAppendLimit prevents frequent rewrites of a small checkpoint file. At least this many changes can be
 	// appended before the whole file is rewritten.
 	minAppendLimit = 1000
+	// minAppendBytes is the same in bytes, because one change can be large. The file may also double its size.
+	minAppendBytes = 4 << 20
 )
 
 type fileHeader struct {
@@ -247,7 +250,7 @@ func (c *File) close() {
 // write returns a function that writes the queued changes, or the whole desired state, to the checkpoint
 // file. Call that function exactly once.
 func (c *File) write(s model.State) func() error {
-	if c.rewrite {
+	if c.rewrite || c.size() > c.maxSize {
 		c.created, c.rewrite, c.changes, c.appended = true, false, model.Delta{}, 0
 		parts := partsOf(s)
 		return func() error { return c.replace(parts) }
@@ -282,7 +285,17 @@ func (c *File) replace(parts []*filePart) error {
 		return err
 	}
 	c.file, c.encoder = f, encoder
+	c.maxSize = 2*c.size() + minAppendBytes
 	return nil
+}
+
+// size returns the size of the open checkpoint file, or 0.
+func (c *File) size() int64 {
+	info, err := c.file.Stat()
+	if err != nil {
+		return 0
+	}
+	return info.Size()
 }
 
 // partsOf splits the desired state into filePart values for the checkpoint file. It copies only pointers to

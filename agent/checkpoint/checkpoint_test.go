@@ -312,3 +312,19 @@ func TestPolicyIsWrittenAtOnce(t *testing.T) {
 	}
 	testnet.Must(t, c.Flush(s))
 }
+
+// The run directory is in memory, and a tenant can edit a large policy as often as it likes.
+func TestEditsOfALargePolicyDoNotFillTheDisk(t *testing.T) {
+	c, s := testCheckpoint(t.TempDir()), model.NewState()
+	defer c.close()
+	key := model.PolicyKey{Namespace: "shop", Name: "db"}
+	large := &model.Policy{PolicyKey: key, Pods: model.NamespaceNamed(strings.Repeat("x", 1<<20))}
+	for range 20 {
+		c.change(t, &s, model.Delta{Policies: map[model.PolicyKey]*model.Policy{key: large}})
+	}
+	info, err := os.Stat(c.path)
+	testnet.Must(t, err)
+	if info.Size() > 10<<20 {
+		t.Errorf("the checkpoint of a policy of 1 MiB has %d MiB", info.Size()>>20)
+	}
+}
