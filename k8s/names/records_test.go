@@ -38,6 +38,7 @@ func TestOnlyAHeadlessServiceWithoutSelectorGetsRecords(t *testing.T) {
 		"no network":      {func(s *corev1.Service) { delete(s.Annotations, networkAnnotation) }, "names no Network", false},
 		"no selector":     {func(s *corev1.Service) { delete(s.Annotations, selectorAnnotation) }, "selects no pods", false},
 		"a blank one":     {func(s *corev1.Service) { s.Annotations[selectorAnnotation] = " " }, "selects no pods", false},
+		"a huge one":      {func(s *corev1.Service) { s.Annotations[selectorAnnotation] = strings.Repeat("!a,", 50000) + "b" }, "longer than", false},
 		"YAML":            {func(s *corev1.Service) { s.Annotations[selectorAnnotation] = "app: db" }, "such as app=db", false},
 	} {
 		object := headless()

@@ -20,6 +20,9 @@ const (
 	selectorAnnotation = v1alpha1.Group + "/selector"
 )
 
+// maxSelector limits the length of a selector, because one process evaluates those of all tenants.
+const maxSelector = 4096
+
 // service is a Service that can have records in a Network.
 type service struct {
 	*corev1.Service
@@ -48,6 +51,9 @@ func parseService(s *corev1.Service) (*service, finding.List) {
 		return nil, about(keyOf(s), finding.ServiceInvalid, "picot writes no EndpointSlices, because "+cause, remedy)
 	}
 	network := strings.TrimSpace(s.Annotations[networkAnnotation])
+	if len(s.Annotations[selectorAnnotation]) > maxSelector {
+		return invalid(fmt.Sprintf("the annotation %s is longer than %d bytes", selectorAnnotation, maxSelector), "give the pods a common label")
+	}
 	selector, err := labels.Parse(s.Annotations[selectorAnnotation])
 	switch {
 	case len(s.Spec.Selector) > 0:
