@@ -278,8 +278,8 @@ func (b *portStates) closed(k model.EndpointKey) bool {
 }
 
 // findingOf converts the problem of an object. A starting pod that asks for a MAC or address that it cannot have
-// harms only itself. A running pod's endpoint is kept, and only a change by someone else gives it a problem.
-// A policy is a tenant's too.
+// harms only itself. A running pod's endpoint is kept, and only its labels or a change by someone else give it a
+// problem. A policy is a tenant's too.
 func findingOf(p model.Problem, endpoint func(model.EndpointKey) (resolve.Endpoint, bool)) finding.Finding {
 	f := finding.Of(p)
 	if p.Object.Kind == model.KindPolicy {
@@ -287,7 +287,7 @@ func findingOf(p model.Problem, endpoint func(model.EndpointKey) (resolve.Endpoi
 		return f
 	}
 	if f.Code == finding.ObjectConflict || f.Code == finding.AddressOutsideNetwork || f.Code == finding.ObjectInvalid {
-		if e, _ := endpoint(model.EndpointKey{Namespace: p.Object.Namespace, Name: p.Object.Name}); e.Attachment != "" && !e.Kept {
+		if e, _ := endpoint(model.EndpointKey{Namespace: p.Object.Namespace, Name: p.Object.Name}); e.Attachment != "" && (!e.Kept || p.Field == resolve.LabelsField) {
 			f.Severity = finding.Workload
 		}
 	}

@@ -32,3 +32,14 @@ func TestAddressOfAStartingPodIsNoProblemOfTheCluster(t *testing.T) {
 		}
 	}
 }
+
+// A tenant can add labels to a running pod.
+func TestTooManyLabelsAreNoProblemOfTheCluster(t *testing.T) {
+	p := model.Problem{Field: resolve.LabelsField, Is: model.ErrInvalid}
+	got := findingOf(p, func(model.EndpointKey) (resolve.Endpoint, bool) {
+		return resolve.Endpoint{Attachment: "id", Kept: true}, true
+	})
+	if got.Severity != finding.Workload {
+		t.Errorf("severity %s, want %s", got.Severity, finding.Workload)
+	}
+}

@@ -4,6 +4,7 @@ package tables
 
 import (
 	"fmt"
+
 	"picot.dev/picot/fastpath/rules"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
@@ -46,7 +47,7 @@ func (t *Tables) Findings() (list finding.List) {
 		for _, d := range []rules.Direction{rules.Ingress, rules.Egress} {
 			if t.Policies(key).TooLarge(d) {
 				list = append(list, finding.Finding{
-					Code: finding.NotProgrammed, Object: PortRef(key), Severity: finding.Problem,
+					Code: finding.NotProgrammed, Object: PortRef(key), Severity: finding.Workload,
 					Cause:  fmt.Sprintf("the %s rules of its policies are too large together, so they allow nothing", d),
 					Remedy: "name fewer peers or ports in the policies that select it",
 				})

@@ -9,6 +9,7 @@ import (
 
 	"picot.dev/picot/fastpath/rules"
 	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
@@ -156,8 +157,8 @@ func TestRulesThatAreTooLargeAreAFinding(t *testing.T) {
 		ts.Apply(d)
 	}
 	attach(t, ts, "db")
-	if list := ts.Findings(); len(list) != 1 || list[0].Object != PortRef(endpointKey("db")) {
-		t.Errorf("findings %v, want one about the endpoint", list)
+	if list := ts.Findings(); len(list) != 1 || list[0].Object != PortRef(endpointKey("db")) || list[0].Severity != finding.Workload {
+		t.Errorf("findings %v, want one about the endpoint that raises no alert", list)
 	}
 	if ts.Apply(allow("large", nil, model.PolicyRule{}, "red")); len(ts.Findings()) != 0 {
 		t.Errorf("findings after the correction: %v", ts.Findings())

@@ -170,11 +170,14 @@ func (r *Resolver) followLabels(e *endpointRow) {
 	}
 }
 
+// LabelsField is the field of the problem that a workload has too many labels.
+const LabelsField = "spec.podLabels"
+
 // profileProblem returns a problem if the workload of e has too many labels. Rules could not be applied to it.
 func profileProblem(e *Endpoint) *model.Problem {
 	if e.Profile.Known() {
 		return nil
 	}
-	return &model.Problem{Object: endpointRef(e.EndpointKey), Field: "spec.podLabels", Is: model.ErrInvalid,
+	return &model.Problem{Object: endpointRef(e.EndpointKey), Field: LabelsField, Is: model.ErrInvalid,
 		Reason: "the workload has " + model.ProfileLimits, Remedy: "remove some labels"}
 }
