@@ -4,6 +4,7 @@ package resolve
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"picot.dev/picot/internal/model"
@@ -17,6 +18,9 @@ import (
 // KindDefinition is the API kind of Multus' NetworkAttachmentDefinitions.
 const KindDefinition = "NetworkAttachmentDefinition"
 
+// A tenant can write any number of faulty policies. Only those with the first names in each namespace are reported.
+const maxReported, maxPolicyProblems = 20, 4
+
 // policies holds the MultiNetworkPolicies and the objects that they name.
 type policies struct {
 	rows map[model.PolicyKey]*policyRow
@@ -26,12 +30,14 @@ type policies struct {
 	// byName has the policies that depend on a Network or on a NetworkAttachmentDefinition, by that object's name.
 	byName map[string]map[model.PolicyKey]bool
 	dirty  map[model.PolicyKey]bool
+	faulty map[string]map[string]bool // the names of the policies with problems, by namespace
 }
 
 // policyRow is a stored policy. Its Networks are those in which it has held so far.
 type policyRow struct {
 	model.Policy
 	mistakes []model.Problem
+	problems []model.Problem // the mistakes that are picot's to report, and the problems of policy-for
 }
 
 // SetPolicy stores a MultiNetworkPolicy, or deletes it if o is nil.
@@ -47,12 +53,18 @@ func (r *Resolver) SetPolicy(k model.PolicyKey, o *policy.Object) {
 	v, mistakes := policy.Parse(o)
 	switch v.Networks = nil; {
 	case !had || last.UID != v.UID:
-	case v.Invalid && !last.Invalid:
+	case v.Invalid && !last.Invalid && r.holdsSomewhere(&last):
 		v, mistakes = last, markKept(mistakes)
 	case slices.Equal(last.For, v.For):
 		v.Networks = last.Networks
 	}
-	r.putPolicy(k, &policyRow{v, mistakes})
+	r.putPolicy(k, &policyRow{Policy: v, mistakes: mistakes})
+}
+
+// holdsSomewhere reports whether a policy holds in a Network that exists.
+func (r *Resolver) holdsSomewhere(p *model.Policy) bool {
+	names, _ := r.networksOf(p)
+	return slices.ContainsFunc(names, r.hasNetwork)
 }
 
 // PolicyUID returns the UID of a stored policy, or "".
@@ -103,6 +115,7 @@ func (r *Resolver) SetDefinition(namespace, name, network string, exists bool) {
 }
 
 func (r *Resolver) resolvePolicies() {
+	review := map[string]bool{} // the namespaces whose faulty policies have changed
 	for k := range r.policies.dirty {
 		var next *model.Policy
 		var list []model.Problem
@@ -113,15 +126,30 @@ func (r *Resolver) resolvePolicies() {
 			if len(row.Networks) > 0 {
 				next = new(row.Policy)
 			}
-			// The mistakes of a policy that is only for other plugins' networks are not picot's to report.
-			if len(row.Networks) > 0 || len(row.For) == 0 {
-				list = append(list, row.mistakes...)
+			// The mistakes of a policy that is only for other plugins' networks are not picot's to report. An
+			// invalid entry of policy-for may be meant for a Network.
+			if len(row.Networks) > 0 || len(row.mistakes) > 0 && row.mistakes[0].Field == policy.ForField {
+				list = slices.Concat(row.mistakes, list)
 			}
+			row.problems = slices.Clone(list[:min(len(list), maxPolicyProblems)])
 		}
-		r.setProblems(k.Ref(), list)
+		if len(list) > 0 || r.policies.faulty[k.Namespace][k.Name] {
+			setMember(r.policies.faulty, k.Namespace, k.Name, len(list) > 0)
+			r.setProblems(k.Ref(), nil)
+			review[k.Namespace] = true
+		}
 		publish(r.state.Policies, &r.delta.Policies, k, next)
 	}
 	clear(r.policies.dirty)
+	for namespace := range review {
+		for i, name := range slices.Sorted(maps.Keys(r.policies.faulty[namespace])) {
+			if k := (model.PolicyKey{Namespace: namespace, Name: name}); i < maxReported {
+				r.setProblems(k.Ref(), r.policies.rows[k].problems)
+			} else {
+				r.setProblems(k.Ref(), nil)
+			}
+		}
+	}
 }
 
 // networksOf returns the names of the networks in which a policy holds, and the problems of its annotation.
@@ -134,7 +162,7 @@ func (r *Resolver) networksOf(p *model.Policy) (names []string, list []model.Pro
 		switch network, defined := r.policies.definitions[target]; {
 		case !defined:
 			if names = append(names, target.Name); !r.hasNetwork(target.Name) {
-				problem("correct the name, or create the object", "policy-for names %s, which is neither a %s in %s nor a Network",
+				problem("correct the name, or create the object", "policy-for names %s, which is neither a %s of one Network in %s nor a Network",
 					target.Name, KindDefinition, target.Namespace)
 			}
 		case network != "":

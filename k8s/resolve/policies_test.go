@@ -63,6 +63,9 @@ func TestWhereAPolicyHolds(t *testing.T) {
 		{"and the policy is recreated", []step{net, write("1", "net"), undefine, write("2", "net")}, "[net] 1", "neither"},
 		{"the definition is changed", []step{net, write("1", "net"), define("shop", "net", "blue")}, "[blue red] 1", "still holds"},
 		{"the annotation is changed", []step{write("1", "red"), write("1", "blue")}, "[blue] 1", ""},
+		{"a wrong entry after another plugin's", []step{define("shop", "net", ""), write("1", "net, Red")}, "[] 0", "invalid entry"},
+		{"another plugin's, then invalid for a Network", []step{define("shop", "net", ""), write("1", "net"), typo}, "[blue] 0", "typo"},
+		{"for nothing, then invalid for a Network", []step{write("1", "bleu"), typo}, "[blue] 0", "typo"},
 		{"no annotation", []step{write("1", "")}, "[] 0", "missing"},
 		{"new and invalid", []step{typo}, "[blue] 0", "typo"},
 		{"invalid twice", []step{write("1", "red", "typo"), typo}, "[blue] 0", "typo"},
@@ -86,4 +89,36 @@ func TestWhereAPolicyHolds(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Every node sorts and logs these problems, and one records their Events at a rate that all tenants share.
+func TestNamespaceHasFewReportedPolicies(t *testing.T) {
+	r := NewSnapshot("n1").Resolver
+	key := func(namespace string, i int) model.PolicyKey {
+		return model.PolicyKey{Namespace: namespace, Name: fmt.Sprintf("p%03d", i)}
+	}
+	write := func(k model.PolicyKey) {
+		r.SetPolicy(k, &policy.Object{ObjectMeta: metav1.ObjectMeta{Namespace: k.Namespace, Name: k.Name,
+			Annotations: map[string]string{policy.ForAnnotation: "a,b,c,d,e,f,g,h"}}})
+		r.Take()
+	}
+	for i := range 100 {
+		write(key("hostile", 99-i))
+	}
+	write(key("shop", 0))
+	check := func(reported ...model.PolicyKey) {
+		t.Helper()
+		all := r.Problems()
+		if len(all) != maxReported+1 {
+			t.Errorf("%d policies have problems, want %d", len(all), maxReported+1)
+		}
+		for _, k := range reported {
+			if n := len(all[k.Ref()]); n != maxPolicyProblems {
+				t.Errorf("%s has %d problems, want %d", k, n, maxPolicyProblems)
+			}
+		}
+	}
+	check(key("shop", 0), key("hostile", 0))
+	r.SetPolicy(key("hostile", 0), nil)
+	check(key("shop", 0), key("hostile", maxReported))
 }

@@ -65,7 +65,7 @@ func New(node string, bindings Bindings) *Resolver {
 		objects:   map[model.EndpointKey]*v1alpha1.NetworkEndpoint{},
 		kept:      map[model.EndpointKey]keptEndpoint{},
 		policies: policies{rows: map[model.PolicyKey]*policyRow{}, definitions: map[model.Ref]string{},
-			byName: map[string]map[model.PolicyKey]bool{}, dirty: map[model.PolicyKey]bool{}},
+			byName: map[string]map[model.PolicyKey]bool{}, dirty: map[model.PolicyKey]bool{}, faulty: map[string]map[string]bool{}},
 		ids:      idClaims{names: map[uint32]map[string]bool{}, dirty: map[uint32]bool{}},
 		locators: locatorClaims{names: map[netip.Prefix]map[string]bool{}, dirty: map[netip.Prefix]bool{}},
 		links:    map[link]map[string]bool{},

@@ -20,7 +20,8 @@ type Definition struct {
 }
 
 // Network returns the Network to which the definition attaches pods, or "" if it does not use picot. known is false
-// if the definition has no configuration, so that Multus reads a file on each node.
+// if the definition has no configuration, so that Multus reads a file on each node, or if it leaves the choice of
+// Networks to each pod's annotation.
 func (d *Definition) Network() (network string, known bool) {
 	type plugin struct{ Type, Network string }
 	var spec struct{ Config string }
@@ -32,12 +33,13 @@ func (d *Definition) Network() (network string, known bool) {
 		return "", false
 	}
 	_ = json.Unmarshal([]byte(spec.Config), &config) // another plugin of the list may have a "network" of another type
+	ours := false
 	for _, p := range append(config.Plugins, config.plugin) {
-		if p.Type == "picot" && cniapi.IsNetworkName(p.Network) {
+		if ours = ours || p.Type == "picot"; p.Type == "picot" && cniapi.IsNetworkName(p.Network) {
 			network = p.Network
 		}
 	}
-	return network, true
+	return network, network != "" || !ours
 }
 
 // DeepCopyObject implements runtime.Object.
