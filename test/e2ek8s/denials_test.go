@@ -36,16 +36,11 @@ spec:
 	c.server.CreateVM(t, "app")
 	app := c.addLauncher(c.n1, "app", c.server.StartVM(t, "app"), "veth")
 	c.startPod(c.n2, "db", "", "10.0.0.250")
-	connect := func(port int) {
-		_, _ = app.Try("timeout", "0.2", "bash", "-c", fmt.Sprintf("</dev/tcp/10.0.0.250/%d", port))
-	}
 	prints := func(n *lab.Node, want string, args ...string) {
 		t.Helper()
 		c.eventually(30*time.Second, fmt.Sprint(args, " to print ", want), func() error {
-			done := make(chan struct{})
-			go func() { connect(22); close(done) }()
 			out, err := n.Run(testnet.Within(t, time.Minute), picot, append(args, "--run-dir", n.RunDir())...)
-			if <-done; err == nil && !regexp.MustCompile(want).MatchString(strings.Join(strings.Fields(out), " ")) {
+			if err == nil && !regexp.MustCompile(want).MatchString(strings.Join(strings.Fields(out), " ")) {
 				err = fmt.Errorf("it prints %s", out)
 			}
 			return err
@@ -53,13 +48,14 @@ spec:
 	}
 	prints(c.n2, `default/db.net1 red sql sql`, "show", "policies")
 	prints(c.n1, `VERDICT remote.* spec.egress\[0\] of policy default/sql allows it.* the other node checks the receiver's policies`, "trace", "--in", "default/app.net1", "--dst", "10.0.0.250", "--proto", "tcp", "--dport", "22")
+	app.Start(t, "bash", "-c", "while :; do timeout 0.3 bash -c '</dev/tcp/10.0.0.250/22'; sleep 0.1; done")
 	prints(c.n2, `"dst-port":22.*"policies":"default/sql".*"reason":"policy_ingress".*"to-endpoint":"default/db.net1"`,
-		"flows", "--port", "default/db.net1", "--dropped", "--sample", "1", "--duration", "1s")
+		"flows", "--port", "default/db.net1", "--dropped", "--sample", "1", "--count", "1", "--duration", "20s")
 
-	connect(25)
+	app.Exec(t, "bash", "-c", "echo >/dev/udp/10.0.0.250/25")
 	source := netip.MustParsePrefix(addressesOf(app.result)[0]).Addr()
 	c.wantPodEvent("db", "IngressDenied", fmt.Sprintf("TCP from %s (app.net1) to port 22 in Network red: no rule of MultiNetworkPolicy sql allows it", source))
-	c.wantPodEvent("app", "EgressDenied", "TCP to 10.0.0.250 (db.net1) on port 25")
+	c.wantPodEvent("app", "EgressDenied", "UDP to 10.0.0.250 (db.net1) on port 25")
 	c.eventually(30*time.Second, "an Event on the VM", func() error {
 		var list corev1.EventList
 		c.read("/api/v1/namespaces/default/events?fieldSelector=reason=EgressDenied", &list)
