@@ -26,9 +26,18 @@ import (
 	"picot.dev/picot/internal/lab/testnet"
 )
 
-// tracing is two nodes in isolated network red: a of segment 7, b of 7 and s, with
-// port security mac+ip, on the first, c of 7 and x of 66, to whom 7 may not send, on
-// the second. The pods may send more than the underlay takes.
+// privateIsApart is a Network's setting that separates the pods with the label group=private from those with group=open.
+const privateIsApart = `isolation:
+  default: allow
+  rules:
+  - from: [{namespaceSelector: {}, podSelector: {matchLabels: {group: open}}}]
+    to: [{namespaceSelector: {}, podSelector: {matchLabels: {group: private}}}]
+  - from: [{namespaceSelector: {}, podSelector: {matchLabels: {group: private}}}]
+    to: [{namespaceSelector: {}, podSelector: {matchLabels: {group: open}}}]
+`
+
+// tracing is two nodes in network red. The first has a, b and s, which has port security mac+ip. The second has c, and
+// the private x. The pods may send more than the underlay takes.
 type tracing struct {
 	*lab.Lab
 	t             *testing.T
@@ -40,7 +49,7 @@ func newTracing(t *testing.T) *tracing {
 	t.Helper()
 	d := &tracing{Lab: newLab(t, lab.Routed), t: t}
 	testnet.Must(t, d.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"},
-		"gateway: {mac: \"02:00:00:00:00:fe\", addresses: [10.0.0.1, \"fd00:10::1\"]}\nisolation: {default: allow, rules: [{from: [7], to: [66]}]}\n"+
+		"gateway: {mac: \"02:00:00:00:00:fe\", addresses: [10.0.0.1, \"fd00:10::1\"]}\n"+privateIsApart+
 			"grants: [{namespaces: [default], podLabels: {app: secured}, portSecurity: mac+ip}]"))
 	var err error
 	for i, n := range []**lab.Node{&d.n1, &d.n2} {
@@ -48,13 +57,12 @@ func newTracing(t *testing.T) *tracing {
 		testnet.Must(t, err)
 	}
 	for i, p := range []struct {
-		at      **lab.Pod
-		node    *lab.Node
-		segment int
-		spec    string
-	}{{&d.a, d.n1, 7, ""}, {&d.b, d.n1, 7, ""}, {&d.s, d.n1, 7, "podLabels: {app: secured}"}, {&d.c, d.n2, 7, ""}, {&d.x, d.n2, 66, ""}} {
+		at         **lab.Pod
+		node       *lab.Node
+		group, app string
+	}{{&d.a, d.n1, "open", "a"}, {&d.b, d.n1, "open", "b"}, {&d.s, d.n1, "open", "secured"}, {&d.c, d.n2, "open", "c"}, {&d.x, d.n2, "private", "x"}} {
 		*p.at, err = d.AddPod(lab.PodOptions{
-			Name: string(rune('a' + i)), Node: p.node, Network: "red", Labels: map[string]string{"group": fmt.Sprint(p.segment)}, Spec: p.spec, MTU: 1500,
+			Name: string(rune('a' + i)), Node: p.node, Network: "red", Labels: map[string]string{"group": p.group, "app": p.app}, MTU: 1500,
 			MAC: fmt.Sprintf("02:00:00:00:00:1%d", i), Addresses: []string{fmt.Sprintf("10.0.0.1%d", i), fmt.Sprintf("fd00:10::1%d", i)},
 		})
 		testnet.Must(t, err)

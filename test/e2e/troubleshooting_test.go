@@ -29,7 +29,7 @@ var varies = regexp.MustCompile(`([0-9a-f]{2}:){5}[0-9a-f]{2}|\b0x[0-9a-f]+\b|\b
 func TestTroubleshootingPage(t *testing.T) {
 	t.Parallel()
 	d := &duo{Lab: newLab(t, lab.Routed), t: t}
-	testnet.Must(t, d.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, "isolation: {default: allow, rules: [{from: [7], to: [66]}]}"))
+	testnet.Must(t, d.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, privateIsApart))
 	for i, n := range []**lab.Node{&d.n1, &d.n2} {
 		var err error
 		*n, err = d.AddNode(lab.NodeOptions{Name: fmt.Sprintf("node%d", i+1)})
@@ -38,7 +38,7 @@ func TestTroubleshootingPage(t *testing.T) {
 	for i, p := range []**lab.Pod{&d.a, &d.b, &d.c} {
 		var err error
 		*p, err = d.AddPod(lab.PodOptions{
-			Name: []string{"web", "db", "private"}[i], Node: []*lab.Node{d.n1, d.n2, d.n2}[i], Network: "red", Labels: map[string]string{"group": []string{"7", "7", "66"}[i]},
+			Name: []string{"web", "db", "private"}[i], Node: []*lab.Node{d.n1, d.n2, d.n2}[i], Network: "red", Labels: map[string]string{"group": []string{"open", "open", "private"}[i]},
 			MAC: fmt.Sprintf("02:00:00:00:00:0%d", i+1), Addresses: []string{fmt.Sprintf("10.0.0.1%d", i+1), fmt.Sprintf("fd00:10::1%d", i+1)},
 		})
 		testnet.Must(t, err)
