@@ -25,7 +25,7 @@ import (
 )
 
 // TestPoliciesMatchOnlyOurs lists what each admission policy of deploy matches: picot's
-// own kinds and their CRDs, and Leases in picot's own namespaces; other kinds only for agents,
+// own kinds and their CRDs, and Leases in picot's own namespaces; other kinds only for its own accounts,
 // or if an error of the policy refuses nothing.
 // Of a policy with a parameter, a missing one refuses nothing.
 func TestPoliciesMatchOnlyOurs(t *testing.T) {
@@ -42,7 +42,7 @@ func TestPoliciesMatchOnlyOurs(t *testing.T) {
 			bound++
 			for _, m := range matched(p.Spec.MatchConstraints, b.Spec.MatchResources) {
 				t.Logf("%s: %s", b.Name, m)
-				if !agentsOnly(&p) && !failsOpen(&p) && !strings.HasPrefix(m, "picot.dev/") && m != "coordination.k8s.io/leases in picot-nodes" &&
+				if !ownAccountOnly(&p) && !failsOpen(&p) && !strings.HasPrefix(m, "picot.dev/") && m != "coordination.k8s.io/leases in picot-nodes" &&
 					m != "coordination.k8s.io/leases in picot-nodes,picot-system" {
 					t.Errorf("binding %s of policy %s matches %s: not picot's", b.Name, p.Name, m)
 				}
@@ -60,10 +60,12 @@ func TestPoliciesMatchOnlyOurs(t *testing.T) {
 	}
 }
 
-// agentsOnly reports whether a policy cannot refuse the write of any client but an agent.
-func agentsOnly(p *admissionv1.ValidatingAdmissionPolicy) bool {
-	return p.Spec.ParamKind == nil && len(p.Spec.MatchConditions) == 1 &&
-		p.Spec.MatchConditions[0].Expression == "request.userInfo.username == 'system:serviceaccount:picot-system:picot-agent'"
+// ownAccountOnly reports whether a policy cannot refuse the write of any client but an agent or picot-names.
+func ownAccountOnly(p *admissionv1.ValidatingAdmissionPolicy) bool {
+	is := func(account string) bool {
+		return p.Spec.MatchConditions[0].Expression == "request.userInfo.username == 'system:serviceaccount:picot-system:"+account+"'"
+	}
+	return p.Spec.ParamKind == nil && len(p.Spec.MatchConditions) == 1 && (is("picot-agent") || is("picot-names"))
 }
 
 // failsOpen reports whether a policy refuses a write only if one of its rules is false.
