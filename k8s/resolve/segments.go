@@ -11,6 +11,7 @@ import (
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
 // Other nodes recognise the sender of a frame by its node and its segment. A segment is a hash of something that
@@ -102,10 +103,17 @@ func (r *Resolver) storedSegment(e *endpointRow) uint32 {
 	if s := e.Status.Segment; s > 0 && s <= v1alpha1.MaxSegment {
 		return uint32(s)
 	}
-	if last := r.previous.Endpoints[e.EndpointKey]; last.UID == e.UID {
+	if last, ok := r.remembered(e); ok {
 		return last.Segment
 	}
 	return 0
+}
+
+// remembered returns e as the previous agent knew it. A running pod's endpoint may have been recreated since. It is
+// then recognised by its device, whose name follows from the attachment.
+func (r *Resolver) remembered(e *endpointRow) (model.Endpoint, bool) {
+	last, ok := r.previous.Endpoints[e.EndpointKey]
+	return last, ok && (last.UID == e.UID || e.Kept && last.Interface == e.Interface && cniapi.IsDeviceName(e.Interface))
 }
 
 // numberManifests sets the segments of endpoints from manifests. Every node must compute the same ones, whatever it
@@ -148,12 +156,12 @@ func (r *Resolver) SetPodProfile(k model.EndpointKey, attachment string, p model
 // inheritLabels gives a pod's endpoint e the last known profile, because its spec has only the labels that the pod
 // started with. The endpoint old, which e replaces, may be nil.
 func (r *Resolver) inheritLabels(e, old *endpointRow) {
-	last, remembered := r.previous.Endpoints[e.EndpointKey]
+	last, remembered := r.remembered(e)
 	switch {
 	case e.Attachment == "":
 	case e.continues(old):
 		e.Profile, e.podProfile = old.Profile, old.podProfile
-	case remembered && last.UID == e.UID:
+	case remembered:
 		e.Profile = last.Profile
 	}
 	r.followLabels(e)

@@ -50,16 +50,19 @@ func TestSegmentIsUniqueConstantAndNotReused(t *testing.T) {
 	}
 	deleteA := func(r *Resolver) { r.SetEndpoint(podKey(a), nil) }
 	remember := func(name string, segment uint32) step {
-		e := model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: podKey(name), UID: "uid-" + name}, Segment: segment}
+		e := model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: podKey(name), UID: "uid-" + name}, Segment: segment, Interface: cniapi.DeviceName("id", name)}
 		return func(r *Resolver) {
 			r.Remember(model.State{Endpoints: map[model.EndpointKey]model.Endpoint{e.EndpointKey: e}})
 		}
 	}
 	recreateB := func(r *Resolver) {
 		o := podEndpoint(b, 0)
+		o.UID, o.Spec.Interface = "new", cniapi.DeviceName("id", b)
+		if _, running := r.Endpoint(podKey(b)); running {
+			r.Keep(podKey(b), podEndpoint(b, 0), "")
+			r.SetEndpoint(podKey(b), nil)
+		}
 		r.Keep(podKey(b), o, "")
-		r.SetEndpoint(podKey(b), nil)
-		o.UID = "new"
 		r.SetEndpoint(podKey(b), o)
 	}
 	for name, c := range map[string]struct {
@@ -72,6 +75,7 @@ func TestSegmentIsUniqueConstantAndNotReused(t *testing.T) {
 		"a deleted one is not reused":  {[]step{set(a, 0), deleteA, set(b, 0)}, [2]uint32{0, second}},
 		"nor after a restart":          {[]step{remember(a, first), set(b, 0)}, [2]uint32{0, second}},
 		"the checkpoint restores it":   {[]step{remember(b, 9), set(b, 0)}, [2]uint32{0, 9}},
+		"also with an earlier UID":     {[]step{remember(b, 9), recreateB}, [2]uint32{0, 9}},
 		"a stored one is listed later": {[]step{set(b, 0), set(a, first)}, [2]uint32{first, second}},
 		"the other agent stored it":    {[]step{set(a, 0), set(a, 9), set(b, 0)}, [2]uint32{9, second}},
 		"the status is edited":         {[]step{set(a, 0), set(a, first), set(a, 9)}, [2]uint32{first, 0}},
