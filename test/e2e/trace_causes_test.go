@@ -38,7 +38,7 @@ func TestTraceNamesWhatTheTablesDoNotShow(t *testing.T) {
 			from(d.s, a), `VERDICT +local.*DROPS +from default/c: \d+ dropped as spoofed_ip`},
 		{"the target lacks its IPv4 address", in(d.b.Netns(), "ip -4 addr flush dev eth0"),
 			from(d.a, b), `FAULT +default/b lacks its address 10.0.0.11 inside the pod: add it to eth0.*picot's part ends`},
-		{"it still has the other one", "true", from(d.a, "fd00:10::11"), `port of this node\nframe`},
+		{"it still has the other one", "true", from(d.a, "fd00:10::11"), `port of this node\nisolation[^\n]*\nframe`},
 		{"the sender lacks its IPv6 address", in(d.b.Netns(), "ip -6 addr flush dev eth0"),
 			from(d.b, "fd00:10::10"), `FAULT +default/b lacks its address fd00:10::11`},
 		{"the sender's interface is down", in(d.b.Netns(), "ip link set eth0 down"), from(d.b, a), `FAULT +\S+ of default/b is down`},
