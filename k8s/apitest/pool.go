@@ -75,7 +75,7 @@ func (p *Pool) takeIdle(t testing.TB) *pooled {
 		s := p.idle[0]
 		p.idle = p.idle[1:]
 		p.mu.Unlock()
-		err := s.reset(t)
+		err := s.reset(t, p.Options)
 		if err == nil {
 			return s
 		}
@@ -105,8 +105,12 @@ var configuration = regexp.MustCompile(`^/registry/(apiextensions|validating|mut
 
 // reset restores the objects that the server had before its first test. It writes to etcd directly, so that
 // no finalizer or admission policy interferes.
-func (s *pooled) reset(t testing.TB) error {
+func (s *pooled) reset(t testing.TB, o Options) error {
 	t.Helper()
+	paths := append(picotPaths(), "/api/v1/pods", "/api/v1/nodes", "/api/v1/namespaces", "/apis/coordination.k8s.io/v1/leases")
+	if o.Policies {
+		paths = append(paths, Policies)
+	}
 	// The second round finds the writes that were still in progress when the earlier test ended.
 	for range 2 {
 		now, err := s.stored()
@@ -118,7 +122,7 @@ func (s *pooled) reset(t testing.TB) error {
 		}
 		// A list without a resource version returns only when the server's cache has caught up with etcd.
 		r := s.raw(t)
-		for _, path := range append(picotPaths(), "/api/v1/pods", "/api/v1/nodes", "/api/v1/namespaces", "/apis/coordination.k8s.io/v1/leases") {
+		for _, path := range paths {
 			if err := r.Get().AbsPath(path).Do(context.Background()).Error(); err != nil {
 				return err
 			}

@@ -21,8 +21,7 @@ import (
 // A VM on one node sends to a pod on the other. Each tool must name the policy that denies a frame.
 func TestDeniedFlowsAreExplained(t *testing.T) {
 	t.Parallel()
-	c := newClusterWith(t, apitest.Options{})
-	c.server.InstallPolicies(t)
+	c := newClusterWith(t, apitest.Options{Policies: true})
 	c.server.InstallKubeVirt(t)
 	c.addRed()
 	c.server.Apply(t, `apiVersion: k8s.cni.cncf.io/v1beta1

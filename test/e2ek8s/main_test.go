@@ -36,10 +36,14 @@ var picot, pluginDir string
 // servers lends an API server to each test that needs no special one.
 var servers = apitest.Pool{Options: apitest.Options{AuditPolicy: auditPolicy}}
 
+// policyServers does the same for the tests that need only the CRD of MultiNetworkPolicy.
+var policyServers = apitest.Pool{Options: apitest.Options{AuditPolicy: auditPolicy, Policies: true}}
+
 func TestMain(m *testing.M) { os.Exit(run(m)) }
 
 func run(m *testing.M) int {
 	defer servers.Close()
+	defer policyServers.Close()
 	// A virtual machine of test/lab/vm is too slow to compile. The tests that it runs need no plugin.
 	if picot = os.Getenv("PICOT_BINARY"); picot != "" && os.Getenv("PICOT_TEST_KUBECONFIG") != "" {
 		return m.Run()
@@ -143,6 +147,8 @@ func newClusterOn(t *testing.T, underlay lab.Options, o apitest.Options, args ..
 	c := &cluster{t: t, dir: t.TempDir()}
 	if reflect.ValueOf(o).IsZero() {
 		c.server = servers.Get(t)
+	} else if reflect.DeepEqual(o, apitest.Options{Policies: true}) {
+		c.server = policyServers.Get(t)
 	} else {
 		o.AuditPolicy = auditPolicy
 		c.server = apitest.Start(t, o)
