@@ -1,0 +1,234 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/apitest"
+)
+
+// stack is a network namespace in which a test opens sockets.
+type stack interface{ Do(func() error) error }
+
+// onBothPaths runs a test with each driver and each transport. It passes a line for the Network's spec.
+func onBothPaths(t *testing.T, test func(c *cluster, spec string)) {
+	t.Parallel()
+	for name, path := range map[string]struct {
+		underlay lab.Options
+		spec     string
+	}{
+		"af_xdp and native": {},
+		"af_packet and udp": {lab.Options{Transport: model.UDP, ExtraMTU: lab.RoomForUDP}, "offloads: true\n"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(newClusterOn(t, path.underlay, apitest.Options{Policies: true}), path.spec)
+		})
+	}
+}
+
+const policiesPath = "/apis/k8s.cni.cncf.io/v1beta1/namespaces/default/multi-networkpolicies/"
+
+// addPolicy adds a policy for red.
+func (c *cluster) addPolicy(name, spec string) {
+	c.t.Helper()
+	c.server.Apply(c.t, fmt.Sprintf(`apiVersion: k8s.cni.cncf.io/v1beta1
+kind: MultiNetworkPolicy
+metadata: {name: %s, namespace: default, annotations: {k8s.v1.cni.cncf.io/policy-for: red}}
+spec: {%s}
+`, name, spec))
+}
+
+// ofApp selects the pods with a value of the label "app".
+func ofApp(value string) string { return "podSelector: {matchLabels: {app: " + value + "}}" }
+
+func withApp(value string) func(*lab.PodOptions) {
+	return func(o *lab.PodOptions) { o.Labels = map[string]string{"app": value} }
+}
+
+// denials returns the number of frames that policies have dropped on all nodes.
+func (c *cluster) denials() (sum uint64) {
+	c.t.Helper()
+	for _, n := range c.Nodes() {
+		s, err := n.Status(testnet.Within(c.t, 0))
+		testnet.Must(c.t, err)
+		for _, p := range s.Ports {
+			sum += p.Ended("policy_ingress") + p.Ended("policy_egress")
+		}
+		for _, u := range s.AllUplinks() {
+			sum += u.Ended("policy_ingress") + u.Ended("policy_egress")
+		}
+	}
+	return sum
+}
+
+// waitDenials waits until policies have dropped n more frames.
+func (c *cluster) waitDenials(n uint64) {
+	c.t.Helper()
+	before := c.denials()
+	testnet.Until(c.t, "policies to drop frames", func() bool { return c.denials() >= before+n })
+}
+
+// answered reports whether a TCP handshake gets an answer in time. A reset from a closed port is an answer.
+func answered(from stack, to netip.Addr, port uint16, limit time.Duration) bool {
+	err := from.Do(func() error {
+		conn, err := net.DialTimeout("tcp", netip.AddrPortFrom(to, port).String(), limit)
+		if err == nil {
+			conn.Close()
+		}
+		return err
+	})
+	return err == nil || errors.Is(err, syscall.ECONNREFUSED)
+}
+
+// waitAllowed waits until a TCP port can be reached at each address.
+func (c *cluster) waitAllowed(from stack, to []netip.Addr, port uint16) {
+	c.t.Helper()
+	for _, a := range to {
+		testnet.Until(c.t, fmt.Sprintf("an answer from %s, port %d", a, port), func() bool { return answered(from, a, port, time.Second) })
+	}
+}
+
+// tryDenied tries a TCP port until it answers, or until a policy has dropped a frame of an attempt.
+func (c *cluster) tryDenied(from stack, to netip.Addr, port uint16) (denied bool) {
+	c.t.Helper()
+	testnet.Until(c.t, fmt.Sprintf("a verdict about %s, port %d", to, port), func() bool {
+		before := c.denials()
+		denied = !answered(from, to, port, 100*time.Millisecond)
+		return !denied || c.denials() > before
+	})
+	return denied
+}
+
+// wantDenied checks that policies deny a TCP port at each address.
+func (c *cluster) wantDenied(from stack, to []netip.Addr, port uint16) {
+	c.t.Helper()
+	for _, a := range to {
+		if !c.tryDenied(from, a, port) {
+			c.t.Fatalf("%s, port %d answers, want it denied", a, port)
+		}
+	}
+}
+
+// waitDenied is like wantDenied for a change that may not have reached the nodes yet.
+func (c *cluster) waitDenied(from stack, to []netip.Addr, port uint16) {
+	c.t.Helper()
+	for _, a := range to {
+		testnet.Until(c.t, fmt.Sprintf("%s, port %d to be denied", a, port), func() bool { return c.tryDenied(from, a, port) })
+	}
+}
+
+// conversation has both ends of a TCP connection or a UDP flow.
+type conversation struct{ client, server net.Conn }
+
+// converse opens a TCP connection to a port of the server.
+func (c *cluster) converse(client, server stack, to netip.Addr, port uint16) (v conversation) {
+	c.t.Helper()
+	var l net.Listener
+	address := netip.AddrPortFrom(to, port).String()
+	testnet.Must(c.t, server.Do(func() (err error) { l, err = net.Listen("tcp", address); return err }))
+	defer l.Close()
+	testnet.Must(c.t, client.Do(func() (err error) {
+		// Keep-alive probes would make the client speak first.
+		v.client, err = (&net.Dialer{KeepAlive: -1}).DialContext(testnet.Within(c.t, 0), "tcp", address)
+		return err
+	}))
+	var err error
+	v.server, err = l.Accept()
+	testnet.Must(c.t, err)
+	c.t.Cleanup(v.close)
+	return v
+}
+
+// converseByUDP connects two UDP sockets, and sends one datagram from the client.
+func (c *cluster) converseByUDP(client, server stack, to netip.Addr, port uint16) (v conversation) {
+	c.t.Helper()
+	address := net.UDPAddrFromAddrPort(netip.AddrPortFrom(to, port))
+	testnet.Must(c.t, client.Do(func() (err error) { v.client, err = net.DialUDP("udp", nil, address); return err }))
+	testnet.Must(c.t, server.Do(func() (err error) {
+		v.server, err = net.DialUDP("udp", address, v.client.LocalAddr().(*net.UDPAddr))
+		return err
+	}))
+	c.t.Cleanup(v.close)
+	testnet.Must(c.t, say(v.client, v.server, 1, testnet.Patience))
+	return v
+}
+
+func (v conversation) close() {
+	v.client.Close()
+	v.server.Close()
+}
+
+// say sends n bytes in one write, and returns an error unless they arrive in time.
+func say(from, to net.Conn, n int, limit time.Duration) error {
+	sent, got := randomBytes(n), make([]byte, n)
+	if err := to.SetReadDeadline(time.Now().Add(limit)); err != nil {
+		return err
+	}
+	if _, err := from.Write(sent); err != nil {
+		return err
+	}
+	if _, err := io.ReadFull(to, got); err != nil {
+		return err
+	}
+	if !bytes.Equal(got, sent) {
+		return fmt.Errorf("%s got other bytes than were sent", to.LocalAddr())
+	}
+	return nil
+}
+
+// repeatedly calls f every millisecond until it fails. The returned function stops that, and returns the error.
+func repeatedly(t *testing.T, f func() error) (stop func() error) {
+	done, result := make(chan struct{}), make(chan error, 1)
+	go func() {
+		for {
+			if err := f(); err != nil {
+				result <- err
+				return
+			}
+			select {
+			case <-done:
+				result <- nil
+				return
+			case <-time.After(time.Millisecond):
+			}
+		}
+	}()
+	stop = sync.OnceValue(func() error { close(done); return <-result })
+	t.Cleanup(func() { _ = stop() })
+	return stop
+}
+
+// chat exchanges datagrams in turns until the returned function is called. One lost frame fails the test.
+func (c *cluster) chat(client, server stack, to []netip.Addr, port uint16) (end func()) {
+	c.t.Helper()
+	var flows []conversation
+	for _, a := range to {
+		flows = append(flows, c.converseByUDP(client, server, a, port))
+	}
+	stop := repeatedly(c.t, func() (err error) {
+		for _, v := range flows {
+			err = errors.Join(err, say(v.client, v.server, 8, 20*time.Second), say(v.server, v.client, 8, 20*time.Second))
+		}
+		return err
+	})
+	return func() {
+		c.t.Helper()
+		if err := stop(); err != nil {
+			c.t.Fatalf("a datagram of an allowed flow was lost: %v", err)
+		}
+	}
+}

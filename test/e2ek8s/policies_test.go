@@ -1,0 +1,362 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/k8s/apitest"
+)
+
+// closeAll isolates every pod in both directions.
+const closeAll = "podSelector: {}, policyTypes: [Ingress, Egress]"
+
+// allowWebToDB adds the policies with which web may connect to these ports of db.
+func (c *cluster) allowWebToDB(name, ports string) {
+	c.t.Helper()
+	c.addPolicy(name+"-web", ofApp("web")+", egress: [{to: [{"+ofApp("db")+"}], ports: ["+ports+"]}]")
+	c.addPolicy(name+"-db", ofApp("db")+", ingress: [{from: [{"+ofApp("web")+"}], ports: ["+ports+"]}]")
+}
+
+const sqlPorts = "{port: 5432}, {port: 5432, protocol: UDP}"
+
+// After each event the server speaks first, on connections from before the first policy and from after it.
+func TestConnectionsSurviveUnderPolicies(t *testing.T) {
+	onBothPaths(t, func(c *cluster, spec string) {
+		t := c.t
+		testnet.Must(t, c.AddNetwork("red", 100, hopPrefixes, spec))
+		asVM := func(name string) func(*lab.PodOptions) {
+			return func(o *lab.PodOptions) { withApp(name)(o); o.Spec = "instanceID: " + name }
+		}
+		web, db := c.addPod(c.n1, "a", asVM("web")), c.addPod(c.n2, "b", asVM("db"))
+		c.start(1)
+		c.reaches(web, db)
+		var connections, flows []conversation
+		connect := func() {
+			for _, a := range db.Addresses {
+				connections = append(connections, c.converse(web, db, a, 5432))
+			}
+		}
+		check := func(event string) {
+			t.Helper()
+			t.Log(event)
+			for _, v := range connections {
+				testnet.Must(t, say(v.server, v.client, 8000, testnet.Patience), say(v.client, v.server, 8000, testnet.Patience))
+			}
+			for _, v := range flows { // picot never picks up a UDP flow, so this needs the table
+				testnet.Must(t, say(v.server, v.client, 8, testnet.Patience))
+			}
+			c.wantDenied(web, db.Addresses, 22)
+			c.wantDenied(db, web.Addresses, 5432)
+			connect()
+		}
+		connect()
+		c.allowWebToDB("sql", sqlPorts)
+		c.addPolicy("closed", closeAll)
+		c.waitDenied(web, db.Addresses, 22)
+		c.waitDenied(db, web.Addresses, 5432)
+		check("the first policies")
+		for _, a := range db.Addresses {
+			flows = append(flows, c.converseByUDP(web, db, a, 5432))
+		}
+
+		testnet.Must(t, c.n1.Kill(), c.n2.Kill())
+		c.start(1)
+		c.waitAllowed(web, db.Addresses, 5432)
+		check("both agents were killed")
+
+		testnet.Must(t, c.n1.TakeOver(testnet.Within(t, 0)), c.n2.TakeOver(testnet.Within(t, 0)))
+		check("both agents were upgraded")
+
+		flows = nil
+		c.moveGuest(db, c.addPod(c.n1, "c", asVM("db"), as(db)))
+		check("the server migrated")
+		c.moveGuest(web, c.addPod(c.n2, "d", asVM("web"), as(web)))
+		check("the client migrated")
+	})
+}
+
+// as gives a pod the MAC and the addresses of another.
+func as(p *lab.Pod) func(*lab.PodOptions) {
+	return func(o *lab.PodOptions) { o.MAC, o.Addresses = p.MAC, []string{p.IP4().String(), p.IP6().String()} }
+}
+
+// moveGuest gives a pod's network stack the device of a migration's target, and announces its MAC there.
+func (c *cluster) moveGuest(guest, target *lab.Pod) {
+	c.t.Helper()
+	c.wantReason(target.Name, "Standby")
+	c.sh(guest.Host, "ip link set eth0 down", "ip address flush eth0", "ip link set eth0 name source")
+	c.sh(target.Host, "ip link set eth0 netns "+guest.Netns())
+	c.sh(guest.Host, fmt.Sprintf("ip address add %s/24 dev eth0; ip address add %s/64 dev eth0 nodad", guest.IP4(), guest.IP6()), "ip link set eth0 up")
+	defer c.newWire(guest).repeat(50*time.Millisecond, hostOf(c.t, guest).rarp(c.t))()
+	c.wantReason(guest.Name, "Migrated")
+}
+
+// While everything is denied a pod still finds its neighbours and gets a lease. An allowed flow gets its fragments
+// and its ICMP errors. Agents that start without the API server have the same rules.
+func TestWhatPassesAnIsolatedPort(t *testing.T) {
+	testnet.RequireTool(t, "busybox", "rdisc6")
+	onBothPaths(t, func(c *cluster, spec string) {
+		t := c.t
+		testnet.Must(t, c.AddNetwork("red", 100, hopPrefixes, spec+hopGateway))
+		c.addPolicy("closed", closeAll)
+		web, db := c.addPod(c.n1, "a", withApp("web"), func(o *lab.PodOptions) { o.Spec = "autoconfigureIPv6: true" }), c.addPod(c.n2, "b", withApp("db"))
+		c.start(1)
+		c.wantImplied(time.Minute)
+		c.wantDenied(web, db.Addresses, 5432)
+		for _, a := range db.Addresses {
+			c.waitOutput(web.Host, "ip neighbour show "+a.String(), true, db.MAC)
+		}
+		if out := c.sh(web.Host, "busybox udhcpc -f -q -i eth0 -s /bin/true 2>&1", "rdisc6 -1 -r 30 eth0"); !strings.Contains(out, "lease of "+web.IP4().String()) {
+			t.Errorf("no lease:\n%s", out)
+		}
+
+		c.allowWebToDB("sql", sqlPorts)
+		c.waitAllowed(web, db.Addresses, 5432)
+		for _, a := range db.Addresses {
+			v := c.converseByUDP(web, db, a, 5432)
+			testnet.Must(t, say(v.client, v.server, 20000, testnet.Patience), say(v.server, v.client, 20000, testnet.Patience), v.server.Close())
+			if err := say(v.client, v.client, 1, testnet.Patience); !errors.Is(err, syscall.ECONNREFUSED) {
+				t.Errorf("a datagram to a closed port of %s: %v, want an ICMP error", a, err)
+			}
+		}
+
+		for _, n := range c.Nodes() {
+			testnet.Must(t, n.Stop(testnet.Within(t, 0))) // it writes its checkpoint
+		}
+		c.way.Cut()
+		defer c.way.Restore()
+		for _, n := range c.Nodes() {
+			testnet.Must(t, n.Start(testnet.Within(t, 0)))
+		}
+		c.wantDenied(web, db.Addresses, 22)
+		c.wantDenied(db, web.Addresses, 5432)
+		c.waitAllowed(web, db.Addresses, 5432)
+	})
+}
+
+// labelled is a pod that the CNI plugin attaches. Its addresses and its MAC end in a given number.
+type labelled struct {
+	*member
+	addresses []netip.Addr
+}
+
+// newLabelled returns a pod that is not attached yet. The labels are in JSON.
+func (c *cluster) newLabelled(n *lab.Node, name string, number int, labels string) *labelled {
+	c.t.Helper()
+	r, ips := c.runtime(n), []string{fmt.Sprint("10.0.0.", number), fmt.Sprint("fd00:10::", number)}
+	p := &labelled{member: (&member{cri: r, list: r.list("1.1.0", `"network": "red"`), sandbox: r.sandbox(name, "")}).asking(fmt.Sprint("02:00:00:00:00:", number), ips...)}
+	p.addresses = []netip.Addr{netip.MustParseAddr(ips[0]), netip.MustParseAddr(ips[1])}
+	p.label(labels)
+	return p
+}
+
+func (p *labelled) label(labels string) {
+	p.c.t.Helper()
+	p.c.server.Patch(p.c.t, podsPath+p.name, `{"metadata": {"labels": {`+labels+`}}}`)
+}
+
+func (p *labelled) attach() *labelled {
+	p.c.t.Helper()
+	p.c.attachAll([]*member{p.member})
+	return p
+}
+
+// Changes of labels and rules stop what is no longer allowed, and cost other flows no frame.
+func TestChangesOfPoliciesHarmNoOtherFlow(t *testing.T) {
+	onBothPaths(t, func(c *cluster, spec string) {
+		t := c.t
+		testnet.Must(t, c.AddNetwork("red", 100, hopPrefixes, spec))
+		c.addPolicy("closed", "podSelector: {}, policyTypes: [Ingress]")
+		// Each pair of versions has a policy of its own, and a port that shows when it holds.
+		version := func(app string, n int) string {
+			return fmt.Sprintf(`podSelector: {matchLabels: {app: %s, version: "%d"}}`, app, n)
+		}
+		pairs := [][2]int{{1, 1}, {2, 1}, {2, 2}, {1, 2}}
+		for i, v := range pairs {
+			c.addPolicy(fmt.Sprint("pair", i), fmt.Sprintf("%s, ingress: [{from: [{%s}], ports: [{port: 5432, protocol: UDP}, {port: %d}]}]",
+				version("db", v[1]), version("web", v[0]), 80+i))
+		}
+		c.addPolicy("more", ofApp("db")+", ingress: [{ports: [{port: 8080}]}, {ports: [{port: 9090}]}]")
+		c.start(0)
+		web := c.newLabelled(c.n1, "web", 10, `"app": "web", "version": "1"`).attach()
+		db := c.newLabelled(c.n2, "db", 11, `"app": "db", "version": "1"`).attach()
+		c.waitAllowed(web, db.addresses, 80)
+		end := c.chat(web, db, db.addresses, 5432)
+
+		for i, v := range pairs[1:] {
+			web.label(fmt.Sprintf(`"version": "%d"`, v[0]))
+			db.label(fmt.Sprintf(`"version": "%d"`, v[1]))
+			c.waitAllowed(web, db.addresses, uint16(81+i))
+			c.wantDenied(web, db.addresses, uint16(80+i))
+		}
+
+		var removed, kept []conversation
+		for _, a := range db.addresses {
+			removed, kept = append(removed, c.converse(web, db, a, 8080)), append(kept, c.converse(web, db, a, 9090))
+		}
+		c.server.Patch(t, policiesPath+"more", `{"spec": {"ingress": [{"ports": [{"port": 9090}]}]}}`)
+		c.waitDenied(web, db.addresses, 8080)
+		for i, v := range removed {
+			for _, ends := range [][2]net.Conn{{v.server, v.client}, {v.client, v.server}} {
+				if err := say(ends[0], ends[1], 1, 200*time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
+					t.Errorf("from %s on a connection whose rule was removed: %v, want no data", ends[0].LocalAddr(), err)
+				}
+			}
+			testnet.Must(t, say(kept[i].server, kept[i].client, 1, testnet.Patience))
+		}
+		end()
+
+		c.waitAllowed(web, db.addresses, 9090)
+		c.server.Delete(t, policiesPath+"closed")
+		c.waitAllowed(db, web.addresses, 80)
+		c.addPolicy("invalid", ofApp("web")+", ingress: [{ports: [{port: 80}]}, {from: [{ipBlock: {cidr: 10.0.0.0/99}}]}]")
+		c.waitDenied(db, web.addresses, 80)
+		_, err := c.n1.WaitStatus(testnet.Within(t, 0), func(s status.Status) error {
+			if !slices.ContainsFunc(s.Findings.Strings(), func(f string) bool { return strings.Contains(f, "default/invalid") }) {
+				return fmt.Errorf("no finding about the invalid policy: %q", s.Findings.Strings())
+			}
+			return nil
+		})
+		testnet.Must(t, err)
+	})
+}
+
+// talker is a UDP socket for both address families, which counts the datagrams that it gets.
+type talker struct {
+	*net.UDPConn
+	heard [2]atomic.Int64 // IPv4, IPv6
+}
+
+func (c *cluster) newTalker(in stack, port int) *talker {
+	c.t.Helper()
+	k := &talker{}
+	testnet.Must(c.t, in.Do(func() (err error) { k.UDPConn, err = net.ListenUDP("udp", &net.UDPAddr{Port: port}); return err }))
+	c.t.Cleanup(func() { k.Close() })
+	go func() {
+		for {
+			_, from, err := k.ReadFromUDPAddrPort(make([]byte, 1))
+			if err != nil {
+				return
+			}
+			k.heard[from.Addr().Unmap().BitLen()/128].Add(1)
+		}
+	}()
+	return k
+}
+
+// talk keeps sending datagrams, also while the socket's pod has no interface.
+func (k *talker) talk(t *testing.T, to []netip.Addr, port uint16) (stop func() error) {
+	return repeatedly(t, func() error {
+		for _, a := range to {
+			_, _ = k.WriteToUDPAddrPort([]byte{0}, netip.AddrPortFrom(a, port))
+		}
+		return nil
+	})
+}
+
+// Denied datagrams are sent from and to a pod before it has its interface. They belong to a flow that an earlier pod
+// with the same labels, MAC and addresses has opened.
+func TestNewPodIsFilteredFromItsFirstFrame(t *testing.T) {
+	onBothPaths(t, func(c *cluster, spec string) {
+		t := c.t
+		testnet.Must(t, c.AddNetwork("red", 100, hopPrefixes, spec))
+		c.addPolicy("db", ofApp("db")+", egress: [{ports: [{port: 53, protocol: UDP}]}]")
+		peer := c.addPod(c.n1, "a")
+		c.start(0)
+		c.wantReady(peer)
+		addresses := []netip.Addr{netip.MustParseAddr("10.0.0.20"), netip.MustParseAddr("fd00:10::20")}
+		for _, a := range addresses {
+			c.sh(peer.Host, fmt.Sprintf("ip neighbour add %s lladdr 02:00:00:00:00:20 dev eth0", a))
+		}
+		forbidden := c.newTalker(peer, 54)
+		c.newTalker(peer, 53).talk(t, addresses, 4000)
+		for i, n := range []*lab.Node{c.n1, c.n1, c.n2, c.n2} {
+			db := c.newLabelled(n, fmt.Sprint("db", i), 20, `"app": "db"`)
+			own := c.newTalker(db, 4000)
+			stop := own.talk(t, peer.Addresses, 54)
+			db.attach()
+			c.waitDenials(100)
+			for family := range addresses {
+				if in, out := own.heard[family].Load(), forbidden.heard[family].Load(); in+out > 0 {
+					t.Fatalf("%s at %s received %d denied datagrams, and sent %d", db.name, addresses[family], in, out)
+				}
+			}
+			stopAllowed := own.talk(t, peer.Addresses, 53)
+			testnet.Until(t, "the peer's datagrams to pass as replies", func() bool { return own.heard[0].Load() > 0 && own.heard[1].Load() > 0 })
+			testnet.Must(t, stop(), stopAllowed(), db.del(db.list, db.sandbox))
+		}
+	})
+}
+
+// Hosts behind a next hop or the external port match only an ipBlock, and never the labels of the next hop.
+func TestOnlyAnIPBlockMatchesRoutedAndOutsideHosts(t *testing.T) {
+	onBothPaths(t, func(c *cluster, spec string) {
+		t := c.t
+		l := newOutsideLab(c, spec+hopGateway+`routes: [{to: 192.0.2.0/24, via: [10.0.0.10]}, {to: "2001:db8:9::/48", via: ["fd00:10::a"]}]`)
+		router, db := l.near, c.addPod(c.n2, "c", withApp("db"))
+		c.sh(router.Host, "ip link set lo up", "for n in 1 2; do ip address add 192.0.2.$n dev lo; ip address add 2001:db8:9::$n dev lo; done")
+		c.routeByGateway(db)
+		const members = "{namespaceSelector: {}}"
+		const blocks = `{ipBlock: {cidr: 0.0.0.0/0, except: [192.0.2.2/32, 10.0.0.201/32]}},
+  {ipBlock: {cidr: "::/0", except: ["2001:db8:9::2/128", "fd00:10::201/128"]}}`
+		c.addPolicy("db", fmt.Sprintf(`%s, ingress: [{from: [%s], ports: [{port: 80}]}, {from: [%s], ports: [{port: 81}]}],
+  egress: [{to: [%[2]s], ports: [{port: 80}]}, {to: [%[3]s], ports: [{port: 81}]}]`, ofApp("db"), members, blocks))
+		l.begin()
+		c.waitAllowed(router, db.Addresses, 80)
+		c.waitAllowed(db, router.Addresses, 80)
+
+		check := func(h stack, addresses []netip.Addr, inBlock bool) {
+			t.Helper()
+			want := map[bool]func(stack, []netip.Addr, uint16){true: c.waitAllowed, false: c.wantDenied}[inBlock]
+			want(h, db.Addresses, 81)
+			want(db, addresses, 81)
+			c.wantDenied(h, db.Addresses, 80)
+			c.wantDenied(db, addresses, 80)
+		}
+		for n := range 2 {
+			outside := l.host(200 + n)
+			check(outside, outside.Addresses, n == 0)
+			routed := []netip.Addr{netip.MustParseAddr(fmt.Sprint("192.0.2.", 1+n)), netip.MustParseAddr(fmt.Sprint("2001:db8:9::", 1+n))}
+			for i, a := range routed {
+				c.sh(router.Host, fmt.Sprintf("ip route replace %s dev eth0 src %s", db.Addresses[i], a))
+			}
+			check(router, routed, n == 0)
+		}
+	})
+}
+
+// A pod with a label of its own causes the same five writes as any pod, so 10,000 of them cause no more than without
+// policies. A new policy causes none.
+func TestLabelsAndPoliciesCauseNoWrites(t *testing.T) {
+	t.Parallel()
+	c := newClusterWith(t, apitest.Options{Policies: true})
+	c.addRed()
+	c.addPolicy("b", ofApp("b")+", ingress: [{from: [{"+ofApp("a")+"}]}]")
+	var pods []*lab.Pod
+	for i, name := range []string{"a", "b", "c", "d"} {
+		pods = append(pods, c.addPod(c.Nodes()[i%2], name, withApp(name)))
+	}
+	c.start(2)
+	a, b, d := pods[0], pods[1], pods[3]
+	c.waitAllowed(a, b.Addresses, 80)
+	c.waitAllowed(a, d.Addresses, 80)
+	c.addPolicy("d", ofApp("d")+", ingress: [{from: [{"+ofApp("c")+"}]}]")
+	c.waitDenied(a, d.Addresses, 80)
+	c.waitAllowed(pods[2], d.Addresses, 80)
+	c.wantWritesSince(0, "four endpoints and two policies",
+		map[string]int{"patch networkendpoints": 4, "patch networkendpoints/status": 4, "create fdbentries": 4, "create neighbors": 8})
+}
