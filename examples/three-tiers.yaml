@@ -1,0 +1,139 @@
+# An application in a network of its own (docs/policies.md). Its pods find each other by name.
+# Only web reaches db, on port 5432, and app, on port 8080. The pods only stand in for real servers.
+#
+# It needs the CRD of MultiNetworkPolicy and picot's names: see "Before you start" in that guide.
+#   an administrator:           kubectl apply -f three-tiers.yaml -l owner=administrator
+#   the admin of the namespace: kubectl apply -f three-tiers.yaml -l owner!=administrator
+apiVersion: v1
+kind: Namespace
+metadata:
+  name: tiers
+  labels: {owner: administrator, pod-security.kubernetes.io/enforce: baseline}
+---
+apiVersion: picot.dev/v1alpha1
+kind: Network
+metadata: {name: tiers, labels: {owner: administrator}}
+spec:
+  namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: tiers}}
+  prefixes: [10.22.0.0/24, "fd00:22::/64"]
+---
+# In the network, a pod accepts no connection unless another policy allows it. Replies always pass.
+apiVersion: k8s.cni.cncf.io/v1beta1
+kind: MultiNetworkPolicy
+metadata:
+  name: closed
+  namespace: tiers
+  annotations: {k8s.v1.cni.cncf.io/policy-for: tiers}
+spec:
+  podSelector: {}
+  policyTypes: [Ingress]
+---
+apiVersion: k8s.cni.cncf.io/v1beta1
+kind: MultiNetworkPolicy
+metadata:
+  name: app
+  namespace: tiers
+  annotations: {k8s.v1.cni.cncf.io/policy-for: tiers}
+spec:
+  podSelector: {matchLabels: {app: app}}
+  ingress:
+  - from: [{podSelector: {matchLabels: {app: web}}}]
+    ports: [{port: http}]
+---
+apiVersion: k8s.cni.cncf.io/v1beta1
+kind: MultiNetworkPolicy
+metadata:
+  name: db
+  namespace: tiers
+  annotations: {k8s.v1.cni.cncf.io/policy-for: tiers}
+spec:
+  podSelector: {matchLabels: {app: db}}
+  policyTypes: [Ingress, Egress] # without egress rules, db opens no connection
+  ingress:
+  - from: [{podSelector: {matchLabels: {app: web}}}]
+    ports: [{port: 5432}]
+---
+# The pods also have eth0, which picot does not filter. This policy closes it, so add one for
+# the clients of web. The cluster's primary CNI plugin must enforce it, and some plugins do not.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: closed, namespace: tiers}
+spec:
+  podSelector: {}
+  policyTypes: [Ingress]
+---
+# With these annotations and no spec.selector, a name leads to the addresses in the network.
+apiVersion: v1
+kind: Service
+metadata:
+  name: web
+  namespace: tiers
+  annotations: {picot.dev/network: tiers, picot.dev/selector: app=web}
+spec: {clusterIP: None, ports: [{name: http, port: 8080}]}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: app
+  namespace: tiers
+  annotations: {picot.dev/network: tiers, picot.dev/selector: app=app}
+spec: {clusterIP: None, ports: [{name: http, port: 8080}]}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: db
+  namespace: tiers
+  annotations: {picot.dev/network: tiers, picot.dev/selector: app=db}
+spec: {clusterIP: None, ports: [{name: sql, port: 5432}]}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web, namespace: tiers}
+spec:
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}, annotations: {picot.dev/networks: tiers}}
+    spec:
+      terminationGracePeriodSeconds: 1
+      containers:
+      - name: web
+        image: busybox:1.35
+        command: [sh, -c, "nc -ll -p 8080 -e hostname"]
+        ports: [{name: http, containerPort: 8080}]
+        readinessProbe: {tcpSocket: {port: http}, periodSeconds: 2}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: app, namespace: tiers}
+spec:
+  selector: {matchLabels: {app: app}}
+  template:
+    metadata: {labels: {app: app}, annotations: {picot.dev/networks: tiers}}
+    spec:
+      terminationGracePeriodSeconds: 1
+      containers:
+      - name: app
+        image: busybox:1.35
+        command: [sh, -c, "nc -ll -p 8080 -e hostname"]
+        ports: [{name: http, containerPort: 8080}]
+        readinessProbe: {tcpSocket: {port: http}, periodSeconds: 2}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: db, namespace: tiers}
+spec:
+  selector: {matchLabels: {app: db}}
+  minReadySeconds: 5 # time for the new pod's address to reach DNS
+  template:
+    metadata: {labels: {app: db}, annotations: {picot.dev/networks: tiers}}
+    spec:
+      terminationGracePeriodSeconds: 36
+      containers:
+      - name: db
+        image: busybox:1.35
+        command: [sh, -c, "nc -ll -p 22 -e hostname & nc -ll -p 5432 -e hostname"]
+        ports: [{name: sql, containerPort: 5432}]
+        readinessProbe: {tcpSocket: {port: sql}, periodSeconds: 2}
+        # In a rollout the old pod must outlive its address in DNS caches, usually 30 seconds.
+        lifecycle: {preStop: {exec: {command: [sleep, "35"]}}}

@@ -1,0 +1,85 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ecluster
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// The commands of docs/policies.md set up examples/three-tiers.yaml. All but the administrator's run as a user with
+// the role admin in one namespace. Names and policies hold before, during and after a rollout of db.
+func TestThreeTiers(t *testing.T) {
+	g := readPage(t, "policies.md")
+	c := startOn(t, "dual-stack")
+	c.run(t, `kubectl apply -f deploy/data.yaml -f deploy/install.yaml
+		kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m`)
+	g.follow(t, c, "Before you start")
+	const asAlice = `kubectl() { command kubectl --as=alice "$@"; }
+		`
+	tenant := func(script string) string {
+		t.Helper()
+		return c.run(t, asAlice+script)
+	}
+	tenant(`test "$(kubectl auth can-i create networks.picot.dev 2>/dev/null)" = no`)
+	t.Log(tenant(strings.Join(g.commands["Three tiers"], "")))
+
+	// Each server answers with the name of its pod. The port of a denied connection is open, and its name exists.
+	connect := func(from, to string) string {
+		return fmt.Sprintf(`kubectl -n tiers exec deployment/%s -- sh -c 'nc -w 3 %s </dev/null 2>&1 || true'`, from, to)
+	}
+	check := func() {
+		t.Helper()
+		addresses := func(app string) []string {
+			all := strings.Fields(tenant(`kubectl -n tiers get nep $(kubectl -n tiers get pods -l app=` + app +
+				` -o jsonpath='{..metadata.name}' | cut -d' ' -f1).net1 -o jsonpath='{.spec.addresses[*]}'`))
+			if len(all) != 2 {
+				t.Fatalf("%s has the addresses %q, want one of each family", app, all)
+			}
+			return all
+		}
+		for _, flow := range []struct{ from, to, port, want string }{
+			{"web", "db", "5432", "db-"},
+			{"web", "app", "8080", "app-"},
+			{"web", "db", "22", "timed out"},
+			{"app", "db", "5432", "timed out"},
+			{"db", "web", "8080", "timed out"},
+		} {
+			for _, host := range append(addresses(flow.to), flow.to) {
+				if out := tenant(connect(flow.from, host+" "+flow.port)); !strings.Contains(out, flow.want) {
+					t.Errorf("%s connects to %s, port %s: %q, want %q", flow.from, host, flow.port, out, flow.want)
+				}
+			}
+		}
+	}
+	check()
+	if out := tenant(connect("db", "127.0.0.1 22")); !strings.HasPrefix(out, "db-") {
+		t.Errorf("db does not listen on port 22: %q", out)
+	}
+	c.await(t, `kubectl --as=alice -n tiers events | grep 'IngressDenied.*Pod/db-' >/dev/null`)
+	t.Log(tenant("kubectl -n tiers events --types=Warning"))
+
+	// web and app keep connecting by name until the old pod of db is gone.
+	log := tenant(`loop() { kubectl -n tiers exec deployment/$1 -- sh -c "until [ -e /done ]; do echo $1 $2 \$(nc -w 3 db $2 </dev/null 2>&1); sleep 0.2; done"; }
+		old=$(kubectl -n tiers get pods -l app=db -o name)
+		end() { for app in web app; do kubectl -n tiers exec deployment/$app -- touch /done; done; wait; }
+		trap end EXIT
+		loop web 5432 & loop web 22 & loop app 5432 &
+		kubectl -n tiers rollout restart deployment/db >/dev/null
+		kubectl -n tiers rollout status deployment/db --timeout=3m >/dev/null
+		kubectl -n tiers wait --for=delete $old --timeout=3m >/dev/null`)
+	results := slices.Compact(slices.Sorted(strings.Lines(log)))
+	want := []string{"app 5432 nc: timed out", "web 22 nc: timed out", "web 5432 db-", "web 5432 db-"} // the old pod and the new one
+	if !slices.EqualFunc(results, want, strings.HasPrefix) {
+		t.Errorf("during the rollout: %q, want %q", results, want)
+	}
+	t.Logf("%d connections were tried during the rollout", strings.Count(log, "\n"))
+	check()
+
+	out := c.run(t, strings.Join(g.commands["Find out why"], ""))
+	if t.Log(out); !strings.Contains(out, "tiers/db") {
+		t.Error("the commands do not name the policy tiers/db")
+	}
+}
