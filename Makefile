@@ -23,7 +23,7 @@ TAG = $(if $(VERSION),v$(VERSION),dev)
 EPOCH = $(or $(shell git log -1 --format=%ct 2>/dev/null),0)
 
 .PHONY: build build-release build-amd64 build-arm64 image packages man chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos chaos-bridge planted simulate soak fuzz demo demo-k8s lint generate check-generated check-reproducible check-vulnerabilities bench bench-check bench-gateway bench-k8s cover clean apiserver ovn
-.PHONY: cluster-stock test-stock kubernetes coredns downloads test-cluster-short test-srv6 check-format check-workflows release test-release manifests plugins
+.PHONY: cyclonus cluster-stock test-stock kubernetes coredns downloads test-cluster-short test-srv6 check-format check-workflows release test-release manifests plugins
 
 build:
 	scripts/go-build -o bin/ ./cmd/...
@@ -201,6 +201,13 @@ LABS ?= 6
 chaos-bridge: SCHEDULES = 50
 chaos-bridge: needs-test-rest apiserver
 	$(GO) test ./test/e2ek8s -count=1 -v -timeout 4h -parallel $(LABS) -run TestHealsLikeABridge -seed $(SEED) -bridge-schedules $(SCHEDULES)
+
+# Records the cases and verdicts of Cyclonus again, and replays them. make test only replays them.
+cyclonus:
+	mkdir -p bin
+	$(GO) run -C test/policies/cyclonus . >bin/cyclonus.json
+	gzip -9n <bin/cyclonus.json >test/policies/testdata/cyclonus.json.gz
+	$(GO) test ./test/policies -count=1 -v -run TestCyclonus
 
 # Shows that the tests catch each bug in test/planted.
 planted: needs-test needs-test-rest apiserver

@@ -49,7 +49,7 @@ func TestDocumentsNameExistingTests(t *testing.T) {
 		case strings.HasSuffix(path, "_test.go"):
 			src, _ := os.ReadFile(filepath.Join(root(), path))
 			tests = append(tests, src...)
-		case path == "docs/security.md" || strings.HasPrefix(path, "docs/decisions/"):
+		case path == "docs/security.md" || path == "test/policies/README.md" || strings.HasPrefix(path, "docs/decisions/"):
 			pages[path], _ = os.ReadFile(filepath.Join(root(), path))
 		}
 	}

@@ -1,0 +1,69 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package policies
+
+import (
+	"compress/gzip"
+	"encoding/json"
+	"os"
+	"strings"
+	"testing"
+
+	"picot.dev/picot/internal/lab/testnet"
+)
+
+// recorded is a case as the program in the folder cyclonus prints it.
+type recorded struct {
+	Name     string
+	Services []service
+	Steps    []struct {
+		objects
+		Verdicts [][]string // by sender and receiver: "+" for each allowed service, and "-" for the others
+	}
+}
+
+// Every flow of every case has the verdict that Cyclonus' matcher gives it, and allowed flows get their replies. Without
+// PICOT_LONG the cases take turns at the layouts, so that each runs on one node in one family and on two in the other.
+func TestCyclonusAgreesWithTheWalk(t *testing.T) {
+	file, err := os.Open("testdata/cyclonus.json.gz")
+	testnet.Must(t, err)
+	defer file.Close()
+	text, err := gzip.NewReader(file)
+	testnet.Must(t, err)
+	cache, generated, verdicts := frames{}, 0, map[bool]int{}
+	for n, decoder := 0, json.NewDecoder(text); decoder.More(); n++ {
+		var r recorded
+		testnet.Must(t, decoder.Decode(&r))
+		generated += strings.Count(r.Name, "/generated/")
+		for i, l := range layouts() {
+			if i == n%len(layouts()) || testnet.Long() {
+				r.replay(t, newCluster(t, l), cache, verdicts)
+			}
+		}
+	}
+	t.Logf("%d flows allowed, %d denied", verdicts[true], verdicts[false])
+	if generated != 2*230 {
+		t.Errorf("%d generated cases, want 230 for each address family", generated)
+	}
+}
+
+// replay counts the flows by verdict. It stops at the first wrong one.
+func (r *recorded) replay(t *testing.T, c *cluster, cache frames, verdicts map[bool]int) {
+	for n, step := range r.Steps {
+		c.set(&step.objects)
+		for i, from := range step.Pods {
+			for j, to := range step.Pods {
+				if i == j {
+					continue // a pod's packets to itself stay in its kernel
+				}
+				for k, v := range r.Services {
+					want := step.Verdicts[i][j][k] == '+'
+					if verdicts[want]++; c.opens(cache, from, to, v) != want {
+						t.Errorf("%s, step %d, %s: from %+v to %+v on %v: want allowed: %v\n%s", r.Name, n, c.name, *from, *to, v, want, step.Policies)
+						return
+					}
+				}
+			}
+		}
+	}
+}
