@@ -105,10 +105,10 @@ func (c *campaign) churn(p *witness) []fault {
 	n, set := p.Node, "ip link set "+p.Device
 	inPod := "nsenter --net=" + p.Netns() + " ip link set eth0"
 	return []fault{
-		{"device deleted", p.Name, atPod(p).uncounted(1), c.shell(n, "ip link del "+p.Device, p.plug(p.Device))},
+		{"device deleted", p.Name, portReplaced(p), c.shell(n, "ip link del "+p.Device, p.plug(p.Device))},
 		{"pod's device down", p.Name, atPod(p), c.shell(n, inPod+" down", inPod+" up")},
 		{"MTU of the port lowered", p.Name, atPod(p), c.shell(n, set+" mtu 1300", set+" mtu 1446")},
-		{"endpoint deleted", "API server", atPod(p).uncounted(1), func() func() {
+		{"endpoint deleted", "API server", portReplaced(p), func() func() {
 			testnet.Must(c.t, p.RemoveEndpoint())
 			return c.afterwards(func() { // the endpoint goes only when its agent runs
 				c.wantGone(p.Name)
@@ -139,11 +139,11 @@ func (c *campaign) faults(p *witness) []fault {
 	router := "nsenter --net=" + c.UnderlayNetns() + " ip "
 	mac := strings.Fields(c.sh(n, "ip -br link show up0"))[2]
 	return append(c.churn(p), []fault{
-		{"device renamed", p.Name, atPod(p).uncounted(1), c.shell(n, set+" name x"+p.Name, "ip link set x"+p.Name+" name "+p.Device)},
-		{"device moved", p.Name, atPod(p).uncounted(1), c.shell(n, set+" netns "+filepath.Base(c.UnderlayNetns()),
+		{"device renamed", p.Name, portReplaced(p), c.shell(n, set+" name x"+p.Name, "ip link set x"+p.Name+" name "+p.Device)},
+		{"device moved", p.Name, portReplaced(p), c.shell(n, set+" netns "+filepath.Base(c.UnderlayNetns()),
 			// No agent can restore the settings of a device that has left the node.
 			router+"link set "+p.Device+" promisc off arp on "+podGroup+"; "+router+"link set "+p.Device+" netns "+filepath.Base(n.Netns()))},
-		{"foreign XDP program", p.Name, atPod(p).uncounted(1), func() func() { return c.foreignProgram(p) }},
+		{"foreign XDP program", p.Name, portReplaced(p), func() func() { return c.foreignProgram(p) }},
 		{"pins deleted", p.Name, harm{}, func() func() {
 			_ = os.RemoveAll(filepath.Join(c.BPFFS(), n.Name, p.Device)) // the agent restores them meanwhile
 			return func() {}

@@ -25,9 +25,14 @@ type harm struct {
 	// gaps is how often the fault may interrupt a flow without a counted drop. It is 0, unless the fault destroys
 	// counters or queued frames, as killing an agent does.
 	gaps int
+	// forgets is true if the flow tables of the flows' ports may be lost. They must survive all other faults.
+	forgets bool
 }
 
-func (h harm) uncounted(gaps int) harm { return harm{h.hits, gaps} }
+func (h harm) uncounted(gaps int) harm { return harm{hits: h.hits, gaps: gaps} }
+
+// portReplaced is the harm of a fault after which a pod has a new port.
+func portReplaced(p *witness) harm { return harm{hits: atPod(p).hits, gaps: 1, forgets: true} }
 
 func atPod(p *witness) harm {
 	return harm{hits: func(f *taggedFlow) bool { return f.from == p || f.to == p }}
@@ -72,8 +77,9 @@ func (d drops) since(before drops) drops {
 // addTraffic adds the drops of a port or uplink. It omits the expected drops: those of forbidden flows, and of
 // the pods' broadcast and multicast.
 func (d drops) addTraffic(place string, t status.Traffic) {
+	forbidden := []walk.DropReason{walk.ReasonSegment, walk.ReasonPolicyIngress, walk.ReasonPolicyEgress, walk.ReasonSamePort}
 	for name, n := range t.Drops {
-		if r, _ := walk.ParseReason(name); r.Info().Stage != walk.StageGroup && r != walk.ReasonSegment && r != walk.ReasonSamePort {
+		if r, _ := walk.ParseReason(name); r.Info().Stage != walk.StageGroup && !slices.Contains(forbidden, r) {
 			d[place+": "+name] = int(n)
 		}
 	}
@@ -85,7 +91,7 @@ func (d drops) addTraffic(place string, t status.Traffic) {
 
 // Every pod sends broadcast and forbidden frames all the time, so their drops would excuse any loss.
 func TestExpectedDropsExcuseNoLoss(t *testing.T) {
-	for reason, want := range map[string]int{"not_flooded_other": 0, "segment_denied": 0, "same_port": 0, "too_big": 1} {
+	for reason, want := range map[string]int{"not_flooded_other": 0, "segment_denied": 0, "policy_ingress": 0, "policy_egress": 0, "same_port": 0, "too_big": 1} {
 		d := drops{}
 		d.addTraffic("port", status.Traffic{Drops: map[string]uint64{reason: 1}})
 		if got := d["port: "+reason]; got != want {
@@ -167,7 +173,7 @@ func (l *ledger) lossOf(first, end int, harms []harm) (sum loss, flows []string)
 	l.Lock()
 	defer l.Unlock()
 	for _, f := range l.flows {
-		if !f.allowed() || !l.runs(f) {
+		if !f.due() || !l.runs(f) {
 			continue
 		}
 		harmed, excused := false, 0

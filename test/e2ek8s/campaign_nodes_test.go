@@ -62,6 +62,7 @@ func (c *campaign) join() {
 
 // leave deletes the visitor's endpoints, uninstalls picot there, and removes the visitor from the cluster.
 func (c *campaign) leave() {
+	c.hangUp(atNode(c.visitor).hits)
 	for _, p := range c.podsOf(c.visitor) {
 		testnet.Must(c.t, p.RemoveEndpoint())
 		c.wantGone(p.Name)

@@ -34,11 +34,13 @@ type campaign struct {
 	pods    []*witness
 	targets []*witness // the pods that get faults
 	ledger  ledger
+	rules   networkRules // as last written
 	// The state of each node's kernel before picot ran there, and with each transport before the first fault.
 	pristine map[*lab.Node][]string
 	kernel   map[model.Transport]map[*lab.Node][]string
 	count    map[string]int // of faults by name
 	lost     loss
+	checked  coverage
 	// transport is the transport that the agents use when a schedule begins.
 	transport model.Transport
 
@@ -47,8 +49,9 @@ type campaign struct {
 	pending  []func()
 }
 
-// newCampaign has two networks with the same MACs and addresses, and two segments that may not reach each other.
-func newCampaign(t *testing.T) *campaign {
+// newCampaign has two networks with the same MACs and addresses, and two groups that may not reach each other. Their
+// rules are those with which the schedule of the given seed begins.
+func newCampaign(t *testing.T, seed int) *campaign {
 	underlay := lab.Options{Transport: model.UDP, ExtraMTU: lab.RoomForUDP}
 	testnet.RequireTool(t, "nft", "ethtool")
 	args := []string{"--workers=2", "--max-ports=8", "--refresh=2s", "--sweep-grace=1s"}
@@ -57,7 +60,13 @@ func newCampaign(t *testing.T) *campaign {
 	c.visitor = c.addNode(lab.NodeOptions{Args: args})
 	testnet.Must(t, c.RemoveManifest("node-"+c.visitor.Name))
 	c.ledger.absent, c.ledger.refused = c.visitor, drops{}
+	c.server.InstallPolicies(t)
 	c.addWitnesses()
+	rules := networkRules{"red": firstRules("red", c.pods), "blue": firstRules("blue", c.pods)}
+	for earlier := range seed {
+		rules = c.changedRules(rules, earlier)
+	}
+	c.writeRules(rules)
 	c.prepareFaults()
 	for _, n := range c.Nodes() {
 		// Without segmentation offload, a packet that the kernel counts as dropped is one frame.
@@ -76,22 +85,28 @@ func newCampaign(t *testing.T) *campaign {
 	return c
 }
 
-// addWitnesses adds the networks and their pods. Equal MACs are on the same node and in the same segment, so a node
+// addWitnesses adds the networks and their pods. Equal MACs are on the same node and in the same group, so a node
 // that looks up a frame in the wrong network delivers it to a wrong pod. Only the two pods "e" are on different nodes,
 // so that such a lookup on the sending node also has an effect.
 func (c *campaign) addWitnesses() {
 	for i, network := range []string{"red", "blue"} {
 		c.writeNetwork(network, c.hasOffloads(network))
-		for _, at := range []struct {
-			name    string
-			node    *lab.Node
-			segment int
-		}{{"a", c.n1, 7}, {"b", c.n2, 7}, {"c", c.n1, 7}, {"d", c.n2, 8}, {"e", c.Nodes()[i], 8}, {"f", c.visitor, 8}} {
-			pod := c.addPod(at.node, at.name, func(o *lab.PodOptions) {
-				o.Name, o.Network, o.Labels, o.NoEndpoint = network+"-"+at.name, network, map[string]string{"group": fmt.Sprint(at.segment)}, at.node == c.visitor
+		for j, at := range []struct {
+			name, group string
+			node        *lab.Node
+			guarded     bool
+		}{
+			{"a", "left", c.n1, true}, {"b", "left", c.n2, true}, {"c", "", c.n1, false},
+			{"d", "right", c.n2, true}, {"e", "right", c.Nodes()[i], false}, {"f", "right", c.visitor, true},
+		} {
+			w := &witness{network: network, group: at.group, guarded: at.guarded, sqlPort: 5432 + j%2, labels: map[string]string{}}
+			w.Pod = c.addPod(at.node, at.name, func(o *lab.PodOptions) {
+				o.Name, o.Network, o.Labels, o.NoEndpoint = network+"-"+at.name, network, w.labels, true // writeRules writes it
+				o.Spec = fmt.Sprintf("ports: [{name: sql, port: %d}]", w.sqlPort)
 			})
-			c.sh(at.node, "ip link set "+pod.Device+" "+podGroup)
-			c.pods = append(c.pods, &witness{Pod: pod, network: network, segment: at.segment})
+			c.sh(at.node, "ip link set "+w.Device+" "+podGroup)
+			c.sh(w, ignoreTagged)
+			c.pods = append(c.pods, w)
 		}
 	}
 	c.targets = c.podsOf(c.n1, c.n2)
@@ -104,7 +119,7 @@ func (c *campaign) hasOffloads(network string) bool { return network == "blue" |
 func (c *campaign) writeNetwork(network string, offloads bool) {
 	testnet.Must(c.t, c.AddNetwork(network, map[string]int{"red": 100, "blue": 101}[network], []string{"10.0.0.0/24", "fd00:10::/64"},
 		fmt.Sprint("gateway: {addresses: ['fd00:10::1'], mac: '"+campaignGateway+"'}\n",
-			"isolation: {default: allow, rules: [{from: [7], to: [8]}, {from: [8], to: [7]}]}\noffloads: ", offloads)))
+			"isolation: ", isolationOf(network), "\noffloads: ", offloads)))
 }
 
 // useTransport sets the transport of all nodes, and waits until they use it.
@@ -124,12 +139,15 @@ func (c *campaign) useTransport(transport model.Transport) {
 }
 
 // schedule has two to four faults overlap, undoes them in another order, and checks the result. The seed decides on
-// the faults and the pauses between them. The function visit, if set, adds or removes a node meanwhile.
+// the faults, the pauses between them, and a change of the rules meanwhile. The function visit, if set, also adds or
+// removes a node.
 func (c *campaign) schedule(seed int, first, choices func(*witness) []fault, visit func()) {
 	r := rand.New(rand.NewPCG(uint64(seed), 0))
 	pause := func() { time.Sleep(time.Duration(r.ExpFloat64() * float64(150*time.Millisecond))) }
 	counters := c.readDrops()
 	firstRound := c.ledger.nextRound()
+	rules := c.changedRules(c.rules, seed)
+	c.expect(rules)
 	var undos []func()
 	var harms []harm
 	broken := map[string]bool{}
@@ -143,9 +161,15 @@ func (c *campaign) schedule(seed int, first, choices func(*witness) []fault, vis
 			c.t.Logf("seed %d, %s: %s (%s on %s)", seed, c.transport, f.name, p.Name, p.Node.Name)
 			broken[f.of] = true
 			c.count[f.name]++
+			if f.harm.forgets {
+				c.hangUp(f.harm.hits)
+			}
 			undos, harms = append(undos, f.do()), append(harms, f.harm)
 			pause()
 		}
+	}
+	if !broken["API server"] {
+		c.writeRules(rules)
 	}
 	if visit != nil {
 		harms = append(harms, atNode(c.visitor).uncounted(1))
@@ -160,18 +184,20 @@ func (c *campaign) schedule(seed int, first, choices func(*witness) []fault, vis
 		pause()
 	}
 	c.endFaults()
+	c.writeRules(rules) // unless it has done so already
 	c.wantObjects()
 	for _, n := range []*lab.Node{c.n1, c.n2} {
 		c.eventually(20*time.Second, "the kernel of "+n.Name, func() error { return c.checkKernel(n) })
 	}
 	c.wantLossExplained(firstRound, c.wantTraffic(), counters, harms)
-	c.quietPhase(4 * fewLengths)
+	c.settle(4 * fewLengths)
 }
 
-// wantObjects waits until the agents' tables and the bindings in the API server match the pods.
+// wantObjects waits until the agents' tables and the bindings in the API server match the pods and the rules.
 func (c *campaign) wantObjects() {
 	for _, n := range c.members() {
 		c.eventually(20*time.Second, "the agent of "+n.Name, func() error { return c.checkNode(n) })
+		c.eventually(time.Minute, "the rules of "+n.Name, func() error { return c.checkRules(n) })
 	}
 	c.eventually(20*time.Second, "the bindings", func() error {
 		var got, want []string
@@ -218,12 +244,16 @@ func (c *campaign) checkNode(n *lab.Node) error {
 			got = append(got, fmt.Sprintln(e.Network, e.IP, e.MAC))
 		}
 	}
+	segments := map[string]int32{}
+	for _, b := range c.stored() {
+		segments[b.Endpoint.Name] = max(segments[b.Endpoint.Name], b.Segment) // a Neighbor has none
+	}
 	for _, p := range c.podsOf(c.members()...) {
 		where := p.Node.Name
 		if p.Node == n {
 			where = p.Device
 		}
-		want = append(want, fmt.Sprintln(p.network, p.MAC, where, p.segment), fmt.Sprintln(p.network, p.IP4(), p.MAC), fmt.Sprintln(p.network, p.IP6(), p.MAC))
+		want = append(want, fmt.Sprintln(p.network, p.MAC, where, segments[p.Name]), fmt.Sprintln(p.network, p.IP4(), p.MAC), fmt.Sprintln(p.network, p.IP6(), p.MAC))
 	}
 	return errors.Join(err, testnet.Changed(want, got))
 }
@@ -236,15 +266,15 @@ func (c *campaign) finish(schedules int) {
 	testnet.Must(c.t, c.complete(0, 0))
 	c.ledger.Lock()
 	defer c.ledger.Unlock()
-	c.t.Logf("%d schedules, %d frames arrived, missing: %+v; faults: %v", schedules, c.ledger.delivered, c.lost, c.count)
+	c.t.Logf("%d schedules, %d frames arrived, missing: %+v; flows under policies: %+v; faults: %v", schedules, c.ledger.delivered, c.lost, c.checked, c.count)
 }
 
 // After overlapping faults the agents restore everything by themselves. Meanwhile they deliver no frame to the wrong
-// pod, and lose none without a reason.
+// pod or against the rules, and lose none without a reason.
 func TestCampaign(t *testing.T) {
 	t.Parallel()
-	c := newCampaign(t)
-	c.quietPhase(allLengths)
+	c := newCampaign(t, *firstSeed)
+	c.settle(allLengths)
 	for seed := *firstSeed; seed < *firstSeed+*schedules; seed++ {
 		// Runs of schedules alternate between the transports. The runs are long, because the agents wait
 		// before they detach their uplinks. The default seeds, 0 to 4, cover both transports.
@@ -255,7 +285,7 @@ func TestCampaign(t *testing.T) {
 				c.eventually(time.Minute, "the kernel of "+n.Name+" to follow the transport", func() error { return c.checkKernel(n) })
 			}
 			c.wantTraffic()
-			c.quietPhase(allLengths)
+			c.settle(allLengths)
 		}
 		// The visitor is in the cluster after two of every four schedules.
 		var visit func()
@@ -290,10 +320,11 @@ func (c *campaign) usageOf(n *lab.Node) (u usage) {
 // While the pods of one network come and go the agents do not grow, and the other network loses nothing.
 func TestSoak(t *testing.T) {
 	t.Parallel()
-	c := newCampaign(t)
+	c := newCampaign(t, 0)
+	c.settle(fewLengths)
 	red, blue := c.targets[:5], c.targets[5:]
 	c.targets = red
-	stop := c.mixedTraffic(blue[:3]) // the pods of one segment
+	stop := c.mixedTraffic(blue[:3]) // firstRules allow that
 	seed := 0
 	run := func(d time.Duration) {
 		for end := time.Now().Add(d); time.Now().Before(end); seed++ {

@@ -4,11 +4,11 @@ package e2ek8s
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"os"
 	"slices"
@@ -22,59 +22,21 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// In each round, every flow sends one frame. The frame's tag holds the numbers of the flow and the round, which
-// determine its length and all other bytes. A bridged frame has the EtherType taggedType. A routed frame is an IPv6
-// packet without a next header, which the receiving kernel ignores.
-const (
-	taggedType   = 0x88b5 // for local experiments (IEEE 802)
-	noNextHeader = 59
-	routedTagAt  = packet.EthernetLen + 40
-	tagLen       = 6
-
-	shortestFrame, longestFrame = packet.EthernetLen + tagLen, packet.EthernetLen + 1446
-	// allLengths is the number of rounds in which each flow has a frame of every length. The length grows by
-	// lengthStep with each round and wraps around, so any fewLengths rounds in a row have short and long frames.
-	allLengths = longestFrame - shortestFrame + 1
-	lengthStep = 97
-	fewLengths = allLengths/lengthStep + 2
-
-	campaignGateway = "02:00:00:00:00:01" // the MAC of the gateway of both networks
-)
-
 // witness is a pod that sends tagged frames, and checks each one that it gets.
 type witness struct {
 	*lab.Pod
 	network string
-	segment int
+	group   string            // its label for spec.isolation, or empty
+	guarded bool              // true if policies select it
+	sqlPort int               // its TCP port with the name "sql"
+	labels  map[string]string // the map from which WriteEndpoint takes its labels
 	socket  int
 }
-
-// taggedFlow is the tagged frames from one pod to one MAC or address of its network.
-type taggedFlow struct {
-	from, to *witness // "to" is nil for broadcast
-	routed   bool
-	header   []byte // the bytes before the tag as they are sent, without the length of an IPv6 payload
-	got      []bool // by round; guarded by the ledger's lock
-}
-
-func (f *taggedFlow) String() string {
-	to := "all"
-	if f.to != nil {
-		to = f.to.Name
-	}
-	return fmt.Sprintf("%s to %s (routed: %t)", f.from.Name, to, f.routed)
-}
-
-// allowed reports whether picot has to deliver the flow. It has to drop all others.
-func (f *taggedFlow) allowed() bool {
-	return f.to != nil && f.to != f.from && f.to.segment == f.from.segment
-}
-
-func (f *taggedFlow) arrived(round int) bool { return round < len(f.got) && f.got[round] }
 
 // ledger is what all witnesses sent and got.
 type ledger struct {
 	flows   []*taggedFlow // does not change after startTraffic
+	calls   []*call       // likewise
 	sending sync.Mutex    // held by the goroutine that calls sendRound
 
 	sync.Mutex           // guards the following fields
@@ -96,31 +58,6 @@ func (l *ledger) runs(f *taggedFlow) bool {
 	return f.from.Node != l.absent && (f.to == nil || f.to.Node != l.absent)
 }
 
-func parsedMAC(s string) []byte {
-	mac, _ := net.ParseMAC(s)
-	return mac
-}
-
-// addFlows adds the flows from one pod: to broadcast, to each MAC of its network, and through the gateway to each
-// other pod.
-func (c *campaign) addFlows(from *witness) {
-	add := func(to *witness, mac string, etherType uint16, ip ...byte) {
-		header := slices.Concat(parsedMAC(mac), parsedMAC(from.MAC), binary.BigEndian.AppendUint16(nil, etherType), ip)
-		c.ledger.flows = append(c.ledger.flows, &taggedFlow{from: from, to: to, routed: ip != nil, header: header})
-	}
-	add(nil, "ff:ff:ff:ff:ff:ff", taggedType)
-	for _, to := range c.pods {
-		if to.network != from.network {
-			continue
-		}
-		add(to, to.MAC, taggedType)
-		if to != from {
-			add(to, campaignGateway, unix.ETH_P_IPV6,
-				slices.Concat([]byte{0x60, 0, 0, 0, 0, 0, noNextHeader, 64}, from.IP6().AsSlice(), to.IP6().AsSlice())...)
-		}
-	}
-}
-
 // startTraffic sends a frame of each flow every 40 ms, until the test ends.
 func (c *campaign) startTraffic() {
 	var receivers, sender sync.WaitGroup
@@ -128,6 +65,8 @@ func (c *campaign) startTraffic() {
 	for _, w := range c.pods {
 		c.addFlows(w)
 	}
+	slices.SortStableFunc(c.ledger.flows, func(a, b *taggedFlow) int { return cmp.Compare(a.from.Name, b.from.Name) })
+	c.expect(c.rules)
 	for _, w := range c.pods {
 		testnet.Must(c.t, w.Do(func() (err error) { // bound to no device, the socket outlives them
 			all := binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, unix.ETH_P_ALL))
@@ -158,7 +97,7 @@ func (l *ledger) sendRound() {
 	var device unix.SockaddrLinklayer
 	frame := make([]byte, longestFrame)
 	for i, f := range l.flows {
-		if !l.runs(f) {
+		if !l.runs(f) || !f.sends() {
 			continue
 		}
 		if f.from != from {
@@ -166,36 +105,11 @@ func (l *ledger) sendRound() {
 			_ = unix.IoctlIfreq(f.from.socket, unix.SIOCGIFINDEX, request) // if a fault has deleted the device, Sendto fails
 			from, device.Ifindex = f.from, int(request.Uint32())
 		}
-		if err := unix.Sendto(from.socket, l.tagged(frame, i, l.rounds), 0, &device); err != nil && f.allowed() {
+		if err := unix.Sendto(from.socket, l.tagged(frame, i, l.rounds), 0, &device); err != nil && f.due() {
 			l.refused["send: "+err.Error()]++
 		}
 	}
 	l.rounds++
-}
-
-// tagged writes the frame that a flow sends in a round to buffer, and returns it.
-func (l *ledger) tagged(buffer []byte, flow, round int) []byte {
-	f := l.flows[flow]
-	frame := binary.BigEndian.AppendUint16(append(buffer[:0], f.header...), uint16(flow))
-	frame = binary.BigEndian.AppendUint32(frame, uint32(round))
-	for length := shortestFrame + round*lengthStep%allLengths; len(frame) < length; {
-		frame = append(frame, frame[len(f.header):min(len(frame), len(f.header)+length-len(frame))]...) // repeat the tag
-	}
-	if f.routed {
-		binary.BigEndian.PutUint16(frame[packet.EthernetLen+4:], uint16(len(frame)-routedTagAt))
-	}
-	return frame
-}
-
-// tagOf returns the tag of a frame, or nil if it is not a tagged frame.
-func tagOf(frame []byte) []byte {
-	switch etherType := binary.BigEndian.Uint16(frame[12:]); {
-	case etherType == taggedType && len(frame) >= shortestFrame:
-		return frame[packet.EthernetLen:]
-	case etherType == unix.ETH_P_IPV6 && len(frame) >= routedTagAt+tagLen && frame[packet.EthernetLen+6] == noNextHeader:
-		return frame[routedTagAt:]
-	}
-	return nil
 }
 
 func (l *ledger) receive(to *witness, socket *os.File) {
@@ -209,14 +123,14 @@ func (l *ledger) receive(to *witness, socket *os.File) {
 			continue
 		}
 		flow, round := int(binary.BigEndian.Uint16(tag))%len(l.flows), int(binary.BigEndian.Uint32(tag[2:]))
+		l.Lock()
 		f, want := l.flows[flow], l.tagged(scratch, flow, round)
 		if f.routed {
 			copy(want, slices.Concat(parsedMAC(to.MAC), parsedMAC(campaignGateway)))
 			want[packet.EthernetLen+7]-- // the hop limit
 		}
-		l.Lock()
 		switch {
-		case f.to != to || !f.allowed():
+		case f.to != to || !f.may && round >= f.deniedFrom:
 			l.wrong = append(l.wrong, fmt.Sprintf("%s got a frame of %d bytes from %v", to.Name, n, f))
 		case round >= l.rounds || !bytes.Equal(b[:n], want):
 			l.wrong = append(l.wrong, fmt.Sprintf("frame %d from %v arrived as %x", round, f, b[:n]))
@@ -226,6 +140,9 @@ func (l *ledger) receive(to *witness, socket *os.File) {
 			f.got = append(f.got, make([]bool, max(0, round+1-len(f.got)))...)
 			f.got[round] = true
 			l.delivered++
+			if k := f.call; k != nil && k.dialing && !f.isReply() && round >= k.began[len(k.began)-1] {
+				k.dialing, k.heard = false, true
+			}
 		}
 		l.Unlock()
 	}
@@ -241,7 +158,7 @@ func (c *campaign) complete(first, end int) error {
 		c.t.Fatalf("%d wrong deliveries; the first: %s", len(l.wrong), l.wrong[0])
 	}
 	for i, f := range l.flows {
-		for round := first; round < end && f.allowed() && l.runs(f); round++ {
+		for round := first; round < end && f.due() && l.runs(f); round++ {
 			if !f.arrived(round) {
 				return fmt.Errorf("frame %d from %v, of %d bytes, is missing", round, f, len(l.tagged(nil, i, round)))
 			}
@@ -269,7 +186,7 @@ func (c *campaign) wantTraffic() (end int) {
 // quietPhase sends a number of rounds while there is no fault, and every frame has to arrive. Even a slow machine
 // loses none, because fewer frames are in flight than the shortest queue holds (256, in a veth).
 func (c *campaign) quietPhase(rounds int) {
-	const burst = 8
+	const burst = 5
 	l := &c.ledger
 	l.sending.Lock()
 	defer l.sending.Unlock()

@@ -1,0 +1,198 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"time"
+
+	networkingv1 "k8s.io/api/networking/v1"
+
+	"picot.dev/picot/agent/checkpoint"
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/apitest"
+	"picot.dev/picot/k8s/policy"
+)
+
+// networkRules holds the rules of each network.
+type networkRules map[string]ruleSet
+
+// changedRules returns the rules with which a schedule ends. Only the networks of c.targets change.
+func (c *campaign) changedRules(old networkRules, seed int) networkRules {
+	next := maps.Clone(old)
+	for i, network := range []string{"red", "blue"} {
+		if pods := slices.DeleteFunc(slices.Clone(c.targets), func(p *witness) bool { return p.network != network }); len(pods) > 0 {
+			next[network] = old[network].changed(rand.New(rand.NewPCG(uint64(seed), uint64(2+i))), pods)
+		}
+	}
+	return next
+}
+
+// writeRules writes the objects that differ from c.rules.
+func (c *campaign) writeRules(next networkRules) {
+	for network, s := range next {
+		old := c.rules[network]
+		for name := range old.policies {
+			if _, stays := s.policies[name]; !stays {
+				c.t.Logf("the policy %s is deleted", name)
+				c.server.Delete(c.t, apitest.Policies+name)
+			}
+		}
+		for name, spec := range s.policies {
+			if !reflect.DeepEqual(spec, old.policies[name]) {
+				c.t.Logf("the policy %s is %s", name, c.asJSON(spec))
+				c.server.Overwrite(c.t, c.asJSON(policyObject(name, network, spec)))
+			}
+		}
+		for p, app := range s.apps {
+			if app == old.apps[p] {
+				continue
+			}
+			c.t.Logf("%s has the labels %v", p.Name, s.labelsOf(p))
+			if maps.Copy(p.labels, s.labelsOf(p)); p.Node != c.ledger.absent {
+				testnet.Must(c.t, p.WriteEndpoint())
+			}
+		}
+		if s.stage != old.stage {
+			c.t.Logf("the namespace has the label %s=%s", network, s.stage)
+			c.server.Patch(c.t, "/api/v1/namespaces/"+lab.EndpointNamespace, fmt.Sprintf(`{"metadata": {"labels": {%q: %q}}}`, network, s.stage))
+		}
+	}
+	c.rules = next
+}
+
+func (c *campaign) asJSON(v any) string {
+	text, err := json.Marshal(v)
+	testnet.Must(c.t, err)
+	return string(text)
+}
+
+func policyObject(name, network string, spec networkingv1.NetworkPolicySpec) *policy.Object {
+	o := &policy.Object{Spec: spec}
+	o.APIVersion, o.Kind = policy.APIVersion, "MultiNetworkPolicy"
+	o.Namespace, o.Name, o.Annotations = lab.EndpointNamespace, name, map[string]string{policy.ForAnnotation: network}
+	return o
+}
+
+// checkRules returns an error until a node's checkpoint has the current rules. The agent has then applied them, and
+// no restart brings back older ones.
+func (c *campaign) checkRules(n *lab.Node) error {
+	state, ok, err := checkpoint.New(n.RunDir(), n.Name).Load()
+	if !ok {
+		return fmt.Errorf("%s has no checkpoint: %w", n.Name, cmp.Or(err, errThere))
+	}
+	var got, want []string
+	describe := func(p model.Policy) string { return fmt.Sprintln(p.Name, p.Networks, p.Pods, p.Ingress, p.Egress) }
+	for _, p := range state.Policies {
+		got = append(got, describe(p))
+	}
+	for _, b := range state.FDB {
+		app, _ := b.Profile.Label("app")
+		got = append(got, fmt.Sprintln(b.Endpoint.Name, app))
+	}
+	for network, s := range c.rules {
+		for name, spec := range s.policies {
+			p, _ := policy.Parse(policyObject(name, network, spec))
+			want = append(want, describe(p))
+		}
+		got, want = append(got, network+"="+state.Namespaces[lab.EndpointNamespace].Labels[network]), append(want, network+"="+s.stage)
+	}
+	for _, p := range c.podsOf(c.members()...) {
+		want = append(want, fmt.Sprintln(p.Name, c.rules[p.network].apps[p]))
+	}
+	return testnet.Changed(want, got)
+}
+
+// expect sets what the flows must and may do while the nodes change from c.rules to the given ones.
+func (c *campaign) expect(next networkRules) {
+	l := &c.ledger
+	l.Lock()
+	defer l.Unlock()
+	for _, f := range l.flows {
+		must, may := verdict(f, mixtures(c.rules[f.from.network], next[f.from.network]))
+		if f.may && !may {
+			f.deniedFrom = l.rounds
+		}
+		f.must, f.may = must, may
+	}
+}
+
+// A call is a UDP flow in which the client falls silent once the server has heard it. The server then keeps sending,
+// so its replies pass only for as long as the flow tables remember the call.
+type call struct {
+	request *taggedFlow
+	// The ledger's lock guards the following fields.
+	began          []int // the first round of each attempt; each has a new port at the client
+	dialing, heard bool
+}
+
+// clientPort returns the client's port in a round.
+func (k *call) clientPort(round int) int {
+	attempts, _ := slices.BinarySearch(k.began, round+1)
+	return firstClientPort + attempts%(firstEphemeralPort-firstClientPort)
+}
+
+// hangUp ends the calls that a function selects by their requests. The method settle begins them again.
+func (c *campaign) hangUp(ends func(request *taggedFlow) bool) {
+	c.ledger.Lock()
+	defer c.ledger.Unlock()
+	for _, k := range c.ledger.calls {
+		k.heard = k.heard && !ends(k.request)
+	}
+}
+
+// settle expects exactly what the current rules allow, and begins the allowed calls that are not open. The servers of
+// the calls that the rules no longer allow keep sending for one quiet phase, which settle runs.
+func (c *campaign) settle(rounds int) {
+	c.expect(c.rules)
+	l := &c.ledger
+	l.Lock()
+	for _, k := range l.calls {
+		if !k.heard && k.request.must && l.runs(k.request) {
+			k.began, k.dialing = append(k.began, l.rounds), true
+		}
+	}
+	l.Unlock()
+	c.eventually(20*time.Second, "the server of each call to hear its client", func() error {
+		testnet.Must(c.t, c.complete(0, 0))
+		l.Lock()
+		defer l.Unlock()
+		if i := slices.IndexFunc(l.calls, func(k *call) bool { return k.dialing }); i >= 0 {
+			return fmt.Errorf("no frame from %v has arrived", l.calls[i].request)
+		}
+		return nil
+	})
+	c.quietPhase(rounds)
+	c.countVerdicts()
+	c.hangUp(func(request *taggedFlow) bool { return !request.may })
+}
+
+// coverage counts the flows of quiet phases that have a policy at one of their ends.
+type coverage struct{ allowed, denied, replies, stoppedReplies int }
+
+func (c *campaign) countVerdicts() {
+	l := &c.ledger
+	l.Lock()
+	defer l.Unlock()
+	for _, f := range l.flows {
+		switch {
+		case f.to == nil || f.to == f.from || separated(f.from, f.to) || !f.from.guarded && !f.to.guarded || !l.runs(f) || !f.sends():
+		case f.isReply() && f.must:
+			c.checked.replies++
+		case f.isReply():
+			c.checked.stoppedReplies++
+		case f.must:
+			c.checked.allowed++
+		default:
+			c.checked.denied++
+		}
+	}
+}

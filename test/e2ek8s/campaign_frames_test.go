@@ -1,0 +1,220 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+
+	"golang.org/x/sys/unix"
+	corev1 "k8s.io/api/core/v1"
+
+	"picot.dev/picot/internal/packet"
+)
+
+// In each round, every flow sends one frame. The frame's tag holds the numbers of the flow and the round, which
+// determine its length and all other bytes. A routed frame has IPv6, and a bridged one IPv4 or, without a port, no IP.
+//
+// The two directions between two pods have different EtherTypes and IP protocols, so that neither is a reply to the
+// other. They have the same TCP ports, because a SYN is never a reply.
+const (
+	taggedType, otherTaggedType         = 0x88b5, 0x88b6 // for local experiments (IEEE 802)
+	taggedProtocol, otherTaggedProtocol = 59, 63         // no next header; any local network
+	ipv4Len, ipv6Len, tcpLen, udpLen    = 20, 40, 20, 8
+	tagLen                              = 6
+
+	// Tagged frames have no ephemeral port, unlike the pods' own connections.
+	firstClientPort, firstEphemeralPort = 10000, 32768
+	// ignoreTagged is the command that keeps a pod's kernel from answering tagged frames.
+	ignoreTagged = `nft 'table inet tagged { chain input { type filter hook prerouting priority 0
+		meta l4proto 63 drop; meta l4proto { tcp, udp } th sport < 32768 th dport < 32768 drop; }; }'`
+
+	shortestFrame, longestFrame = packet.EthernetLen + tagLen, packet.EthernetLen + 1446
+	// allLengths is the number of rounds in which each flow has a frame of every length. The length grows by
+	// lengthStep with each round and wraps around, so any fewLengths rounds in a row have short and long frames.
+	allLengths = longestFrame - shortestFrame + 1
+	lengthStep = 97
+	fewLengths = allLengths/lengthStep + 2
+
+	campaignGateway = "02:00:00:00:00:01" // the MAC of the gateway of both networks
+)
+
+// taggedFlow is the tagged frames from one pod to one MAC, address or port of its network.
+type taggedFlow struct {
+	from, to *witness // "to" is nil for broadcast
+	routed   bool
+	protocol corev1.Protocol // empty if the flow has no port
+	port     int             // of the server
+	call     *call           // set if the protocol is UDP
+
+	// The ledger's lock guards the following fields.
+	got        []bool // by round
+	must, may  bool   // the result of verdict
+	deniedFrom int    // if "may" is false, the first round whose frame must not arrive
+}
+
+func (f *taggedFlow) String() string {
+	to := "all"
+	if f.to != nil {
+		to = f.to.Name
+	}
+	if f.protocol != "" {
+		to += fmt.Sprintf(", %s %d", f.protocol, f.port)
+	}
+	return fmt.Sprintf("%s to %s (routed: %t, reply: %t)", f.from.Name, to, f.routed, f.isReply())
+}
+
+func (f *taggedFlow) isReply() bool { return f.call != nil && f.call.request != f }
+
+// sends reports whether the flow has a frame in the next round.
+func (f *taggedFlow) sends() bool {
+	return f.call == nil || f.isReply() && f.call.heard || !f.isReply() && f.call.dialing
+}
+
+// due reports whether picot has to deliver a frame of the flow in each round.
+func (f *taggedFlow) due() bool { return f.must && (f.call == nil || f.isReply() && f.call.heard) }
+
+func (f *taggedFlow) arrived(round int) bool { return round < len(f.got) && f.got[round] }
+
+// addressOf returns the address that one of the flow's pods has in its frames. It is zero if they have no IP header.
+func (f *taggedFlow) addressOf(p *witness) netip.Addr {
+	switch {
+	case f.routed:
+		return p.IP6()
+	case f.protocol != "":
+		return p.IP4()
+	}
+	return netip.Addr{}
+}
+
+// addFlows adds the flows from one pod: to broadcast, to each MAC of its network, and through the gateway to each
+// other pod. Within each half of the network it adds two flows of TCP SYNs, and a call.
+func (c *campaign) addFlows(from *witness) {
+	l := &c.ledger
+	l.flows = append(l.flows, &taggedFlow{from: from})
+	for _, to := range c.pods {
+		if to.network != from.network {
+			continue
+		}
+		if l.flows = append(l.flows, &taggedFlow{from: from, to: to}); to == from {
+			continue
+		}
+		if l.flows = append(l.flows, &taggedFlow{from: from, to: to, routed: true}); (to.group == "right") != (from.group == "right") {
+			continue
+		}
+		k := &call{}
+		k.request = &taggedFlow{from: from, to: to, protocol: corev1.ProtocolUDP, port: 53, call: k}
+		l.calls, l.flows = append(l.calls, k), append(l.flows, k.request,
+			&taggedFlow{from: to, to: from, protocol: corev1.ProtocolUDP, port: 53, call: k},
+			&taggedFlow{from: from, to: to, protocol: corev1.ProtocolTCP, port: 5432},
+			&taggedFlow{from: from, to: to, protocol: corev1.ProtocolTCP, port: 5433, routed: true})
+	}
+}
+
+func parsedMAC(s string) []byte {
+	mac, _ := net.ParseMAC(s)
+	return mac
+}
+
+func words(values ...int) (b []byte) {
+	for _, v := range values {
+		b = binary.BigEndian.AppendUint16(b, uint16(v))
+	}
+	return b
+}
+
+// headers returns the headers of the flow's frame in a round, without lengths and checksums.
+func (f *taggedFlow) headers(round int) (ethernet, ip, transport []byte) {
+	mac, etherType, protocol := "ff:ff:ff:ff:ff:ff", taggedType, taggedProtocol
+	if f.to != nil {
+		if mac = f.to.MAC; f.from.Name > f.to.Name {
+			etherType, protocol = otherTaggedType, otherTaggedProtocol
+		}
+	}
+	switch {
+	case f.protocol == corev1.ProtocolTCP:
+		const syn = 0x5002 // with the length of the header
+		protocol, transport = unix.IPPROTO_TCP, words(f.port, f.port, 0, 0, 0, 0, syn, 0, 0, 0)
+	case f.isReply():
+		protocol, transport = unix.IPPROTO_UDP, words(f.port, f.call.clientPort(round), 0, 0)
+	case f.call != nil:
+		protocol, transport = unix.IPPROTO_UDP, words(f.call.clientPort(round), f.port, 0, 0)
+	}
+	const hopLimit, dontFragment = 64, 0x4000
+	if f.routed {
+		mac, etherType, ip = campaignGateway, unix.ETH_P_IPV6, words(0x6000, 0, 0, protocol<<8|hopLimit)
+	} else if transport != nil {
+		etherType, ip = unix.ETH_P_IP, words(0x4500, 0, 0, dontFragment, hopLimit<<8|protocol, 0)
+	}
+	if ip != nil {
+		ip = slices.Concat(ip, f.addressOf(f.from).AsSlice(), f.addressOf(f.to).AsSlice())
+	}
+	return slices.Concat(parsedMAC(mac), parsedMAC(f.from.MAC), words(etherType)), ip, transport
+}
+
+// tagged writes the frame that a flow sends in a round to buffer, and returns it. The caller holds the lock.
+func (l *ledger) tagged(buffer []byte, flow, round int) []byte {
+	ethernet, ip, transport := l.flows[flow].headers(round)
+	frame := append(append(append(buffer[:0], ethernet...), ip...), transport...)
+	tagAt := len(frame)
+	frame = append(frame, words(flow, round>>16, round)...)
+	for length := shortestFrame + round*lengthStep%allLengths; len(frame) < length; {
+		frame = append(frame, frame[tagAt:min(len(frame), tagAt+length-len(frame))]...) // repeat the tag
+	}
+	if ip != nil {
+		finishHeaders(frame[len(ethernet):][:len(ip)], frame[len(ethernet)+len(ip):])
+	}
+	return frame
+}
+
+// finishHeaders sets the lengths and checksums of an IP header and its payload.
+func finishHeaders(ip, payload []byte) {
+	protocol, addresses := int(ip[6]), ip[8:]
+	if len(ip) == ipv4Len {
+		protocol, addresses = int(ip[9]), ip[12:]
+		copy(ip[2:], words(ipv4Len+len(payload)))
+		packet.IPv4(ip).SetChecksum(packet.IPv4(ip).ComputeChecksum())
+	} else {
+		copy(ip[4:], words(len(payload)))
+	}
+	sum := func() uint16 {
+		return ^packet.Fold(packet.Add(packet.Sum(slices.Concat(addresses, words(protocol, len(payload)))), packet.Sum(payload)))
+	}
+	switch protocol {
+	case unix.IPPROTO_TCP:
+		packet.TCP(payload).SetChecksum(sum())
+	case unix.IPPROTO_UDP:
+		copy(payload[4:], words(len(payload)))
+		packet.UDP(payload).SetChecksum(cmp.Or(sum(), 0xffff))
+	}
+}
+
+// tagOf returns the tag of a frame, or nil if it is not a tagged frame.
+func tagOf(frame []byte) []byte {
+	b, protocol := frame[packet.EthernetLen:], byte(taggedProtocol)
+	switch etherType := binary.BigEndian.Uint16(frame[12:]); {
+	case etherType == unix.ETH_P_IP && len(b) >= ipv4Len:
+		b, protocol = b[ipv4Len:], b[9]
+	case etherType == unix.ETH_P_IPV6 && len(b) >= ipv6Len:
+		b, protocol = b[ipv6Len:], b[6]
+	case etherType != taggedType && etherType != otherTaggedType:
+		return nil
+	}
+	if len(b) < tagLen {
+		return nil
+	}
+	ephemeral := max(binary.BigEndian.Uint16(b), binary.BigEndian.Uint16(b[2:])) >= firstEphemeralPort
+	switch {
+	case protocol == taggedProtocol || protocol == otherTaggedProtocol:
+		return b
+	case protocol == unix.IPPROTO_TCP && !ephemeral && len(b) >= tcpLen+tagLen:
+		return b[tcpLen:]
+	case protocol == unix.IPPROTO_UDP && !ephemeral && len(b) >= udpLen+tagLen:
+		return b[udpLen:]
+	}
+	return nil
+}
