@@ -1,0 +1,119 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package group tells which broadcast and multicast frames a Network with spec.multicast can carry, and how their
+// copies are addressed between nodes. It does not allocate.
+package group
+
+import (
+	"encoding/binary"
+
+	"picot.dev/picot/internal/packet"
+)
+
+// Kind says who gets a frame.
+type Kind uint8
+
+// These are the values of a Kind.
+const (
+	None      Kind = iota // no group carries the frame
+	Joined                // the members that have joined its destination
+	AllHosts              // every member of the network, because its destination is 224.0.0.1 or ff02::1
+	Broadcast             // every member, if the Network lists its UDP port
+)
+
+const (
+	linkScope = 0xff02 << 48
+	siteScope = 0xff05 << 48
+	headerLen = 8 // of UDP and ICMP
+)
+
+// Of returns the kind of the frame b, its IP destination and its UDP destination port. The port is 0 for other protocols
+// and for later fragments.
+//
+// ARP, ND, DHCP, router discovery, IGMP and MLD have the kind None, whatever their destination. So a member can neither
+// read nor forge them through a group.
+func Of(b []byte, l *packet.Layout) (k Kind, to packet.IP, port uint16) {
+	if l.L3Len == 0 || l.ChainBroken {
+		return None, to, 0
+	}
+	to = packet.Destination(b, l)
+	port, ok := readTransport(b, l)
+	switch {
+	case !ok || to.Is4() != l.IsIPv4() || packet.MAC(b) != MAC(to):
+	case to == packet.IPFrom4(224<<24|1), to == packet.IP{Hi: linkScope, Lo: 1}:
+		k = AllHosts
+	case to.IsMulticast() && !isReserved(to):
+		k = Joined
+	case to.Is4() && l.Proto == packet.ProtoUDP:
+		k = Broadcast
+	}
+	return k, to, port
+}
+
+// isReserved reports whether ip is a group that never leaves its host (RFC 4291 section 2.7), or one of ND or DHCPv6.
+func isReserved(ip packet.IP) bool {
+	const solicitedNode, dhcpAgents, dhcpServers = 0x1ff, 1<<16 | 2, 1<<16 | 3
+	return !ip.Is4() && ip.Hi>>48&0xf < 2 ||
+		ip.Hi == linkScope && (ip.Lo>>24 == solicitedNode || ip.Lo == dhcpAgents) || ip == packet.IP{Hi: siteScope, Lo: dhcpServers}
+}
+
+// readTransport returns the UDP destination port, if there is one, and whether a group may carry the protocol.
+func readTransport(b []byte, l *packet.Layout) (port uint16, ok bool) {
+	switch l.Proto {
+	case packet.ProtoIGMP, packet.ProtoTCP, packet.ProtoSCTP:
+		return 0, false
+	case packet.ProtoUDP, packet.ProtoICMP, packet.ProtoICMPv6:
+	default:
+		return 0, true
+	}
+	if l.Fragment && !l.FirstFragment {
+		return 0, true // it cannot replace the first 8 bytes of its packet
+	}
+	if l.L4 == 0 || l.L4+headerLen > l.End() {
+		return 0, false
+	}
+	switch t := b[l.L4]; l.Proto {
+	case packet.ProtoICMP:
+		return 0, t == packet.ICMPv4Echo
+	case packet.ProtoICMPv6:
+		const lastOfND = 153 // the types from 130 to here belong to MLD, ND and their extensions, or are unused
+		return 0, t == packet.ICMPv6Echo || t > lastOfND
+	}
+	port = binary.BigEndian.Uint16(b[l.L4+2:])
+	if l.IsIPv4() {
+		return port, port != 67 && port != 68 // DHCP
+	}
+	return port, port != 546 && port != 547 // DHCPv6
+}
+
+// MAC returns the destination MAC of frames to a group (RFC 1112 section 6.4, RFC 2464 section 7). For any other address
+// it returns the broadcast MAC.
+func MAC(ip packet.IP) packet.MAC {
+	switch {
+	case !ip.IsMulticast():
+		return packet.Broadcast
+	case ip.Is4():
+		return packet.MACFromUint64(0x01005e<<24 | ip.Lo&(1<<23-1))
+	}
+	return packet.MACFromUint64(0x3333<<32 | ip.Lo&(1<<32-1))
+}
+
+// Between nodes, a copy normally keeps its destination MAC, and the receiving node gives it to all its members. A copy
+// for one member alone has a MAC that consists of narrowed and the member's segment. No information is lost, because the
+// real MAC follows from the IP destination.
+const narrowed = 0x030000
+
+// Narrow addresses the frame b to the member with this segment. Of must have accepted the frame.
+func Narrow(b []byte, segment uint32) {
+	packet.Ethernet(b).SetDestination(packet.MACFromUint64(narrowed<<24 | uint64(segment)))
+}
+
+// Restore undoes [Narrow] and returns the segment. For any other frame it returns false and changes nothing.
+func Restore(b []byte, l *packet.Layout) (segment uint32, ok bool) {
+	mac := packet.MAC(b).Uint64()
+	if mac>>24 != narrowed || l.L3Len == 0 {
+		return 0, false
+	}
+	packet.Ethernet(b).SetDestination(MAC(packet.Destination(b, l)))
+	return uint32(mac) & (1<<24 - 1), true
+}
