@@ -229,6 +229,12 @@ spec:
                   (RFC 7432 section 15.1).
                 format: date-time
                 type: string
+              groups:
+                description: |-
+                  groups are the multicast groups that the owning endpoint's port gets, like
+                  224.0.0.18,ff02::fb. A suffix such as @100 is the VLAN in which the workload has joined.
+                maxLength: 2048
+                type: string
               instanceID:
                 description: |-
                   instanceID is spec.instanceID of the owning endpoint. An endpoint of the same namespace
@@ -732,6 +738,22 @@ spec:
                   longer than its MTU. It defaults to true. Set it to false for a workload that
                   reads raw frames and cannot handle such packets.
                 type: boolean
+              groups:
+                description: |-
+                  groups are multicast groups that the workload gets although it sends no IGMP or MLD
+                  report for them. They need spec.multicast of the Network. All-hosts, solicited-node and
+                  interface-local groups have no effect here.
+                items:
+                  description: GroupAddress is an IPv4 or IPv6 multicast address without
+                    a zone.
+                  maxLength: 39
+                  type: string
+                  x-kubernetes-validations:
+                  - message: want a multicast address, such as 224.0.0.251 or ff02::fb
+                    rule: isIP(self) && (cidr('224.0.0.0/4').containsIP(self) || cidr('ff00::/8').containsIP(self))
+                maxItems: 32
+                type: array
+                x-kubernetes-list-type: set
               hostname:
                 description: hostname is the host name that picot's DHCP server gives
                   to the workload.
@@ -1877,6 +1899,29 @@ spec:
                 maximum: 65535
                 minimum: 68
                 type: integer
+              multicast:
+                description: |-
+                  multicast carries each IPv4 and IPv6 group to the members that joined it by IGMP or MLD;
+                  write {} to switch it on. Groups do not cross an external port. If it is unset, picot
+                  carries no group.
+                properties:
+                  broadcastPorts:
+                    description: |-
+                      broadcastPorts are the UDP ports whose IPv4 broadcasts reach every member of the network,
+                      at a limited rate, such as 9 for wake-on-LAN. spec.dhcp decides about the ports 67 and 68.
+                    items:
+                      format: int32
+                      maximum: 65535
+                      minimum: 1
+                      type: integer
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: set
+                    x-kubernetes-validations:
+                    - message: 'DHCP is never broadcast: remove 67 and 68, and set
+                        dhcp.server to network for your own server'
+                      rule: self.all(p, p != 67 && p != 68)
+                type: object
               namespaceSelector:
                 description: |-
                   namespaceSelector selects the namespaces whose pods and NetworkEndpoints may join the

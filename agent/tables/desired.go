@@ -145,6 +145,7 @@ func (t *Tables) setFDB(k model.Key, e *model.Binding) {
 		return
 	}
 	entry := table.FDBEntry{MAC: k.MAC, Segment: table.Segment(e.Segment), Static: e.Static, Frozen: e.FrozenUntil != 0}
+	entry.Groups = e.Groups.Addresses()
 	if e.Static {
 		entry.Roles, entry.AutoconfigureIPv6 = e.Roles, e.AutoconfigureIPv6
 	}

@@ -98,6 +98,8 @@ type FDBEntry struct {
 	// Roles and AutoconfigureIPv6 are those of the endpoint whose static MAC this is. They select the [Recipients].
 	Roles             model.Roles
 	AutoconfigureIPv6 bool
+	// Groups holds the distinct multicast groups that the port behind this MAC has joined.
+	Groups []packet.IP
 }
 
 // NeighborEntry maps an IP address to a MAC.

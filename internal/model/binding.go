@@ -98,7 +98,8 @@ func Revision(resourceVersion string) uint64 {
 type Binding struct {
 	Node     string // the node that manages the binding
 	Endpoint EndpointRef
-	// Profile and Segment are those of the endpoint that owns the MAC. Only an FDBEntry has them.
+	// Groups, Profile and Segment are those of the endpoint that owns the MAC. Only an FDBEntry has them.
+	Groups  Groups
 	Profile Profile
 	Segment uint32
 	MAC     packet.MAC // the MAC that a Neighbor's IP address resolves to; zero in an FDBEntry

@@ -66,6 +66,7 @@ type Network struct {
 	PortSecurity PortSecurity
 	Isolation    Isolation
 	External     External
+	Multicast    Multicast
 	// Offloads is true if the network's pods keep their segmentation and checksum offloads. Their ports then
 	// use the driver af_packet.
 	Offloads  bool
@@ -162,6 +163,7 @@ type Endpoint struct {
 	Interface string // name of the endpoint's device on its node; empty if the name is not known yet
 	MTU       int    // MTU of the workload's interface; 0 if it is that of the device on the node
 	Guest     Guest
+	Groups    Groups // the groups of which the endpoint is a member without a report
 	// PodLabels are the labels by which the network's grants select the endpoint.
 	PodLabels map[string]string
 	// PortSecurity, Roles and Bandwidth follow from the network. They are set only in a [State].

@@ -2,7 +2,11 @@
 
 package packet
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"strconv"
+	"strings"
+)
 
 // Tags holds up to two VLAN tags of a frame (IEEE 802.1Q clause 9), without their priority. The outer tag is
 // in the low 16 bits. Each tag consists of the VLAN ID, a flag for service tags, and a flag that the tag is
@@ -51,4 +55,36 @@ func (t Tags) Put(b []byte) {
 		binary.BigEndian.PutUint16(b[2:], uint16(t&tagVID))
 		b = b[VLANLen:]
 	}
+}
+
+// String returns the VLAN IDs, the outer one first, such as "100" or "s10.20". An "s" marks a service tag.
+func (t Tags) String() string {
+	var ids []string
+	for ; t != 0; t >>= 16 {
+		id := strconv.Itoa(int(t & tagVID))
+		if t&tagService != 0 {
+			id = "s" + id
+		}
+		ids = append(ids, id)
+	}
+	return strings.Join(ids, ".")
+}
+
+// ParseTags is the reverse of [Tags.String].
+func ParseTags(text string) (t Tags, ok bool) {
+	if text == "" {
+		return 0, true
+	}
+	for i, id := range strings.SplitN(text, ".", 2) {
+		digits, service := strings.CutPrefix(id, "s")
+		n, err := strconv.ParseUint(digits, 10, 12)
+		if err != nil {
+			return 0, false
+		}
+		if service {
+			n |= tagService
+		}
+		t |= Tags(tagPresent|n) << (16 * i)
+	}
+	return t, true
 }

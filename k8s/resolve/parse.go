@@ -27,6 +27,7 @@ func ParseNetwork(o *v1alpha1.Network) (model.Network, []model.Problem) {
 		PortSecurity: p.security("spec.portSecurity", s.PortSecurity),
 		Bandwidth:    p.bandwidth("spec.bandwidth", s.Bandwidth),
 		Offloads:     s.Offloads,
+		Multicast:    p.multicast(s.Multicast),
 	}
 	if id := cmp.Or(s.ID, o.Status.ID); id != 0 {
 		n.ID = uint32(p.rangeOf("spec.id", id, 1, v1alpha1.MaxID))
@@ -125,6 +126,7 @@ func ParseEndpoint(o *v1alpha1.NetworkEndpoint) (model.Endpoint, []model.Problem
 		PodLabels: s.PodLabels,
 		Profile:   Profile(s.PodLabels, s.Ports),
 		Guest:     p.guest(s),
+		Groups:    p.groups(s.Groups),
 
 		RequestedBandwidth: p.bandwidth("spec.requestedBandwidth", s.RequestedBandwidth),
 		NoGRO:              s.GRO != nil && !*s.GRO,
@@ -275,6 +277,7 @@ func ParseFDB(o *v1alpha1.FDBEntry) (k model.Key, e model.Binding, ok bool, list
 		e.Profile = model.ParseProfile(*st.Labels, st.Ports)
 	}
 	e.Roles, e.AutoconfigureIPv6 = p.roles("status.roles", st.Roles), st.AutoconfigureIPv6
+	e.Groups = model.ParseGroups(st.Groups)
 	e.LastObserved, e.Moves = micro(st.LastObserved), int(st.Moves)
 	e.MovesSince, e.FrozenUntil = micro(st.MovesSince), micro(st.FrozenUntil)
 	return k, e, len(p.list) == 0, p.list

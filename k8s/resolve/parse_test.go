@@ -28,6 +28,7 @@ func TestEveryFieldOfANetworkReachesTheModel(t *testing.T) {
 		"routes":       "[{to: 0.0.0.0/0, via: [10.0.0.9]}]",
 		"grants":       "[{namespaces: [routers]}]",
 		"allocation":   "{exclude: [10.0.0.0/28]}",
+		"multicast":    "{}",
 		"dhcp":         "{server: network}",
 		"learning":     "{enabled: false}",
 		"portSecurity": "mac",

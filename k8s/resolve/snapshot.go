@@ -120,7 +120,7 @@ func (s *Snapshot) bind(e *Endpoint, k model.Key) bool {
 		b.MAC = e.MAC
 	} else {
 		n, _ := s.Network(e.Network)
-		b.Segment, b.Profile = e.Segment, e.Profile
+		b.Segment, b.Profile, b.Groups = e.Segment, e.Profile, e.Groups
 		b.Roles, b.AutoconfigureIPv6 = n.RightsOf(e.Namespace, e.PodLabels).Roles, e.Guest.AutoconfigureIPv6
 	}
 	s.SetBinding(k, b)

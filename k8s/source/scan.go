@@ -196,6 +196,8 @@ func (s *scanner) fdb(to *stored[v1alpha1.FDBEntrySpec, v1alpha1.FDBEntryStatus]
 			st.Labels = new(s.text())
 		case "ports":
 			st.Ports = s.text()
+		case "groups":
+			st.Groups = s.text()
 		case "autoconfigureIPv6":
 			st.AutoconfigureIPv6 = s.boolean()
 		default:

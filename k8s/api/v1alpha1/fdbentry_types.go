@@ -99,6 +99,11 @@ type FDBEntryStatus struct {
 	// static. Other nodes need it to relay Router Advertisements to the endpoint.
 	// +optional
 	AutoconfigureIPv6 bool `json:"autoconfigureIPv6,omitempty"`
+	// groups are the multicast groups that the owning endpoint's port gets, like
+	// 224.0.0.18,ff02::fb. A suffix such as @100 is the VLAN in which the workload has joined.
+	// +kubebuilder:validation:MaxLength=2048
+	// +optional
+	Groups string `json:"groups,omitempty"`
 	// lastObserved is when the managing node last saw the binding in traffic.
 	// Only learned bindings have it, and it is for information only.
 	// +optional

@@ -110,6 +110,12 @@ type NetworkSpec struct {
 	// +optional
 	DHCP *DHCP `json:"dhcp,omitempty"`
 
+	// multicast carries each IPv4 and IPv6 group to the members that joined it by IGMP or MLD;
+	// write {} to switch it on. Groups do not cross an external port. If it is unset, picot
+	// carries no group.
+	// +optional
+	Multicast *Multicast `json:"multicast,omitempty"`
+
 	// learning controls how picot learns MACs and addresses from traffic, as far as port
 	// security allows. If it is unset, learning is enabled.
 	// +optional

@@ -112,6 +112,14 @@ type NetworkEndpointSpec struct {
 	// +optional
 	VirtualAddresses []IPAddress `json:"virtualAddresses,omitempty"`
 
+	// groups are multicast groups that the workload gets although it sends no IGMP or MLD
+	// report for them. They need spec.multicast of the Network. All-hosts, solicited-node and
+	// interface-local groups have no effect here.
+	// +kubebuilder:validation:MaxItems=32
+	// +listType=set
+	// +optional
+	Groups []GroupAddress `json:"groups,omitempty"`
+
 	// hostname is the host name that picot's DHCP server gives to the workload.
 	// +kubebuilder:validation:MaxLength=63
 	// +kubebuilder:validation:XValidation:rule="self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')",message="write a DNS label: at most 63 of a-z, 0-9 and -"

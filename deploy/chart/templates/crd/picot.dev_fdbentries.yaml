@@ -209,6 +209,12 @@ spec:
                   (RFC 7432 section 15.1).
                 format: date-time
                 type: string
+              groups:
+                description: |-
+                  groups are the multicast groups that the owning endpoint's port gets, like
+                  224.0.0.18,ff02::fb. A suffix such as @100 is the VLAN in which the workload has joined.
+                maxLength: 2048
+                type: string
               instanceID:
                 description: |-
                   instanceID is spec.instanceID of the owning endpoint. An endpoint of the same namespace

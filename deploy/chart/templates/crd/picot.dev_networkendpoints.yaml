@@ -116,6 +116,22 @@ spec:
                   longer than its MTU. It defaults to true. Set it to false for a workload that
                   reads raw frames and cannot handle such packets.
                 type: boolean
+              groups:
+                description: |-
+                  groups are multicast groups that the workload gets although it sends no IGMP or MLD
+                  report for them. They need spec.multicast of the Network. All-hosts, solicited-node and
+                  interface-local groups have no effect here.
+                items:
+                  description: GroupAddress is an IPv4 or IPv6 multicast address without
+                    a zone.
+                  maxLength: 39
+                  type: string
+                  x-kubernetes-validations:
+                  - message: want a multicast address, such as 224.0.0.251 or ff02::fb
+                    rule: isIP(self) && (cidr('224.0.0.0/4').containsIP(self) || cidr('ff00::/8').containsIP(self))
+                maxItems: 32
+                type: array
+                x-kubernetes-list-type: set
               hostname:
                 description: hostname is the host name that picot's DHCP server gives
                   to the workload.

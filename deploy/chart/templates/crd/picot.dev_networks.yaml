@@ -800,6 +800,29 @@ spec:
                 maximum: 65535
                 minimum: 68
                 type: integer
+              multicast:
+                description: |-
+                  multicast carries each IPv4 and IPv6 group to the members that joined it by IGMP or MLD;
+                  write {} to switch it on. Groups do not cross an external port. If it is unset, picot
+                  carries no group.
+                properties:
+                  broadcastPorts:
+                    description: |-
+                      broadcastPorts are the UDP ports whose IPv4 broadcasts reach every member of the network,
+                      at a limited rate, such as 9 for wake-on-LAN. spec.dhcp decides about the ports 67 and 68.
+                    items:
+                      format: int32
+                      maximum: 65535
+                      minimum: 1
+                      type: integer
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: set
+                    x-kubernetes-validations:
+                    - message: 'DHCP is never broadcast: remove 67 and 68, and set
+                        dhcp.server to network for your own server'
+                      rule: self.all(p, p != 67 && p != 68)
+                type: object
               namespaceSelector:
                 description: |-
                   namespaceSelector selects the namespaces whose pods and NetworkEndpoints may join the
