@@ -61,6 +61,7 @@ func (b *Builder) SetFDB(id NetworkID, e FDBEntry) error {
 	old, had := n.fdb[mac]
 	n.fdb[mac] = c
 	b.setRecipient(n, mac, recipient{e.Roles, e.AutoconfigureIPv6})
+	b.setJoined(n, mac, e.Groups)
 	if c.port != 0 && (!had || old.port != c.port) {
 		m := b.claims[c.port]
 		if m == nil {
@@ -120,6 +121,7 @@ func (b *Builder) DeleteFDB(id NetworkID, mac packet.MAC) {
 	}
 	delete(n.fdb, key)
 	b.setRecipient(n, key, recipient{})
+	b.setJoined(n, key, nil)
 	b.unlinkClaim(n, key, c)
 	b.compileFDB(n, key)
 	b.dropNetwork(n)
@@ -140,11 +142,9 @@ func (b *Builder) unlinkClaim(n *network, mac uint64, c claim) {
 
 // compileFDB updates the lookup table for one MAC from the Builder's state.
 func (b *Builder) compileFDB(n *network, mac uint64) {
-	if t := b.target(n, mac); t != 0 {
-		b.fdb.set(FDBKey(n.index, mac), uint64(t))
-	} else {
-		b.fdb.remove(FDBKey(n.index, mac))
-	}
+	t := b.target(n, mac)
+	set(b.fdb, FDBKey(n.index, mac), uint64(t))
+	b.placeMember(n, mac, t)
 }
 
 func (b *Builder) target(n *network, mac uint64) Target {
@@ -180,6 +180,7 @@ func (b *Builder) SetNeighbor(id NetworkID, e NeighborEntry) error {
 		return fmt.Errorf("neighbour %s: %w", e.IP, err)
 	}
 	ip := packet.IPFromAddr(e.IP)
+	b.moveAddress(n, ip, n.neighbors[ip], newNeighbor(e))
 	n.neighbors[ip] = newNeighbor(e)
 	b.compileNeighbor(n, ip)
 	return nil
@@ -194,6 +195,7 @@ func (b *Builder) DeleteNeighbor(id NetworkID, a netip.Addr) {
 	if _, ok := n.neighbors[ip]; !ok {
 		return
 	}
+	b.moveAddress(n, ip, n.neighbors[ip], 0)
 	delete(n.neighbors, ip)
 	b.compileNeighbor(n, ip)
 	b.dropNetwork(n)

@@ -34,6 +34,9 @@ type network struct {
 
 	recipients    map[uint64]recipient // the MACs that get relayed frames
 	recipientView *Recipients          // the compiled form of recipients; nil after a change
+
+	joined map[uint64][]packet.IP // the groups that the FDB entry of each MAC lists
+	groups *groups                // nil if the network has no multicast
 }
 
 // network returns the state for a network ID, and creates it if necessary.
@@ -101,6 +104,7 @@ func (b *Builder) SetNetwork(c model.Network) error {
 	b.ids.set(uint64(n.id), uint64(n.index))
 	b.compileGateway(n, old)
 	b.compileGateway(n, c.Gateway)
+	b.switchGroups(n)
 	b.compileExternal(n)
 	if e, ok := n.fdb[c.Gateway.MAC.Uint64()]; ok && e.static {
 		return macConflict(id, c.Gateway.MAC, b.owner(e.nodeName(), e.port), "the gateway")
@@ -117,7 +121,7 @@ func (b *Builder) DeleteNetwork(id NetworkID) {
 	}
 	old := n.spec
 	n.known, n.spec, n.prefixes = false, model.Network{}, nil
-	n.routes, n.routers = nil, nil
+	n.routes, n.routers, n.groups = nil, nil, nil
 	delete(b.names, old.Name)
 	b.ids.remove(uint64(id))
 	b.dirtyNetworks, b.portsDirty = append(b.dirtyNetworks, n), true

@@ -58,7 +58,7 @@ func TestWhereAMACMayEnter(t *testing.T) {
 				network.Gateway = model.Gateway{MAC: GatewayMAC}
 				l.Must(l.SetNetwork(network))
 				BindVM(l.Node, l.PortB)
-				if e := c.bind; e != (table.FDBEntry{}) {
+				if e := c.bind; e.Port != 0 || e.Node != "" {
 					e.MAC, e.Segment = c.src, 7
 					if e.Port != 0 {
 						e.Port = []table.PortID{0, l.PortA, l.PortB}[e.Port]

@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package table_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"testing"
+
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/fastpath/walk/walktest"
+	"picot.dev/picot/internal/packet"
+)
+
+// After any changes, each group lists the ports of its FDB entries once, with their addresses, and older snapshots stay
+// as they were.
+func TestGroupsFollowTheFDB(t *testing.T) {
+	const red = walktest.Red
+	n, r := walktest.NewNode(t), rand.New(rand.NewPCG(1, 2))
+	groups := []packet.IP{table.Everyone(), packet.IPFrom4(0xef010101), packet.IPFrom4(0xef810101), {Hi: 0xff05 << 48, Lo: 1}}
+	joined := map[packet.MAC][]packet.IP{}
+	net, _ := n.Snapshot().NetworkByID(red)
+	network, port := n.Snapshot().Networks[net].Network, *n.Snapshot().PortByID(n.PortB)
+	name := func(t table.Target) string {
+		if t.Kind() == table.KindLocal {
+			return fmt.Sprint("a port ", t.Index())
+		}
+		return fmt.Sprint("node ", t.Index(), " ", t.Segment())
+	}
+	listed := func(s *table.Snapshot) (all []string) {
+		for _, g := range groups {
+			for _, m := range s.Group(&s.Networks[net], g) {
+				all = append(all, fmt.Sprint(g, name(m.Target), m.Addresses))
+			}
+		}
+		return all
+	}
+	expected := func(s *table.Snapshot) (all []string) {
+		for i, g := range groups {
+			members, addresses := map[string]bool{}, map[string][]netip.Addr{}
+			for key, at := range s.AllFDB() {
+				if key.Net == net && network.Multicast.Enabled && (i == 0 || slices.Contains(joined[key.MAC], g)) {
+					members[name(at)] = true
+				}
+			}
+			for key, neighbor := range s.AllNeighbors() {
+				if at := name(s.FDB(net, neighbor.MAC48())); key.Net == net {
+					addresses[at] = append(addresses[at], key.IP.Addr())
+				}
+			}
+			from := len(all)
+			for m := range members {
+				slices.SortFunc(addresses[m], netip.Addr.Compare)
+				all = append(all, fmt.Sprint(g, m, addresses[m]))
+			}
+			slices.Sort(all[from:])
+		}
+		return all
+	}
+	older, olderList := n.Snapshot(), []string(nil)
+	for step := range 5000 {
+		mac, ip := packet.MAC{2, 1, 0, 0, 0, byte(r.IntN(8))}, netip.AddrFrom4([4]byte{10, 0, 0, byte(100 + r.IntN(8))})
+		switch op := r.IntN(40); {
+		case op < 20:
+			e := table.FDBEntry{MAC: mac, Node: fmt.Sprint("node", 2+r.IntN(2)), Segment: table.Segment(1 + r.IntN(2)), Groups: groups[1+r.IntN(4):]}
+			if op < 8 {
+				e.Node, e.Port = "", []table.PortID{n.PortA, n.PortB}[op%2]
+			}
+			joined[mac] = e.Groups
+			n.Must(n.SetFDB(red, e))
+		case op < 26:
+			n.DeleteFDB(red, mac)
+		case op < 32:
+			n.Must(n.SetNeighbor(red, table.NeighborEntry{IP: ip, MAC: mac}))
+		case op < 35:
+			n.DeleteNeighbor(red, ip)
+		case op == 35:
+			n.DeletePort(n.PortB)
+		case op == 36:
+			n.Must(n.SetPort(port))
+		default:
+			if network.Multicast.Enabled = r.IntN(4) > 0; op == 37 {
+				n.DeleteNetwork(red)
+			}
+			n.Must(n.SetNetwork(network))
+		}
+		if r.IntN(3) > 0 {
+			continue
+		}
+		s := n.Snapshot()
+		if got, want := listed(s), expected(s); !slices.Equal(got, want) {
+			t.Fatalf("step %d:\n got %q\nwant %q", step, got, want)
+		}
+		if !slices.Equal(listed(older), olderList) {
+			t.Fatalf("step %d changed an older snapshot", step)
+		}
+		older, olderList = s, listed(s)
+	}
+}
