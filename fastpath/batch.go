@@ -120,7 +120,11 @@ func (w *worker) process(k *sock, frames []walk.Frame) {
 	}
 	w.decide(k, frames)
 	for i := range frames {
-		w.emit(k, &frames[i], w.sources[i])
+		if f := &frames[i]; f.Next != walk.Members {
+			w.emit(k, f, w.sources[i])
+		} else {
+			w.emitGroup(k, i, f)
+		}
 	}
 }
 

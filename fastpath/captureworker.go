@@ -80,25 +80,48 @@ func (w *worker) processCaptured(k *sock, frames []walk.Frame) {
 	})
 	w.decide(k, frames)
 	for i := range frames {
-		f, slot := &frames[i], c.slots[i]
-		c.try(func() { c.record(i).describe(w, k, i, f) })
-		handed := w.handoffCount
-		if slot != 0 {
-			w.recording = c.capture.token | slot
+		if f := &frames[i]; f.Next != walk.Members {
+			w.emitCaptured(k, i, f, w.sources[i])
+		} else {
+			w.emitGroup(k, i, f)
 		}
-		w.emit(k, f, w.sources[i])
-		w.recording = 0
-		if slot != 0 && w.handoffCount != handed {
-			continue // the frame was passed to another worker, which will complete its capture record
-		}
-		c.try(func() {
-			r := c.record(i)
-			r.Verdict, r.Reason, r.Reply = f.Verdict, f.Reason, f.SendsError()
-			c.pending = append(c.pending, pendingRecord{slot, r, lastStaged(w.egressSocket(k, f))})
-		})
 	}
 	w.flushAll()
 	c.try(c.publish)
+}
+
+// emitCaptured is worker.emit for frame i of a captured batch, or for a copy of it.
+func (w *worker) emitCaptured(k *sock, i int, f *walk.Frame, src xsk.Desc) {
+	c := w.capture
+	c.try(func() { c.record(i).describe(w, k, i, f) })
+	slot, handed := c.slots[i], w.handoffCount
+	if slot != 0 {
+		w.recording = c.capture.token | slot
+	}
+	w.emit(k, f, src)
+	w.recording = 0
+	if slot != 0 && w.handoffCount != handed {
+		return // the frame was passed to another worker, which will complete its capture record
+	}
+	c.try(func() {
+		r := c.record(i)
+		r.Verdict, r.Reason, r.Reply = f.Verdict, f.Reason, f.SendsError()
+		c.pending = append(c.pending, pendingRecord{slot, r, lastStaged(w.egressSocket(k, f))})
+	})
+}
+
+// captureAgain completes all pending records, and gives f, frame i of the batch, a new one for its next copy.
+func (w *worker) captureAgain(k *sock, i int, f *walk.Frame) {
+	c, received := w.capture, *f
+	if k.uplink >= 0 {
+		inner, _ := w.walk.Decapsulated(i)
+		received.Off, received.Len = f.Off-inner, f.Len+inner
+	}
+	w.flushAll()
+	c.try(func() {
+		c.publish()
+		c.copyIn(w, k, i, &received)
+	})
 }
 
 // record returns the capture record for frame i of the batch.

@@ -243,6 +243,7 @@ func (e *Engine) newWorker(id int) (*worker, error) {
 		mustWake: make([]bool, c.Workers, max(c.Workers, 128)),
 		descs:    make([]xsk.Desc, batch), frames: make([]walk.Frame, 0, batch), sources: make([]xsk.Desc, batch),
 		addrs: make([]xsk.Addr, batch), handoffs: make([]handoffDesc, handoffRing), outgoing: make([]handoffDesc, 0, 32),
+		groups:    workerGroups{lists: make([]portList, e.config.Workers)},
 		scattered: make([]handoffDesc, 0, 32), linear: make([]byte, headroom+walk.MaxLen), events: make([]unix.EpollEvent, burst),
 		pieces: make([][]byte, 0, 32), snap: e.snapshot.Load(), lastShard: e.shards[0], socketEvents: outbox.New[SocketEvent](256),
 	}

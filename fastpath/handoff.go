@@ -19,6 +19,7 @@ type handoffDesc struct {
 	uplink  uint8
 	queue   uint8
 	remote  bool
+	listed  uint8 // if it is not 0, the frame is for that many ports instead of "to"; see group.go
 	ingress uint16
 	cell    uint16
 	record  uint32 // identifies the copy that a running packet capture made of the frame; 0 if none
@@ -111,40 +112,55 @@ func (w *worker) acceptHandoff(parts []handoffDesc) {
 	for i := range parts {
 		w.places[parts[i].addr/xsk.ChunkSize] = placeBatch
 	}
-	var k *sock
-	if p.remote {
-		k = w.uplinkSock(int(p.uplink), int(p.queue))
-	} else if i := p.to.Index(); i < len(w.byPort) && i < len(w.snap.Ports) && w.snap.Ports[i].ID == p.to {
-		k = w.byPort[i]
-	}
-	if k == nil || k.state != SocketUp {
-		w.dropHandoff(parts, walk.ReasonNoSocket)
-		return
-	}
-	if p.remote {
-		if !w.uplinkHasRoom(k, int(p.leaveFree)) {
-			w.dropHandoff(parts, walk.ReasonUplinkBacklog)
+	switch {
+	case p.remote:
+		w.acceptForUplink(parts)
+	case p.listed > 0:
+		w.acceptList(parts)
+	default:
+		if r := w.stageForPort(p.to, parts); r != walk.ReasonNone {
+			w.dropHandoff(parts, r)
 			return
 		}
+		for i := range parts {
+			w.release(parts[i].addr.Chunk())
+		}
+	}
+}
+
+func (w *worker) acceptForUplink(parts []handoffDesc) {
+	p := &parts[0]
+	switch k := w.uplinkSock(int(p.uplink), int(p.queue)); {
+	case k == nil || k.state != SocketUp:
+		w.dropHandoff(parts, walk.ReasonNoSocket)
+	case !w.uplinkHasRoom(k, int(p.leaveFree)):
+		w.dropHandoff(parts, walk.ReasonUplinkBacklog)
+	default:
 		// An uplink's socket can send from any part of the frame memory, so the frame need not be copied.
 		for i := range parts {
 			w.stage(k, parts[i].addr, parts[i].len, parts[i].options, partCell(p.cell, i))
 		}
-		return
 	}
-	if !w.admits(k) {
-		w.dropHandoff(parts, walk.ReasonReceiverBacklog)
-		return
+}
+
+// stageForPort queues a copy of a frame from another worker on a port, or returns why it cannot.
+func (w *worker) stageForPort(to table.PortID, parts []handoffDesc) walk.DropReason {
+	var k *sock
+	if i := to.Index(); i < len(w.byPort) && i < len(w.snap.Ports) && w.snap.Ports[i].ID == to {
+		k = w.byPort[i]
 	}
-	if !w.hasSpare(k.shard, len(parts)) {
-		w.dropHandoff(parts, walk.ReasonNoFreeFrame)
-		return
+	switch {
+	case k == nil || k.state != SocketUp:
+		return walk.ReasonNoSocket
+	case !w.admits(k):
+		return walk.ReasonReceiverBacklog
+	case !w.hasSpare(k.shard, len(parts)):
+		return walk.ReasonNoFreeFrame
 	}
 	for i := range parts {
-		a := w.copyTo(k.shard, parts[i].addr, int(parts[i].len))
-		w.release(parts[i].addr.Chunk())
-		w.stage(k, a, parts[i].len, parts[i].options, partCell(p.cell, i))
+		w.stage(k, w.copyTo(k.shard, parts[i].addr, int(parts[i].len)), parts[i].len, parts[i].options, partCell(parts[0].cell, i))
 	}
+	return walk.ReasonNone
 }
 
 func partCell(cell uint16, i int) uint16 {

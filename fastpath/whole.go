@@ -18,8 +18,8 @@ import (
 
 // processWhole decides, and sends or drops, a packet of segments that the af_packet port k has received.
 func (w *worker) processWhole(k *sock, p *offload.Packet) {
-	if w.capture != nil {
-		// A capture records each frame with its own verdict.
+	if w.capture != nil || p.ToGroup() && w.hasMulticast(k) {
+		// A capture records each frame with its own verdict, and the limits of groups count each frame.
 		frames := w.frames[:0]
 		for i := range p.Count() {
 			f, src := w.cut(k, p, i)
@@ -48,6 +48,12 @@ func (w *worker) processWhole(k *sock, p *offload.Packet) {
 	if f.Verdict == walk.Remote || f.MTU != 0 || !w.emitWhole(w.byPort[f.Port], p) {
 		w.emitSegments(k, p, f)
 	}
+}
+
+// hasMulticast reports whether the network of the port k carries groups.
+func (w *worker) hasMulticast(k *sock) bool {
+	p := w.portOf(k)
+	return p != nil && w.snap.Networks[p.Net].Multicast.Enabled
 }
 
 // emitWhole passes the packet uncut to the socket t, which may be nil, and counts its segments. It returns false

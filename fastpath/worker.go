@@ -73,7 +73,7 @@ type worker struct {
 	unflushed int // the number of descriptors received since the worker last sent all queued frames
 
 	fragmenter  walk.Fragmenter
-	addedFrames int // the number of frames that fragmenting has added, and that are not yet charged to a socket
+	addedFrames int // the number of frames that fragmenting and copying have added, and that are not yet charged to a socket
 
 	in, out             []*spsc.Ring[handoffDesc] // the rings that carry frames from and to each other worker
 	returnIn, returnOut []*spsc.Ring[xsk.Addr]    // the rings through which workers return used frame buffers to their owners
@@ -102,6 +102,7 @@ type worker struct {
 
 	udp     workerUDP
 	packets workerPackets
+	groups  workerGroups
 }
 
 const (

@@ -19,7 +19,7 @@ import (
 //   - it is a fragment other than the first;
 //   - it is an ICMP error, a Redirect, or an ICMPv4 message of unknown type.
 //
-// RFC 4443 permits a Packet Too Big for multicast packets, but picot never forwards those.
+// RFC 4443 permits a Packet Too Big for multicast packets, but picot sends none: each copy could cause one.
 func Allowed(frame []byte, l *packet.Layout) bool {
 	// No ICMP error is allowed for a packet without a transport header, such as a fragment other than the
 	// first. packet.Parse sets the offset L4 to 0 for those.

@@ -134,6 +134,9 @@ func transportLen(kind byte, l *packet.Layout, t []byte) int {
 	return 0
 }
 
+// ToGroup reports whether the packet has a broadcast or multicast destination MAC.
+func (p *Packet) ToGroup() bool { return packet.MAC(p.frame).IsGroup() }
+
 // Count returns the number of segments, from 1 to MaxSegments.
 func (p *Packet) Count() int { return p.count }
 

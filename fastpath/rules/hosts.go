@@ -13,6 +13,7 @@ import (
 // hosts is the union of the peers of some rules. Call normalize before a lookup.
 type hosts struct {
 	everyone bool
+	groups   bool // true if a span contains a multicast or broadcast address
 	terms    []maskWord
 	spans    []span
 }
@@ -47,6 +48,9 @@ func (h *hosts) normalize() {
 		}
 	}
 	h.terms, h.spans = terms, merge(h.spans)
+	h.groups = slices.ContainsFunc(h.spans, func(s span) bool {
+		return s.last.Hi>>56 == 0xff || s.last.Is4() && (s.last.V4() == 1<<32-1 || s.last.V4()>>28 >= 0xe && s.first.V4()>>28 <= 0xe)
+	})
 }
 
 // merge sorts list, and returns a new list without overlaps.
@@ -75,6 +79,12 @@ func (h *hosts) match(peer *Peer, q *Query) Verdict {
 				return Allowed
 			}
 		}
+	}
+	if q.AnyGroup() {
+		if h.groups {
+			return AllowedAddress
+		}
+		return Denied
 	}
 	spans := h.spans
 	if len(spans) == 0 || q.NotIP {

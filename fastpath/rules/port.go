@@ -46,7 +46,12 @@ type Query struct {
 	Direction Direction
 	NotIP     bool // true if the frame has no IP header, and so no Address
 	Borrowed  bool // true if Address is the static address of another host than the other end
+	// Group is true if the other end gets the packet as a member of the group Address. The zero Address stands for any group.
+	Group bool
 }
+
+// AnyGroup reports whether q asks for an ipBlock that contains any multicast or broadcast address.
+func (q *Query) AnyGroup() bool { return q.Group && q.Address == packet.IP{} }
 
 // Verdict is the answer to a [Query].
 type Verdict uint8

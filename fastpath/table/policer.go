@@ -70,3 +70,6 @@ func (p *Policer) Take(now int64, n int, urgent bool) bool {
 		}
 	}
 }
+
+// Charge removes n further bytes from the bucket after a Take, even if it holds fewer.
+func (p *Policer) Charge(n int) { p.fullAt.Add(p.cost(n)) }

@@ -87,7 +87,7 @@ func (s *Snapshot) Permits(p *Port, other Target, q rules.Query) bool {
 	}
 	n := &s.Networks[p.Net]
 	v := p.Policies.Match(s.labelled(n, other, &q), &q)
-	return v == rules.Allowed || v == rules.AllowedAddress && s.MayUse(p.Net, other, q.Address)
+	return v == rules.Allowed || v == rules.AllowedAddress && (q.Group || s.MayUse(p.Net, other, q.Address))
 }
 
 // Explain is like [Snapshot.Permits], and gives the reason. It is slow, and allocates.
@@ -96,13 +96,16 @@ func (s *Snapshot) Explain(p *Port, other Target, q rules.Query) rules.Explanati
 		return rules.Explanation{Allowed: true}
 	}
 	n := &s.Networks[p.Net]
-	return p.Policies.Explain(s.labelled(n, other, &q), q, s.MayUse(p.Net, other, q.Address))
+	return p.Policies.Explain(s.labelled(n, other, &q), q, q.Group || s.MayUse(p.Net, other, q.Address))
 }
 
 // labelled returns the other end of a flow if its labels count, and otherwise nil. They count only for the
 // network's own addresses, and not for a packet that a host forwards for another member.
 func (s *Snapshot) labelled(n *NetworkView, other Target, q *rules.Query) *rules.Peer {
-	if other.External() || q.Borrowed || !q.NotIP && !n.isOwn(q.Address) {
+	if q.Group && !q.AnyGroup() {
+		return s.peer(n, other)
+	}
+	if other.External() || q.Group || q.Borrowed || !q.NotIP && !n.isOwn(q.Address) {
 		return nil
 	}
 	peer := s.peer(n, other)

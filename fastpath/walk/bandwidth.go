@@ -27,6 +27,9 @@ func (w *Walk) exceeds(limit *table.Policer, f *Frame) bool {
 		count, _ := fragmentsOf(ip, int(f.MTU))
 		n += f.Segments() * (count - 1) * (l3 + ip.HeaderLen() + wireOverhead)
 	}
+	if f.isCopy && w.fan.from != nil && limit == w.fan.from.Egress {
+		return w.copyExceeds(limit, n)
+	}
 	if limit.Take(w.Now, n, false) {
 		return false
 	}

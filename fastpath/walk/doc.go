@@ -6,6 +6,7 @@
 //
 //	workload port ─ port.go ─ security.go ─┬─ ARP/NDP ───── resolve.go ─ Answered, Dropped
 //	                                       ├─ multicast ─── resolve.go ─ Dropped, by protocol
+//	                                       │                group.go ─── a copy for each member, with spec.multicast
 //	                                       ├─ DHCP, RS ──── dhcp.go ──── Answered by the agent
 //	                                       │                relay.go ─── as unicast, if the Network has servers
 //	                                       ├─ gateway MAC ─ gateway.go ─ routed, then as unicast
@@ -24,6 +25,7 @@
 // long IPv4 packets, and congestion.go marks or drops frames that have waited too long.
 //
 // policy.go applies the policies of the sender's and the receiver's port, and exempt.go names the frames that no policy stops.
+// grouppolicy.go applies the policies to the copies for a group, and to their answers.
 //
 // signal.go tells learning when the owner of a learned or virtual address may have left.
 //

@@ -26,7 +26,7 @@ const (
 
 // canFragment reports whether the frame b may be cut into IP packets of at most mtu bytes.
 func canFragment(b []byte, l *packet.Layout, mtu int) bool {
-	if !l.IsIPv4() || mtu < minFragmentMTU || b[0]&1 != 0 {
+	if !l.IsIPv4() || mtu < minFragmentMTU {
 		return false
 	}
 	ip := packet.IPv4(b[l.L3:])
@@ -39,7 +39,7 @@ func canFragment(b []byte, l *packet.Layout, mtu int) bool {
 
 // fragmentTo marks f to be cut into IP packets of at most mtu bytes, or returns false if that is not allowed.
 func (f *Frame) fragmentTo(l *packet.Layout, mtu int) bool {
-	if !canFragment(f.Bytes(), l, mtu) {
+	if b := f.Bytes(); b[0]&1 != 0 && !f.isCopy || !canFragment(b, l, mtu) {
 		return false
 	}
 	f.MTU = uint16(mtu)

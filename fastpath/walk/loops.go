@@ -44,22 +44,25 @@ const (
 
 // checkSourcePort detects forwarding loops and stolen MACs. It is called for a frame b whose source MAC is
 // not that of port p's endpoint, and returns the reason to drop the frame, or ReasonNone. Broadcast and multicast
-// frames cannot loop. They are checked only if an external port can pass them to a switch, which learns their source.
+// frames are checked here only if an external port can pass them to a switch, which learns their source.
 func (w *Walk) checkSourcePort(s *table.Snapshot, p *table.Port, b []byte, src uint64) DropReason {
 	group := b[0]&1 != 0
 	if group && s.Networks[p.Net].Outside == 0 {
 		return ReasonNone
 	}
 	t := s.FDB(p.Net, src)
-	here := t.Kind() == table.KindLocal && t.Index() == p.ID.Index()
-	if t.Kind() == table.KindNone {
+	if t.Kind() == table.KindNone || group && !t.Static() && !t.External() {
 		return ReasonNone
 	}
+	return w.checkElsewhere(p, b, t)
+}
+
+// checkElsewhere checks a frame b of port p whose source MAC has the FDB entry t. A frame for a group can loop even if
+// t is 0.
+func (w *Walk) checkElsewhere(p *table.Port, b []byte, t table.Target) DropReason {
+	here := t.Kind() == table.KindLocal && t.Index() == p.ID.Index()
 	if !here && (t.Static() || t.External()) {
 		return ReasonStaticMACConflict
-	}
-	if group {
-		return ReasonNone
 	}
 	l := w.limitsOf(p)
 	if !here && !l.moving.Take(w.Now) {

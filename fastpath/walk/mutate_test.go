@@ -8,11 +8,13 @@ import (
 	"slices"
 	"testing"
 
+	"picot.dev/picot/fastpath/group"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
 )
 
 var mutations = flag.Int("mutations", testnet.Size(1_000_000, 10_000_000), "frames of TestMutatedFrames")
@@ -25,9 +27,13 @@ func TestMutatedFrames(t *testing.T) {
 	snapshots := append(slices.Repeat([]*table.Snapshot{n.Snapshot()}, 7), atTheirLimits(n), relaying(t).Snapshot(), withoutServers(t).Snapshot())
 	outside, elsewhere := newWire(t), newWire(t)
 	elsewhere.Must(elsewhere.SetHolder(Red, table.Holder{}))
-	snapshots = append(snapshots, outside.Snapshot(), elsewhere.Snapshot(), withPolicies(t))
+	snapshots = append(snapshots, outside.Snapshot(), elsewhere.Snapshot(), withPolicies(t), withGroups(t))
 	cases := append(AllCases(t), Case{Frame: Tagged(datagram(t, macX, MACA, IPA, ipX), 5)}, Case{Frame: datagram(t, macX, macY, ipY, ipX)},
 		Case{Frame: datagram(t, macX, MACA, IP6A, ownSID)})
+	for _, to := range []string{"224.0.0.1", "239.1.1.1", "239.1.1.2", "10.0.0.255", "ff02::1", "ff05::1:1"} {
+		b := UDPTo(t, group.MAC(packet.IPFromAddr(Addr(to))), Addr(to), 9)
+		cases = append(cases, Case{Frame: b}, Case{Frame: Outer(t, b, nil, uint32(Red), 7), Uplink: true})
+	}
 	seed := uint64(20261130)
 	r := rand.New(rand.NewPCG(seed, seed))
 	w := walk.New(16, walk.Limits{AnswerRate: 1000, AnswerBurst: 100, ErrorRate: 1000, ErrorBurst: 100})
@@ -62,18 +68,21 @@ func TestMutatedFrames(t *testing.T) {
 			length := mutate(r, bufs[i][walk.Headroom:], c.Frame)
 			frames[i] = walk.Frame{Buf: bufs[i], Off: walk.Headroom, Len: length}
 		}
+		from := &port
 		if uplink {
+			from = nil
 			w.FromUplink(s, 0, frames)
 		} else {
 			w.FromPort(s, &port, frames)
 		}
 		for i := range frames {
-			f := &frames[i]
-			verdicts[f.Verdict]++
-			reasons[f.Reason]++
-			if problem := incoherent(s, f, uplink); problem != "" {
-				t.Fatalf("seed %d, frame %d: %s: %+v", seed, done+i, problem, walk.Frame{Off: f.Off, Len: f.Len, Verdict: f.Verdict, Reason: f.Reason, Port: f.Port})
-			}
+			eachCopy(w, s, from, i, &frames[i], func(f *walk.Frame) {
+				verdicts[f.Verdict]++
+				reasons[f.Reason]++
+				if problem := incoherent(s, f, uplink); problem != "" {
+					t.Fatalf("seed %d, frame %d: %s: %+v", seed, done+i, problem, walk.Frame{Off: f.Off, Len: f.Len, Verdict: f.Verdict, Reason: f.Reason, Port: f.Port})
+				}
+			})
 		}
 	}
 	for v, count := range verdicts {
@@ -82,12 +91,25 @@ func TestMutatedFrames(t *testing.T) {
 		}
 	}
 	for reason := range walkReasons() {
-		// Two reasons take more frames: see TestWhereAMACMayEnter and TestRequestsToTheOutsideAreRateLimited.
-		if reasons[reason] == 0 && reason != walk.ReasonMACFlapping && reason != walk.ReasonExternalRate {
+		// Three reasons take more frames: see TestWhereAMACMayEnter, TestRequestsToTheOutsideAreRateLimited and
+		// TestASenderCausesABoundedNumberOfCopies.
+		if reasons[reason] == 0 && reason != walk.ReasonMACFlapping && reason != walk.ReasonExternalRate && reason != walk.ReasonGroupRate {
 			t.Errorf("no frame was dropped as %q: add a case to walktest/cases.go, or add the settings that cause it to this test's snapshots", reason)
 		}
 	}
 	t.Logf("verdicts %v", verdicts)
+}
+
+// withGroups returns a snapshot with multicast, in which the only member of 239.1.1.1 is isolated.
+func withGroups(t *testing.T) *table.Snapshot {
+	n := FullNode(t)
+	s := n.Snapshot()
+	network := s.Networks[s.PortByID(n.PortA).Net].Network
+	network.Multicast = model.Multicast{Enabled: true, BroadcastPorts: []uint16{9}}
+	n.Must(n.SetNetwork(network))
+	n.Must(n.SetFDB(Red, table.FDBEntry{MAC: MACDenied, Node: "node2", Segment: 66, Groups: []packet.IP{packet.IPFrom4(0xef010101)}}))
+	n.AddPolicies(2, 2)
+	return n.Snapshot()
 }
 
 // incoherent reports what is wrong with a verdict, if anything.

@@ -23,6 +23,7 @@ type policyState struct {
 	checker       flow.Checker
 	packet, quote flow.Packet
 	query         policyQuery
+	member        memberQuery
 	// Only a trace fills these: the questions of the current check, and the results of the earlier ones.
 	asked, checks []PolicyCheck
 }
@@ -50,10 +51,14 @@ type policyQuery struct {
 func (q *policyQuery) Isolates(d rules.Direction) bool { return q.port.Policies.Isolates(d) }
 
 func (q *policyQuery) Permits(d rules.Direction, s rules.Service) bool {
+	return q.permits(q.question(d, s))
+}
+
+func (q *policyQuery) permits(question rules.Query) bool {
 	if q.log != nil {
-		*q.log = append(*q.log, PolicyCheck{Asked: true, Peer: q.peer, Query: q.question(d, s)})
+		*q.log = append(*q.log, PolicyCheck{Asked: true, Peer: q.peer, Query: question})
 	}
-	return !q.Isolates(d) || q.snapshot.Permits(q.port, q.peer, q.question(d, s))
+	return !q.Isolates(question.Direction) || q.snapshot.Permits(q.port, q.peer, question)
 }
 
 func (q *policyQuery) question(d rules.Direction, s rules.Service) rules.Query {
@@ -110,6 +115,9 @@ func (w *Walk) policyVerdict(s *table.Snapshot, p *table.Port, d rules.Direction
 	if d == rules.Ingress {
 		mac = mac48(b[6:])
 	}
+	if f.isCopy {
+		return w.copyVerdict(s, p, peer, mac)
+	}
 	if x.packet.IsError() && x.quote.ReadQuote(b, l, &x.packet) && w.tracksQuote(s, p, peer, mac) {
 		return flow.Error
 	}
@@ -117,6 +125,9 @@ func (w *Walk) policyVerdict(s *table.Snapshot, p *table.Port, d rules.Direction
 	if last.batch != x.batch || last.port != p.ID || last.peer != peer || last.mac != mac || last.packet != x.packet {
 		last.batch, last.port, last.peer, last.mac, last.packet = x.batch, p.ID, peer, mac, x.packet
 		last.verdict = x.checker.Check(p.Flows, &x.packet, x.ask(s, p, peer, mac, &x.packet), w.Now)
+		if last.verdict == flow.Denied && s.Networks[p.Net].Multicast.Enabled {
+			last.verdict = w.answerVerdict(s, p, peer)
+		}
 		x.query.snapshot, x.query.port = nil, nil // an old snapshot must not stay in memory until the next check
 	}
 	return last.verdict

@@ -39,6 +39,9 @@ const (
 	ReasonGroupARP
 	ReasonGroupOther
 	ReasonRARP
+	ReasonGroupNoMember
+	ReasonGroupIsolated
+	ReasonGroupRate
 
 	ReasonUnansweredSamePort
 	ReasonUnansweredOwnAddress
@@ -255,6 +258,10 @@ var reasonTable = [NumReasons]ReasonInfo{
 	ReasonGroupOther:   {"not_flooded_other", StageGroup, Notable, "picot does not forward an application's broadcast or multicast", checkGroup},
 	ReasonRARP:         {"not_flooded_rarp", StageGroup, Expected, "RARP announces a host's MAC, as after a live migration: picot may learn from it, but does not forward it", checkNothing},
 
+	ReasonGroupNoMember: {"group_no_member", StageGroup, Expected, "no other running endpoint has joined the multicast group", "picot show groups, if an endpoint should get it"},
+	ReasonGroupIsolated: {"group_isolated", StageGroup, Notable, "the network's isolation rules separate the sender from all other members of the group", "picot show groups, and spec.isolation of the Network"},
+	ReasonGroupRate:     {"group_rate_limit", StageGroup, Notable, "the port sends more than 100 frames per second to all hosts, or its frames to groups need more than 100,000 further copies per second", "which program sends so much: groups are for discovery and heartbeats"},
+
 	ReasonUnansweredSamePort:   {"unanswered_same_port", StageLookup, Expected, "ARP or ND request for an address on the requesting port itself: an answer would look like a duplicate address", "nothing: this is expected, as in duplicate address detection"},
 	ReasonUnansweredOwnAddress: {"unanswered_own_address", StageLookup, Expected, "ARP or ND request for the sender's own address: an answer would look like a duplicate address", "nothing: this is expected, as in duplicate address detection"},
 	ReasonUnansweredFree:       {"unanswered_free_address", StageLookup, Expected, "duplicate address detection or an ARP probe for an address that no host has: silence is the right answer", "nothing: this is expected"},
@@ -313,7 +320,7 @@ var reasonTable = [NumReasons]ReasonInfo{
 	ReasonOuterRate:         {"outer_rate_limit", StageUplink, Notable, "a probe, a handshake or an ICMPv6 message to a SID exceeds the rate at which picot answers", "picot pcap for the host or node that sends so many"},
 	ReasonOuterECN:          {"ecn_congestion", StageUplink, Fault, "the underlay marked congestion and the inner packet does not support ECN, so it must be dropped (RFC 6040)", "the load of the underlay"},
 	ReasonInner:             {"inner_malformed", StageUplink, Fault, "the inner frame is malformed", checkNode},
-	ReasonInnerGroup:        {"inner_multicast", StageUplink, Fault, "the inner frame is broadcast or multicast", checkNode},
+	ReasonInnerGroup:        {"inner_multicast", StageUplink, Fault, "the inner frame is broadcast or multicast that the network does not carry", "spec.multicast of the Network, on both nodes; a few drops are normal when it changes"},
 	ReasonNotLocal:          {"destination_not_local", StageUplink, Fault, "the inner destination MAC is not on this node: the sender's FDB differs from this node's", "picot show fdb on both nodes"},
 
 	ReasonQueueDelay:      {"queue_delay", StageSend, Fault, "frames kept arriving faster than the worker forwards them, and this one had waited over 1 ms; a packet that supports ECN is marked instead", "picot show workers: add workers or CPU time, or limit the sender's rate; a few drops are normal while TCP sends as fast as it can"},

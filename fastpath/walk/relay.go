@@ -65,7 +65,9 @@ func (w *Walk) group(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) {
 		}
 		fallthrough
 	default:
-		f.Drop(groupKind(b, l))
+		if !w.toGroup(s, p, f, in) {
+			f.Drop(groupKind(b, l))
+		}
 	}
 }
 

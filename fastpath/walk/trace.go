@@ -4,6 +4,7 @@ package walk
 
 import (
 	"fmt"
+	"slices"
 
 	"picot.dev/picot/arpnd"
 	"picot.dev/picot/fastpath/flow"
@@ -33,6 +34,11 @@ type Trace struct {
 	Outside, Asks bool
 	// RelayedTo lists the MACs to which a broadcast or multicast is relayed. The verdict is that for the first.
 	RelayedTo []packet.MAC
+	// Group is the destination of a frame for a group, which has that many Members. The verdict and FDB are those of the
+	// first of its Copies that is sent, or else of the first.
+	Group   packet.IP
+	Members int
+	Copies  []GroupCopy
 	// Router is the next hop that the gateway chose for a destination outside the network, or nil.
 	Router *table.Router
 
@@ -55,6 +61,14 @@ type Trace struct {
 	// Claims holds the frame's source addresses that a worker would report for address learning. A real
 	// worker would skip those that it has reported recently.
 	Claims []observe.Observation
+}
+
+// GroupCopy is the verdict of one copy of a traced frame.
+type GroupCopy struct {
+	To      table.Target // the first of the members for which the copy stands
+	Members int
+	Verdict Verdict
+	Reason  DropReason
 }
 
 // PolicyCheck is the decision of one port's policies about a traced frame.
@@ -101,6 +115,9 @@ func TracePort(s *table.Snapshot, p *table.Port, l Limits, frame []byte, options
 	}
 	w.Observe(p.ID, suppressor)
 	w.FromPort(s, p, f)
+	if f[0].Next == Members {
+		return w.traceGroup(s, p, &f[0]), nil
+	}
 	t := w.trace(&f[0])
 	if w.relayed {
 		t.RelayedTo = []packet.MAC{t.MAC}
@@ -119,7 +136,30 @@ func TraceUplink(s *table.Snapshot, uplink int, l Limits, frame []byte, options 
 		return Trace{}, err
 	}
 	w.FromUplink(s, uplink, f)
+	if f[0].Next == Members {
+		return w.traceGroup(s, nil, &f[0]), nil
+	}
 	return w.trace(&f[0]), nil
+}
+
+// traceGroup is like the method trace, for a frame whose Next is Members.
+func (w *Walk) traceGroup(s *table.Snapshot, from *table.Port, f *Frame) (t Trace) {
+	w.BeginGroup(s, from, 0, f)
+	claims, to, members := w.Observations.Take(), w.fan.to, len(w.fan.rest)
+	var copies []GroupCopy
+	for c := new(Frame); w.NextOfGroup(s, c); w.policy.checks, w.policy.asked = nil, nil {
+		var member table.Target
+		if c.Reason.Info().Stage != StageGroup {
+			member = w.fan.member.Target
+			copies = append(copies, GroupCopy{member, w.fan.count, c.Verdict, c.Reason})
+		}
+		if len(copies) <= 1 || c.Verdict.Forwards() && !t.Verdict.Forwards() {
+			t = w.trace(c)
+			t.Out, t.FDB = slices.Clone(t.Out), member
+		}
+	}
+	t.Claims, t.Group, t.Members, t.Copies = claims, to, members, copies
+	return t
 }
 
 // newTraceWalk returns a new Walk, and a copy of frame with the headroom that a worker would provide.

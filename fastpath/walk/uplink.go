@@ -95,6 +95,9 @@ func (w *Walk) deliverInner(s *table.Snapshot, uplink int, f *Frame, o *srv6.Out
 		return
 	}
 	if !target.IsWorkload() || table.Segment(o.Arg) == table.ExternalSegment {
+		if b[0]&1 != 0 && w.fromGroup(&s.Networks[net], f) {
+			return
+		}
 		var r DropReason
 		if target, r = w.innerTarget(s, b, o, target, net); r != ReasonNone {
 			f.Drop(r)

@@ -43,8 +43,9 @@ type Next uint8
 
 // These are the places to which a buffer can go.
 const (
-	Free   Next = iota // the worker sends nothing, and frees the buffer
-	Port               // the worker sends the buffer to the port in Frame.Port
-	Uplink             // the worker sends the buffer to the uplink in Frame.Uplink
-	Back               // the worker sends the buffer to the port or uplink that received it
+	Free    Next = iota // the worker sends nothing, and frees the buffer
+	Port                // the worker sends the buffer to the port in Frame.Port
+	Uplink              // the worker sends the buffer to the uplink in Frame.Uplink
+	Back                // the worker sends the buffer to the port or uplink that received it
+	Members             // the worker sends the copies that Walk.NextOfGroup returns, each with its own verdict
 )

@@ -48,6 +48,7 @@ type Frame struct {
 	// If the frame is the first segment of a long TCP or UDP packet, its verdict also holds for More further
 	// segments, which have MoreBytes bytes together. The caller sets both; they are 0 for any other frame.
 	More      uint16
+	isCopy    bool // true for a copy of a frame for a group
 	MoreBytes uint32
 }
 
@@ -132,6 +133,9 @@ type Walk struct {
 
 	copies []copied // the relayed frames that have further recipients
 
+	fan     fanOut
+	ownCopy []byte // the buffer for a copy whose bytes differ from the original's
+
 	tracing  bool // true if the frame is only traced, so that it must not count towards a port's rate limits
 	relayed  bool // true if the traced frame was relayed as unicast
 	outside  bool // true if the traced frame was directed to the external port without an FDB entry
@@ -178,6 +182,7 @@ type portLimits struct {
 	inbound   inboundLimits // used only by an external port
 	outbound  outboundLimits
 	signals   signalLimits
+	groups    groupLimits
 }
 
 // New returns a Walk. The argument "ports" is the maximum number of ports, and must be at least 1.
@@ -189,7 +194,7 @@ func New(ports int, l Limits) *Walk {
 		Refusals:     outbox.New[Refusal](min(refusalsPerPort*ports, maxRefusals)),
 		DroppedFlows: outbox.New[DroppedFlow](min(droppedPerPort*ports, maxDropped)),
 		ports:        make([]portLimits, ports), learn: &learningState{ports: make([]observer, ports)},
-		copies: make([]copied, 0, maxCopied),
+		copies: make([]copied, 0, maxCopied), ownCopy: make([]byte, Headroom+MaxLen),
 	}
 	for kind := range w.Punts {
 		w.Punts[kind] = outbox.New[Punted](min(puntBacklog+ports, maxPunted))
@@ -241,6 +246,7 @@ func (l *portLimits) begin(id table.PortID, w *Walk) {
 	l.repeats, l.linkLocals, l.fragments = repeats{}, newLinkLocals{}, fragments{}
 	l.inbound.begin(w.limits, w.Now)
 	l.signals.begin(w.Now)
+	l.groups = groupLimits{everyone: arpnd.NewBucket(everyoneRate, everyoneBurst, w.Now)}
 	l.outbound = outboundLimits{asks: arpnd.NewBucket(askRate, askBurst, w.Now)}
 	l.requests, l.lastPunt = arpnd.NewBucket(requestRate, requestBurst, w.Now), [NumPunts]uint64{}
 }

@@ -59,6 +59,9 @@ func TestEveryDropReasonOfTheWalkIsHit(t *testing.T) {
 	delete(missing, walk.ReasonIngressLimit) // TestRateLimitsHold
 	delete(missing, walk.ReasonPolicyEgress) // policy_test.go
 	delete(missing, walk.ReasonPolicyIngress)
+	for r := walk.ReasonGroupNoMember; r <= walk.ReasonGroupRate; r++ {
+		delete(missing, r) // group_test.go
+	}
 	for r := walk.ReasonExternalForeign; r <= walk.ReasonExternalRate; r++ {
 		delete(missing, r) // external_test.go
 	}

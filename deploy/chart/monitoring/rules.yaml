@@ -68,7 +68,7 @@ spec:
     - alert: PicotDropsFrames
       # A workload's broadcast and multicast, its requests for absent hosts, and its frames that a rate limit or
       # a policy stops are losses, but not faults. Consumed frames are not in this metric.
-      expr: sum by (instance, network, reason) (rate(picot_drops_total{reason!~"not_flooded_.*|unanswered_.*|egress_rate_limit|ingress_rate_limit|policy_.*|outer_rate_limit|external_resolving|external_rate_limit"}[5m])) > 100
+      expr: sum by (instance, network, reason) (rate(picot_drops_total{reason!~"not_flooded_.*|group_.*|unanswered_.*|egress_rate_limit|ingress_rate_limit|policy_.*|outer_rate_limit|external_resolving|external_rate_limit"}[5m])) > 100
       for: 10m
       labels: {severity: warning}
       annotations:

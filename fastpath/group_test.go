@@ -1,0 +1,192 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package fastpath
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"testing"
+
+	"github.com/gopacket/gopacket"
+	"github.com/gopacket/gopacket/layers"
+	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/fastpath/walk"
+	. "picot.dev/picot/fastpath/walk/walktest"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/xsk/xsktest"
+)
+
+// joinGroup makes the ports, and host D on node2, members of the group of groupFrame.
+func joinGroup(n *Node, ports ...table.PortID) {
+	s, groups := n.Snapshot(), []packet.IP{packet.IPFrom4(0xef010101)}
+	network := s.Networks[s.PortByID(n.PortA).Net].Network
+	network.Multicast.Enabled = true
+	n.Must(n.SetNetwork(network))
+	n.Must(n.SetFDB(Red, table.FDBEntry{MAC: MACD, Node: "node2", Segment: 7, Static: true, Groups: groups}))
+	for _, id := range ports {
+		p := *s.PortByID(id)
+		p.MTU = 9000
+		n.Must(n.SetPort(p))
+		n.Must(n.SetFDB(Red, table.FDBEntry{MAC: p.MAC, Port: id, Static: true, Groups: groups}))
+	}
+	n.SetNode2(9100)
+}
+
+// groupFrame returns a UDP frame without DF, whose payload has n bytes with the value "fill".
+func groupFrame(t testing.TB, from packet.MAC, n int, fill byte) []byte {
+	ip, u := IP4(IPA, Addr("239.1.1.1"), layers.IPProtocolUDP), &layers.UDP{SrcPort: 1, DstPort: 2}
+	_ = u.SetNetworkLayerForChecksum(ip)
+	return Serialize(t, Ether(packet.MAC{1, 0, 0x5e, 1, 1, 1}, from, layers.EthernetTypeIPv4), ip, u, gopacket.Payload(bytes.Repeat([]byte{fill}, n)))
+}
+
+// newGroupRig returns a rig with n members on this node, of which B is the first.
+func newGroupRig(t *testing.T, workers, n int) (*rig, []table.PortID) {
+	r := newRig(t, Config{Workers: workers, UplinkQueues: []int{1}, ChunksPerShard: 2432})
+	members := []table.PortID{r.PortB}
+	for i := 1; i < n; i++ {
+		members = append(members, r.AddEndpoint(fmt.Sprint("m", i), Red, packet.MAC{2, 1, 0, 0, 0, byte(i)}))
+		r.plug(members[i])
+	}
+	joinGroup(r.Node, members...)
+	r.publish()
+	return r, members
+}
+
+func wantFrames(t *testing.T, who any, k *xsktest.Kernel, outer int, want [][]byte) {
+	t.Helper()
+	got := k.Sent()
+	if len(got) != len(want) {
+		t.Fatalf("%v got %d frames, want %d", who, len(got), len(want))
+	}
+	for i := range got {
+		if !bytes.Equal(got[i][outer:], want[i]) {
+			t.Fatalf("%v: frame %d is %x", who, i, got[i])
+		}
+	}
+}
+
+func TestEachMemberGetsEachFrameOnceAndInOrder(t *testing.T) {
+	const n, frames = 12, 30
+	for workers := 1; workers <= 2; workers++ {
+		for _, captured := range []bool{false, true} {
+			t.Run(fmt.Sprint(workers, " workers, captured ", captured), func(t *testing.T) {
+				r, members := newGroupRig(t, workers, n)
+				var capture *Capture
+				if captured {
+					var err error
+					capture, err = r.StartCapture(CaptureOptions{})
+					r.Must(err)
+					defer r.EndCapture(capture)
+				}
+				var all, toB [][]byte
+				for i := range frames {
+					all = append(all, groupFrame(t, MACA, []int{30, 1400, 5000}[i%10/8+i%10/9], byte(i)))
+					toB = append(toB, all[i], UDPFrame(MACB, MACA, false, uint16(i), 30))
+					r.deliver(r.kernels[r.PortA], all[i])
+					r.deliver(r.kernels[r.PortA], toB[2*i+1])
+				}
+				if c := r.accounted(r.PortA, frames*(n+2)); c.Verdicts[walk.Remote] != frames || c.Verdicts[walk.Dropped] != 0 {
+					t.Fatalf("counted %v, drops %v", c.Verdicts, c.Drops)
+				}
+				wantFrames(t, "B", r.kernels[r.PortB], 0, toB)
+				for _, id := range members[1:] {
+					wantFrames(t, id, r.kernels[id], 0, all)
+				}
+				wantFrames(t, "node2", r.uplinks[0], srv6.BaseOverhead, all)
+				wantFrames(t, "the sender", r.kernels[r.PortA], 0, nil)
+				wantFrames(t, "another network", r.kernels[r.PortC], 0, nil)
+				if captured {
+					to := map[Device]int{}
+					for _, record := range drained(t, capture, frames*(n+2)) {
+						to[record.To]++
+					}
+					if to[PortDevice(members[n-1])] != frames || to[UplinkDevice(0)] != frames || missedOf(capture) != 0 {
+						t.Errorf("captured %v, missed %d", to, missedOf(capture))
+					}
+				}
+
+				inner := groupFrame(t, MACD, 30, 1)
+				outer := Outer(t, inner, nil, uint32(Red), 7)
+				r.deliver(r.uplinks[0], outer)
+				untilUplinkDelivers(t, r, n)
+				for _, id := range members {
+					wantFrames(t, id, r.kernels[id], 0, [][]byte{inner})
+				}
+				wantFrames(t, "node2", r.uplinks[0], 0, nil)
+				if captured {
+					for _, record := range drained(t, capture, n) {
+						if !bytes.Equal(record.data, outer) || record.Inner != srv6.BaseOverhead {
+							t.Errorf("captured %x", record.data)
+						}
+					}
+				}
+			})
+		}
+	}
+}
+
+func untilUplinkDelivers(t *testing.T, r *rig, n uint64) {
+	t.Helper()
+	testnet.Until(t, "the copies are counted", func() bool { c := r.UplinkCounters(0); return c.RX == n && c.Verdicts[walk.Local] == n })
+	r.paused(func() {})
+}
+
+func TestFragmentingOneCopySparesTheOthers(t *testing.T) {
+	r, members := newGroupRig(t, 1, 2)
+	p := *r.Snapshot().PortByID(r.PortB)
+	p.MTU = 1500
+	r.Must(r.SetPort(p))
+	r.SetNode2(1500)
+	r.publish()
+	frame := groupFrame(t, MACA, 2000, 1)
+	r.deliver(r.kernels[r.PortA], frame)
+	if c := r.accounted(r.PortA, 5); c.Verdicts[walk.Local] != 3 || c.Verdicts[walk.Remote] != 2 {
+		t.Fatalf("counted %v, drops %v", c.Verdicts, c.Drops)
+	}
+	wantFrames(t, "the member with the large MTU", r.kernels[members[1]], 0, [][]byte{frame})
+}
+
+func TestEachSegmentOfAWholePacketReachesEachMember(t *testing.T) {
+	const size, segments = 1000, 5
+	for workers := 1; workers <= 2; workers++ {
+		r, members := newGroupRig(t, workers, 3)
+		a, b := r.plugTap(r.PortA, 0), r.plugTap(r.PortB, 0)
+		h := partial(34, 6)
+		h[1] = unix.VIRTIO_NET_HDR_GSO_UDP_L4
+		binary.NativeEndian.PutUint16(h[2:], 42)
+		binary.NativeEndian.PutUint16(h[4:], size)
+		a.write(h, groupFrame(t, MACA, size*segments, 1))
+		if c := r.accounted(r.PortA, 4*segments); c.Verdicts[walk.Local] != 3*segments || c.Verdicts[walk.Remote] != segments {
+			t.Fatalf("counted %v, drops %v", c.Verdicts, c.Drops)
+		}
+		var got [][]byte
+		for range segments {
+			_, frame := b.read()
+			got = append(got, frame)
+		}
+		wantFrames(t, "an af_xdp port", r.kernels[members[2]], 0, got)
+		wantFrames(t, "node2", r.uplinks[0], srv6.BaseOverhead, got)
+	}
+}
+
+// A round takes as many frames from a port as make one burst of copies.
+func TestCopiesCountTowardsTheSendersShareOfTheWorker(t *testing.T) {
+	r := newRound(t, UDPTo(t, MACB, IPB, 9))
+	joinGroup(r.Node, r.PortB)
+	r.Publish(r.Snapshot())
+	r.w.loadSnapshot()
+	r.frame = groupFrame(t, MACA, 30, 1)
+	before := r.Counters(r.PortA.Index())
+	r.burst()
+	if c := r.Counters(r.PortA.Index()); c.RX-before.RX != burst || c.Verdicts[walk.Remote]-before.Verdicts[walk.Remote] != burst/2 {
+		t.Errorf("a round made %d copies, want %d: %v", c.RX-before.RX, burst, c.Drops)
+	}
+	if allocs := testing.AllocsPerRun(5, func() { r.burst() }); allocs != 0 {
+		t.Errorf("%v allocations in a round", allocs)
+	}
+}

@@ -1,0 +1,254 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package walk
+
+import (
+	"slices"
+	"time"
+
+	"picot.dev/picot/arpnd"
+	"picot.dev/picot/fastpath/group"
+	"picot.dev/picot/fastpath/rules"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/packet"
+)
+
+// A Network with spec.multicast copies a frame for a group to that group's members:
+//
+//	workload port ─ toGroup ───┬─ each member on this node ─ admit.go
+//	                           └─ each node with a member ── deliver.go
+//	uplink ──────── fromGroup ─── each member on this node ─ admit.go
+//
+// FromPort and FromUplink only mark such a frame with the Next value Members. The worker gets its copies from
+// BeginGroup and NextOfGroup before it sends the next frame of the batch, so nothing is queued or reordered.
+//
+// Only the sender's node knows the sender's egress policies. If there are any, it sends a copy for each member.
+
+const (
+	// A port earns one copy in each copyCost, and can save up for copyBurst. Each member that a frame reaches costs one
+	// copy, also on other nodes, except the first. So a sender causes a bounded amount of work more than by unicast.
+	copyCost  = int64(time.Second) / 100_000
+	copyBurst = 8000 * copyCost
+	// skipCost is the price of a member that gets no copy.
+	skipCost = copyCost / 32
+
+	// Each port may send everyoneRate frames per second to all members of its network.
+	everyoneRate, everyoneBurst = 100, 200
+)
+
+// groupLimits is a port's state as a sender to groups.
+type groupLimits struct {
+	paidAt   int64 // the time at which the port will have earned all copies that it has caused
+	everyone arpnd.Bucket
+	// Later fragments have no UDP port. "begun" identifies the last broadcasts whose first fragment has passed.
+	begun [4]uint32
+	next  uint8
+}
+
+// fanOut is the state between BeginGroup and the last call of NextOfGroup.
+type fanOut struct {
+	frame  Frame
+	from   *table.Port         // nil for a frame from an uplink
+	to     packet.IP           // the frame's destination
+	rest   []table.GroupMember // the members that have not had their turn
+	member *table.GroupMember  // the member whose copy is being decided
+	count  int                 // the number of members for which that copy stands
+	cost   int64
+	none   DropReason // why the frame ends if it has no copy; ReasonNone once it has one
+	paid   bool       // true once the sender's egress rate limit has let the frame pass
+}
+
+// narrowedTo marks the value of Frame.Hash that is the segment of the only member for a frame from an uplink.
+const narrowedTo = 1 << 32
+
+// carried returns the kind of the frame b in network n, which has multicast.
+func carried(n *table.NetworkView, b []byte, l *packet.Layout) group.Kind {
+	kind, to, port := group.Of(b, l)
+	later := l.Fragment && !l.FirstFragment
+	if kind == group.Broadcast && (!n.IsBroadcast(to) || !later && !slices.Contains(n.Multicast.BroadcastPorts, port)) || relaysRequest(n, b, l) {
+		return group.None
+	}
+	return kind
+}
+
+// toGroup handles a broadcast or multicast frame of the workload at port p. If no group carries the frame, it returns
+// false and sets no verdict.
+func (w *Walk) toGroup(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) bool {
+	if !in.network.Multicast.Enabled || f.More != 0 {
+		return false
+	}
+	b, l, limits := f.Bytes(), &in.layout, &w.limitsOf(p).groups
+	kind := carried(in.network, b, l)
+	if kind == group.None || kind == group.Broadcast && l.Fragment && !limits.followFragment(b, l) {
+		return false
+	}
+	if src := mac48(b[6:]); src != in.portMAC {
+		if r := w.checkElsewhere(p, b, s.FDB(p.Net, src)); r != ReasonNone {
+			f.Drop(r)
+			return true
+		}
+	}
+	if kind != group.Joined && !limits.everyone.Take(w.Now) {
+		f.Drop(ReasonGroupRate)
+		return true
+	}
+	f.Verdict, f.Next, f.Hash = Local, Members, 0
+	return true
+}
+
+// followFragment reports whether b is the first fragment of an IPv4 packet, or belongs to one of the last few.
+func (g *groupLimits) followFragment(b []byte, l *packet.Layout) bool {
+	id := 1<<16 | uint32(b[l.L3+4])<<8 | uint32(b[l.L3+5])
+	if l.FirstFragment {
+		g.begun[g.next], g.next = id, (g.next+1)%uint8(len(g.begun))
+	}
+	return slices.Contains(g.begun[:], id)
+}
+
+// fromGroup is like toGroup, for a decapsulated frame.
+func (w *Walk) fromGroup(n *table.NetworkView, f *Frame) bool {
+	b, l := f.Bytes(), &w.ingress.layout
+	if !n.Multicast.Enabled || w.ingress.sender.External() || !packet.Parse(b, l) {
+		return false
+	}
+	segment, narrowed := group.Restore(b, l)
+	if carried(n, b, l) == group.None {
+		return false
+	}
+	if f.Verdict, f.Next, f.Hash = Local, Members, 0; narrowed {
+		f.Hash = narrowedTo | uint64(segment)
+	}
+	return true
+}
+
+// BeginGroup prepares the copies of f, which was frame i in the last call of FromPort for the port "from", or of
+// FromUplink if that is nil. f.Next must be Members. The caller must then call NextOfGroup until it returns false.
+func (w *Walk) BeginGroup(s *table.Snapshot, from *table.Port, i int, f *Frame) {
+	in, x := &w.ingress, &w.fan
+	if from == nil {
+		o := &w.outers[i]
+		in.network, in.outerTOS = &s.Networks[w.keys[i]>>48], o.TOS
+		in.sender = table.RemoteSender(w.nodes[i], table.Segment(o.Arg))
+	}
+	packet.Parse(f.Bytes(), &in.layout)
+	kind, to, _ := group.Of(f.Bytes(), &in.layout)
+	*x = fanOut{frame: *f, from: from, to: to, none: ReasonGroupNoMember}
+	x.frame.isCopy = true
+	if kind != group.Joined {
+		to = table.Everyone()
+	}
+	if x.rest = s.Group(in.network, to); from != nil && len(x.rest) > 0 && w.limitsOf(from).groups.paidAt-w.Now > copyBurst {
+		x.rest, x.none = nil, ReasonGroupRate
+	}
+}
+
+// NextOfGroup sets c to the next copy with its verdict, or returns false if there is none. A frame that has no copy at
+// all is returned once, with the reason. The copies share their bytes, which are valid until the next call.
+func (w *Walk) NextOfGroup(s *table.Snapshot, c *Frame) bool {
+	x := &w.fan
+	if *c = x.frame; w.nextMember(s) {
+		x.none = ReasonNone
+		w.decideCopy(s, c)
+		return true
+	}
+	if x.none != ReasonNone {
+		w.refuseGroup(c)
+		return true
+	}
+	if x.from != nil && x.cost > copyCost {
+		limits := &w.limitsOf(x.from).groups
+		limits.paidAt = max(limits.paidAt, w.Now) + x.cost - copyCost
+	}
+	*x = fanOut{} // an old snapshot must not stay in memory
+	return false
+}
+
+// refuseGroup ends a frame that has no copy.
+func (w *Walk) refuseGroup(f *Frame) {
+	f.Drop(w.fan.none)
+	w.fan.none = ReasonNone
+}
+
+// nextMember chooses the member for the next copy, or returns false if there is none.
+func (w *Walk) nextMember(s *table.Snapshot) bool {
+	x := &w.fan
+	for len(x.rest) > 0 && (x.from != nil || x.rest[0].Target.Kind() == table.KindLocal) {
+		if x.member, x.count, x.rest = &x.rest[0], 1, x.rest[1:]; w.reaches(s, x.member.Target) {
+			return true
+		}
+	}
+	return false
+}
+
+// reaches reports whether a member has a right to the frame, and adds its price. A member that is away or isolated from
+// the sender is no loss, so it is not counted as one.
+func (w *Walk) reaches(s *table.Snapshot, member table.Target) bool {
+	in, x := &w.ingress, &w.fan
+	x.cost += skipCost
+	if member.Kind() == table.KindRemote {
+		if node := s.Node(member); node == nil || !node.Alive {
+			return false
+		}
+	} else if p := s.Port(member); p == nil || p.Down || p.External || member.IsHost(in.sender) ||
+		x.frame.Hash != 0 && x.frame.Hash != narrowedTo|uint64(p.Segment) {
+		return false
+	}
+	if !s.Allows(in.network, in.sender, member) {
+		if x.none != ReasonNone {
+			x.none = ReasonGroupIsolated
+		}
+		return false
+	}
+	x.cost += copyCost - skipCost
+	return true
+}
+
+// decideCopy sets the verdict of the copy c for w.fan.member, as if it were a unicast frame to that member.
+func (w *Walk) decideCopy(s *table.Snapshot, c *Frame) {
+	x := &w.fan
+	target, narrow := x.member.Target, false
+	if target.Kind() == table.KindLocal {
+		w.admit(s, x.from, c, c.Bytes(), target)
+	} else {
+		if narrow = x.from.Policies.Isolates(rules.Egress); !narrow {
+			w.includeNode(s, c)
+		}
+		w.deliver(s, x.from, c, c.Bytes(), &w.ingress, target)
+	}
+	if c.Reason == ReasonEgressLimit {
+		x.rest = nil
+	}
+	if c.Verdict.Forwards() && (narrow || c.MTU != 0) { // fragmenting, too, changes the bytes
+		copy(w.ownCopy[c.Off:], c.Bytes())
+		if c.Buf = w.ownCopy; narrow {
+			group.Narrow(c.Buf[x.frame.Off:], uint32(target.Segment()))
+		}
+	}
+}
+
+// includeNode lets the copy c stand for all further members on the same node.
+func (w *Walk) includeNode(s *table.Snapshot, c *Frame) {
+	x := &w.fan
+	for ; len(x.rest) > 0 && x.rest[0].Target.Index() == x.member.Target.Index(); x.rest = x.rest[1:] {
+		if member := x.rest[0].Target; w.reaches(s, member) {
+			if x.count++; x.from.Policies != nil {
+				w.policyVerdict(s, x.from, rules.Egress, member, c) // this lets the member answer
+			}
+		}
+	}
+}
+
+// copyExceeds is like exceeds, for the sender's egress limit and a copy of n bytes. The limit counts the frame once for
+// each member. It decides at the first copy for all, because otherwise the last members would never get a frame.
+func (w *Walk) copyExceeds(limit *table.Policer, n int) bool {
+	x := &w.fan
+	count := x.count
+	if !x.paid {
+		if !limit.Take(w.Now, n, false) {
+			return true
+		}
+		x.paid, count = true, count-1
+	}
+	limit.Charge(count * n)
+	return false
+}
