@@ -19,7 +19,7 @@ import (
 func (x *run) explainLookups(net table.NetIndex) {
 	t := &x.trace
 	stage := t.Reason.Info().Stage
-	if stage == walk.StageValidate {
+	if x.explainGroup(net) || stage == walk.StageValidate {
 		return
 	}
 	if answersCheck(t) {

@@ -37,6 +37,9 @@ func Print(w io.Writer, r *Result, verbose bool) error {
 	default:
 		row("response", "%s", o.Frame.Text)
 	}
+	for _, line := range r.CopyLines() {
+		row("copy", "%s", line)
+	}
 	for _, n := range r.Notes {
 		row("note", "%s", n)
 	}

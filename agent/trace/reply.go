@@ -16,11 +16,11 @@ func transportName(proto uint8) string {
 }
 
 // ReplyArguments returns the arguments of "picot trace", without --in and --dst, that describe the receiver's reply to
-// the frame of o. "to" is the reply's destination, or "" if the frame is no IP packet.
+// the frame of o. "to" is the reply's destination, or "" if the frame is no IP packet to one host.
 func (o *Out) ReplyArguments() (to string, args []string) {
 	b, err := hex.DecodeString(o.Frame.Hex)
 	var l packet.Layout
-	if err != nil || !packet.Parse(b, &l) || l.L3Len == 0 {
+	if err != nil || !packet.Parse(b, &l) || l.L3Len == 0 || packet.MAC(b).IsGroup() {
 		return "", nil
 	}
 	_, src, dst := addressesOf(b, &l)

@@ -25,8 +25,10 @@ type Result struct {
 	Neighbor *status.Neighbor `json:"neighbor,omitempty"`
 	FDB      *FDB             `json:"fdb,omitempty"`
 	Out      *Out             `json:"out,omitempty"` // the frame that picot would send, if any
-	Claims   []Claim          `json:"claims,omitempty"`
-	Notes    []string         `json:"notes,omitempty"`
+	// Copies lists the copies of a frame for a group. The other fields describe the first that is sent.
+	Copies []Copy   `json:"copies,omitempty"`
+	Claims []Claim  `json:"claims,omitempty"`
+	Notes  []string `json:"notes,omitempty"`
 	// Caveats names the parts of the path that a trace cannot check.
 	Caveats []string `json:"caveats,omitempty"`
 	// Faults lists problems in the underlay or in a pod that keep the frame from arriving although picot

@@ -166,7 +166,8 @@ func (x *run) explainOuter(frame []byte) {
 			return // the packet is a probe or echo request for a SID, and has no inner frame to deliver
 		}
 	case walk.ReasonInner, walk.ReasonInnerGroup, walk.ReasonNotLocal, walk.ReasonPortDown, walk.ReasonSegment, walk.ReasonPolicyIngress,
-		walk.ReasonTooBig, walk.ReasonOuterECN, walk.ReasonExternalHolder, walk.ReasonExternalTagged, walk.ReasonExternalLocator:
+		walk.ReasonTooBig, walk.ReasonOuterECN, walk.ReasonExternalHolder, walk.ReasonExternalTagged, walk.ReasonExternalLocator,
+		walk.ReasonGroupNoMember, walk.ReasonGroupIsolated:
 	default:
 		return
 	}
@@ -179,7 +180,7 @@ func (x *run) explainOuter(frame []byte) {
 		x.result.In.Network, x.result.In.NetworkID, x.result.In.Segment = x.snap.Networks[net].Name, o.Network, o.Arg
 	}
 	x.step("inner", "network %s: %s", x.result.In.Network, Describe(frame[o.Inner:o.End]))
-	if r == walk.ReasonInner || r == walk.ReasonInnerGroup {
+	if r == walk.ReasonInner || r == walk.ReasonInnerGroup || x.explainGroup(net) {
 		return
 	}
 	x.explainFDB(net, x.trace.MAC, x.trace.FDB)

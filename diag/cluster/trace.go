@@ -160,6 +160,9 @@ func printTrace(w io.Writer, answer []string, results []trace.Result, verbose bo
 		}
 		rows.Add(label, "%s: %s", r.Node, step)
 		label = ""
+		for _, line := range r.CopyLines() {
+			rows.Add("", "copy %s", line)
+		}
 		for _, d := range r.Rules {
 			if d.Allowed {
 				rows.Add("", "%s: %s", d.Layer, d.Text)
