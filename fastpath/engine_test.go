@@ -42,7 +42,7 @@ func newRig(t *testing.T, c Config) *rig {
 	if c.PortsPerShard == 0 {
 		c.PortsPerShard = 2
 	}
-	c.MaxPorts = 16
+	c.MaxPorts = max(c.MaxPorts, 16)
 	e, err := New(optiontest.Override(DefaultConfig(), c))
 	if err != nil {
 		t.Fatal(err)

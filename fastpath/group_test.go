@@ -46,7 +46,7 @@ func groupFrame(t testing.TB, from packet.MAC, n int, fill byte) []byte {
 
 // newGroupRig returns a rig with n members on this node, of which B is the first.
 func newGroupRig(t *testing.T, workers, n int) (*rig, []table.PortID) {
-	r := newRig(t, Config{Workers: workers, UplinkQueues: []int{1}, ChunksPerShard: 2432})
+	r := newRig(t, Config{Workers: workers, UplinkQueues: []int{1}, ChunksPerShard: 2432, PortsPerShard: 4, MaxPorts: n + 8})
 	members := []table.PortID{r.PortB}
 	for i := 1; i < n; i++ {
 		members = append(members, r.AddEndpoint(fmt.Sprint("m", i), Red, packet.MAC{2, 1, 0, 0, 0, byte(i)}))
@@ -126,6 +126,43 @@ func TestEachMemberGetsEachFrameOnceAndInOrder(t *testing.T) {
 					}
 				}
 			})
+		}
+	}
+}
+
+// One handoff for each copy would overflow the ring between the workers.
+func TestABurstReachesManyMembersOfAnotherWorker(t *testing.T) {
+	const n, frames = 2*maxListed + 12, 30
+	r, members := newGroupRig(t, 2, n)
+	var all [][]byte
+	r.paused(func() {
+		for i := range frames {
+			all = append(all, groupFrame(t, MACA, 30, byte(i)))
+			r.deliver(r.kernels[r.PortA], all[i])
+		}
+	})
+	if c := r.accounted(r.PortA, frames*(n+1)); c.Verdicts[walk.Dropped] != 0 {
+		t.Fatalf("counted %v, drops %v", c.Verdicts, c.Drops)
+	}
+	for _, id := range members {
+		wantFrames(t, id, r.kernels[id], 0, all)
+	}
+}
+
+func TestCopiesForNodesNeedNoHandoff(t *testing.T) {
+	const flows = 16
+	r := newRig(t, Config{Workers: 2, UplinkQueues: []int{3}})
+	joinGroup(r.Node)
+	r.publish()
+	for id, mac := range map[table.PortID]packet.MAC{r.PortA: MACA, r.PortB: MACB} {
+		for i := range flows {
+			frame := groupFrame(t, mac, 30, 0)
+			UDPOf(frame)[0] = byte(i)
+			r.deliver(r.kernels[id], frame)
+		}
+		c, handoffs := r.accounted(id, flows), uint64(0)
+		if r.paused(func() { handoffs = r.workers[r.places[id].Worker].handoffCount }); c.Verdicts[walk.Remote] != flows || handoffs != 0 {
+			t.Errorf("counted %v, with %d handoffs", c.Verdicts, handoffs)
 		}
 	}
 }
