@@ -86,6 +86,7 @@ type Engine struct {
 	echoes       *outbox.Reader[walk.EchoAnswer]
 	observations *outbox.Reader[observe.Observation]
 	signals      *outbox.Reader[observe.Signal]
+	groupReports *outbox.Reader[walk.GroupReport]
 	punts        [walk.NumPunts]*outbox.Reader[walk.Punted]
 
 	observed map[table.PortID]observe.SuppressorOptions // the options that Observe last set for each port
@@ -193,8 +194,9 @@ func build(c Config, mem *xsk.Memory) (*Engine, error) {
 		events:   outbox.NewReader[SocketEvent](),
 		refusals: outbox.NewReader[walk.Refusal](), droppedFlows: outbox.NewReader[walk.DroppedFlow](),
 		echoes: outbox.NewReader[walk.EchoAnswer](), observations: outbox.NewReader[observe.Observation](),
-		signals: outbox.NewReader[observe.Signal](),
-		punts:   newPuntReaders(), handshakes: outbox.NewReader[esp.Message](),
+		signals:      outbox.NewReader[observe.Signal](),
+		groupReports: outbox.NewReader[walk.GroupReport](),
+		punts:        newPuntReaders(), handshakes: outbox.NewReader[esp.Message](),
 		fallbacks: make(chan error, 4), observed: map[table.PortID]observe.SuppressorOptions{},
 	}
 	for i := range workload {
@@ -254,6 +256,7 @@ func (e *Engine) newWorker(id int) (*worker, error) {
 	e.echoes.Add(w.walk.Echoes)
 	e.refusals.Add(w.walk.Refusals)
 	e.droppedFlows.Add(w.walk.DroppedFlows)
+	e.groupReports.Add(w.walk.GroupReports)
 	e.observations.Add(w.walk.Observations)
 	e.signals.Add(w.walk.Signals)
 	if c.CPUs != nil {
@@ -356,6 +359,9 @@ func (e *Engine) Echoes() *outbox.Reader[walk.EchoAnswer] { return e.echoes }
 
 // Refusals returns the reader for samples of the frames that were dropped because of their source.
 func (e *Engine) Refusals() *outbox.Reader[walk.Refusal] { return e.refusals }
+
+// GroupReports returns the reader for the records of the workloads' IGMP and MLD reports.
+func (e *Engine) GroupReports() *outbox.Reader[walk.GroupReport] { return e.groupReports }
 
 // DroppedFlows returns the reader for samples of the flows that workloads are told about.
 func (e *Engine) DroppedFlows() *outbox.Reader[walk.DroppedFlow] { return e.droppedFlows }

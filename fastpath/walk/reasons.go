@@ -248,8 +248,8 @@ var reasonTable = [NumReasons]ReasonInfo{
 	ReasonGroupND:      {"not_flooded_nd", StageGroup, Expected, "a multicast Neighbor Advertisement or Redirect, a Router Solicitation that picot neither answers nor relays, or a Router Advertisement that no endpoint asks for; picot may learn from it", "nothing, unless a host needs Router Advertisements: then spec.autoconfigureIPv6 of its NetworkEndpoint"},
 	ReasonGroupRA:      {"not_flooded_ra", StageGroup, Notable, "a multicast Router Advertisement that picot does not relay", "spec.dhcp of the Network, and that its spec.grants give the sender the role router"},
 	ReasonGroupPodDHCP: {"not_flooded_pod_dhcp", StageGroup, Expected, "a broadcast between a guest and the DHCP server in its KubeVirt pod, whose bridge has delivered it already", checkNothing},
-	ReasonGroupMLD:     {"not_flooded_mld", StageGroup, Expected, "Multicast Listener Discovery: picot forwards no multicast, so needs no list of listeners", checkNothing},
-	ReasonGroupIGMP:    {"not_flooded_igmp", StageGroup, Expected, "IGMP: picot forwards no multicast, so needs no list of listeners", checkNothing},
+	ReasonGroupMLD:     {"not_flooded_mld", StageGroup, Expected, "Multicast Listener Discovery, which no other host gets; with spec.multicast, picot reads the reports", checkNothing},
+	ReasonGroupIGMP:    {"not_flooded_igmp", StageGroup, Expected, "IGMP, which no other host gets; with spec.multicast, picot reads the reports", checkNothing},
 	ReasonGroupVRRP:    {"not_flooded_vrrp", StageGroup, Notable, "VRRP advertisement: picot forwards no multicast", "whether two VRRP routers must share this network: without advertisements both become master"},
 	ReasonGroupMDNS:    {"not_flooded_mdns", StageGroup, Notable, "mDNS: picot forwards no multicast", checkGroup},
 	ReasonGroupSTP:     {"not_flooded_stp", StageGroup, Expected, "spanning tree BPDU: a picot network has no spanning tree", checkNothing},
@@ -260,7 +260,7 @@ var reasonTable = [NumReasons]ReasonInfo{
 
 	ReasonGroupNoMember: {"group_no_member", StageGroup, Expected, "no other running endpoint has joined the multicast group", "picot show groups, if an endpoint should get it"},
 	ReasonGroupIsolated: {"group_isolated", StageGroup, Notable, "the network's isolation rules separate the sender from all other members of the group", "picot show groups, and spec.isolation of the Network"},
-	ReasonGroupRate:     {"group_rate_limit", StageGroup, Notable, "the port sends more than 100 frames per second to all hosts, or its frames to groups need more than 100,000 further copies per second", "which program sends so much: groups are for discovery and heartbeats"},
+	ReasonGroupRate:     {"group_rate_limit", StageGroup, Notable, "the port sends more than 100 frames per second to all hosts, reports more than 128 groups per second by IGMP and MLD, or its frames to groups need more than 100,000 further copies per second", "which program sends so much: groups are for discovery and heartbeats"},
 
 	ReasonUnansweredSamePort:   {"unanswered_same_port", StageLookup, Expected, "ARP or ND request for an address on the requesting port itself: an answer would look like a duplicate address", "nothing: this is expected, as in duplicate address detection"},
 	ReasonUnansweredOwnAddress: {"unanswered_own_address", StageLookup, Expected, "ARP or ND request for the sender's own address: an answer would look like a duplicate address", "nothing: this is expected, as in duplicate address detection"},

@@ -41,7 +41,7 @@ type copied struct {
 
 // group sets the verdict of a broadcast or multicast frame that is not an ARP request or Neighbor Solicitation.
 func (w *Walk) group(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) {
-	if w.passToAgent(p, f, in) {
+	if w.passToAgent(p, f, in) || w.readReport(p, f, in) {
 		return
 	}
 	b, l, n := f.Bytes(), &in.layout, in.network

@@ -99,12 +99,13 @@ type Walk struct {
 	Now int64
 
 	// These queues carry events from the Walk to the agent: source addresses and signals for learning,
-	// answers to probes, refused sources, dropped flows, and the frames of each kind that the agent handles.
+	// answers to probes, refused sources, dropped flows, joins, and the frames of each kind that the agent handles.
 	Observations *outbox.Box[observe.Observation]
 	Signals      *outbox.Box[observe.Signal]
 	Echoes       *outbox.Box[EchoAnswer]
 	Refusals     *outbox.Box[Refusal]
 	DroppedFlows *outbox.Box[DroppedFlow]
+	GroupReports *outbox.Box[GroupReport]
 	Punts        [NumPunts]*outbox.Box[Punted]
 
 	limits  Limits
@@ -176,6 +177,7 @@ type portLimits struct {
 	repeats        repeats
 	linkLocals     newLinkLocals
 	requests       arpnd.Bucket // limits the rate of requests for the agent, and of frames that are relayed to a list of endpoints
+	reports        arpnd.Bucket // limits the rate of the port's entries in Walk.GroupReports
 	// lastPunt holds the position of the port's latest frame in each queue of Walk.Punts, counted from 1.
 	lastPunt  [NumPunts]uint64
 	fragments fragments
@@ -193,6 +195,7 @@ func New(ports int, l Limits) *Walk {
 		Echoes:       outbox.New[EchoAnswer](maxEchoes),
 		Refusals:     outbox.New[Refusal](min(refusalsPerPort*ports, maxRefusals)),
 		DroppedFlows: outbox.New[DroppedFlow](min(droppedPerPort*ports, maxDropped)),
+		GroupReports: outbox.New[GroupReport](min(reportBurst*ports, maxReports)),
 		ports:        make([]portLimits, ports), learn: &learningState{ports: make([]observer, ports)},
 		copies: make([]copied, 0, maxCopied), ownCopy: make([]byte, Headroom+MaxLen),
 	}
@@ -247,6 +250,7 @@ func (l *portLimits) begin(id table.PortID, w *Walk) {
 	l.inbound.begin(w.limits, w.Now)
 	l.signals.begin(w.Now)
 	l.groups = groupLimits{everyone: arpnd.NewBucket(everyoneRate, everyoneBurst, w.Now)}
+	l.reports = arpnd.NewBucket(reportRate, reportBurst, w.Now)
 	l.outbound = outboundLimits{asks: arpnd.NewBucket(askRate, askBurst, w.Now)}
 	l.requests, l.lastPunt = arpnd.NewBucket(requestRate, requestBurst, w.Now), [NumPunts]uint64{}
 }
