@@ -20,6 +20,7 @@
 //	it is a virtual address of both        take it over when the workload announces it (virtual.go)
 //	an endpoint of the same VM holds it    wait, and claim it when the guest arrives (migration.go)
 //	the workload's labels change           update the FDBEntry: 1 write
+//	its port joins or leaves a group       update the FDBEntry: 1 write (groups.go)
 //	a prefix is removed from the Network   delete the Neighbors in it; set the condition Conflict
 //	an endpoint is deleted                 delete the bindings, then the finalizer: 2 + n writes
 //	it has spec.reservation                the same, but keep the bindings as reserved (k8s/ipam)

@@ -39,7 +39,7 @@ func create(k model.Key, b *model.Binding, networkUID string) writer.Op {
 		op.Object = &v1alpha1.FDBEntry{TypeMeta: kind, ObjectMeta: meta,
 			Spec: v1alpha1.FDBEntrySpec{Network: v1alpha1.NetworkName(k.Network), MAC: v1alpha1.MACAddress(k.MAC.String()), Source: origin},
 			Status: &v1alpha1.FDBEntryStatus{Endpoint: ref, ManagingNode: b.Node, InstanceID: b.InstanceID,
-				Segment: v1alpha1.Segment(b.Segment), Labels: labels, Ports: ports,
+				Segment: v1alpha1.Segment(b.Segment), Labels: labels, Ports: ports, Groups: string(b.Groups),
 				Roles: roles(b.Roles), AutoconfigureIPv6: b.AutoconfigureIPv6, Reservation: b.Reservation,
 				LastObserved: stamp(b.LastObserved), Moves: int32(b.Moves), MovesSince: stamp(b.MovesSince), FrozenUntil: stamp(b.FrozenUntil)}}
 		return op
@@ -68,7 +68,7 @@ func statusPatch(k model.Key, b *model.Binding) map[string]any {
 	} else {
 		status["segment"], status["roles"], status["autoconfigureIPv6"] = b.Segment, roles(b.Roles), client.OrNull(b.AutoconfigureIPv6)
 		labels, ports := profile(b.Profile)
-		status["labels"], status["ports"] = labels, client.OrNull(ports)
+		status["labels"], status["ports"], status["groups"] = labels, client.OrNull(ports), client.OrNull(b.Groups)
 	}
 	return status
 }

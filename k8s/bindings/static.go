@@ -39,6 +39,8 @@ type Static struct {
 	mu sync.Mutex
 	// arrivals holds the state of the endpoints that wait for a live migration. It is guarded by mu.
 	arrivals map[model.EndpointKey]arrival
+	// groups holds the arguments of SetGroups by FDBEntry. It is guarded by mu.
+	groups map[model.Key]portGroups
 }
 
 // NewStatic returns a [Static] that follows o.Source: after each change, it queues the API objects that may
@@ -50,7 +52,7 @@ func NewStatic(o StaticOptions) *Static {
 	if o.Closed == nil {
 		o.Closed = func(model.EndpointKey) bool { return true }
 	}
-	p := &Static{o: o, arrivals: map[model.EndpointKey]arrival{}}
+	p := &Static{o: o, arrivals: map[model.EndpointKey]arrival{}, groups: map[model.Key]portGroups{}}
 	o.Source.OnChange(p.Changed)
 	return p
 }
@@ -152,7 +154,7 @@ func (p *Static) binding(k model.Key) writer.Op {
 		if stored && (p.abandoned(&r, claimants) || p.managedHere(&r) && p.addressInvalid(k)) {
 			return remove(k, &r.Version)
 		}
-		return writer.Op{}
+		return p.otherGroups(k, &r)
 	}
 	if !p.o.Source.Hosted(k.Network) {
 		// Write nothing until the agent has listed the bindings of the network, because another node may
@@ -161,7 +163,7 @@ func (p *Static) binding(k model.Key) writer.Op {
 	}
 	switch {
 	case !stored:
-		return create(k, p.wanted(k, e), p.o.Source.NetworkUID(k.Network))
+		return create(k, p.wanted(k, e, &r), p.o.Source.NetworkUID(k.Network))
 	case !r.Static, r.Node == "", e.HasReservation(k, &r), e.Owns(&r) && p.differs(k, &r, e):
 		return p.claim(k, e, &r)
 	case r.Endpoint.UID != e.UID && (p.abandoned(&r, claimants) || p.takesOver(k, &r, e)):
@@ -244,15 +246,16 @@ func (p *Static) differs(k model.Key, r *model.Binding, e *resolve.Endpoint) boo
 		return true
 	}
 	if !k.IsNeighbor() {
-		return r.Segment != e.Segment || r.Profile != e.Profile || r.Roles != p.roles(e) || r.AutoconfigureIPv6 != e.Guest.AutoconfigureIPv6
+		return r.Segment != e.Segment || r.Profile != e.Profile || r.Roles != p.roles(e) || r.AutoconfigureIPv6 != e.Guest.AutoconfigureIPv6 ||
+			r.Groups != p.groupsOf(k, e, r)
 	}
 	return r.MAC != e.MAC || r.Virtual != e.IsVirtual(k)
 }
 
-// wanted returns the static binding that the endpoint e should have.
-func (p *Static) wanted(k model.Key, e *resolve.Endpoint) *model.Binding {
+// wanted returns the static binding that the endpoint e should have in place of the stored binding r.
+func (p *Static) wanted(k model.Key, e *resolve.Endpoint, r *model.Binding) *model.Binding {
 	return &model.Binding{Static: true, Node: p.o.Node, Endpoint: e.EndpointRef, InstanceID: e.InstanceID, Segment: e.Segment, Profile: e.Profile, MAC: e.MAC,
-		Reservation: reservationOf(k, e), Virtual: e.IsVirtual(k), Roles: p.roles(e), AutoconfigureIPv6: e.Guest.AutoconfigureIPv6}
+		Reservation: reservationOf(k, e), Virtual: e.IsVirtual(k), Roles: p.roles(e), AutoconfigureIPv6: e.Guest.AutoconfigureIPv6, Groups: p.groupsOf(k, e, r)}
 }
 
 // The method roles returns the roles that the FDBEntry of the endpoint e should have.
@@ -264,7 +267,7 @@ func (p *Static) roles(e *resolve.Endpoint) model.Roles {
 // The method claim returns an API write that turns the stored binding r into a static binding of the endpoint e.
 // The write also clears the fields that only learned bindings have.
 func (p *Static) claim(k model.Key, e *resolve.Endpoint, r *model.Binding) writer.Op {
-	b := p.wanted(k, e)
+	b := p.wanted(k, e, r)
 	if r.Virtual && b.Virtual && r.MAC == e.MAC {
 		b.Router = r.Router // a router that migrates does not announce its virtual addresses again
 	}

@@ -113,7 +113,7 @@ func (p *Static) virtual(k model.Key, r *model.Binding, claimants []resolve.Endp
 			continue
 		}
 		if a != nil && a.uid == e.UID {
-			b := p.wanted(k, e)
+			b := p.wanted(k, e, r)
 			b.Router = a.router
 			op := makeStatic(k, b, &r.Version)
 			op.Then = func() { p.announcements.done(k, a) }

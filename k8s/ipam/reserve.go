@@ -212,7 +212,7 @@ func Reserved(n *v1alpha1.Neighbor) bool {
 func ReservePatch(reservation string) map[string]any {
 	return map[string]any{
 		"metadata": map[string]any{"labels": map[string]any{v1alpha1.ReservedLabel: "true"}},
-		"status":   map[string]any{"endpoint": map[string]any{"name": reservation, "uid": nil}, "mac": nil, "instanceID": nil},
+		"status":   map[string]any{"endpoint": map[string]any{"name": reservation, "uid": nil}, "mac": nil, "instanceID": nil, "groups": nil},
 	}
 }
 
