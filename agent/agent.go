@@ -184,6 +184,7 @@ func assemble(base platform, c Config, queues []int, owner *upgrade.Owner) (*Age
 		reload: make(chan struct{}, 1), dhcp: dhcp.New(c.Log, c.guard),
 	}
 	var api external.API
+	var storeGroups func(model.Key, uint32, model.Groups)
 	if !c.fromManifests() {
 		var err error
 		if a.kube, err = newKube(&a.config, a.timings); err != nil {
@@ -191,7 +192,7 @@ func assemble(base platform, c Config, queues []int, owner *upgrade.Owner) (*Age
 		}
 		a.learner = a.kube.learner
 		a.kube.loopFindings = &a.reported
-		api = externalAPI{a.kube.ports, a.kube}
+		api, storeGroups = externalAPI{a.kube.ports, a.kube}, a.kube.static.SetGroups
 	}
 	a.node = node.New(manager.Config{
 		NodeName: c.NodeName, Uplinks: c.Uplinks, MaxPorts: c.MaxPorts, RunDir: c.RunDir, Function: c.Function,
@@ -201,7 +202,7 @@ func assemble(base platform, c Config, queues []int, owner *upgrade.Owner) (*Age
 		Devices: base.devices, Routes: base.routes, Programs: base.programs, Log: c.Log,
 		Alive: a.alive, Published: a.onPublished, AttachTook: a.timings.Attach.Observe, ChangeTook: a.timings.Change.Observe,
 		NodeDown: a.nodeDown, NodeAnswers: a.nodeAnswers, Unready: a.podUnready, ReachesAPI: a.reachesAPI,
-		CheckUplinkMemory: engineConfig(&c, queues).CheckUplinkMemory, RecordTraffic: a.recordTraffic,
+		CheckUplinkMemory: engineConfig(&c, queues).CheckUplinkMemory, RecordTraffic: a.recordTraffic, StoreGroups: storeGroups,
 	}, c.identity, api)
 	a.reported.Set(a.loopFindings()...)
 	return a, nil

@@ -21,7 +21,7 @@ import (
 // serve starts the HTTP server on the control socket. It serves these paths:
 //
 //	/status /fdb /neighbors          picot show
-//	/routes /moves /policies         picot show
+//	/routes /moves /policies /groups picot show
 //	/settings                        picot doctor
 //	/trace                           picot trace
 //	POST /fdb/clear                  picot fdb clear
@@ -64,7 +64,7 @@ func (a *Agent) handler(ctx context.Context) http.Handler {
 	})
 }
 
-// handleState registers the handlers for the agent's status, FDB, neighbour table, routes and policies.
+// handleState registers the handlers for the agent's status, FDB, neighbour table, routes, policies and groups.
 func (a *Agent) handleState(mux *http.ServeMux) {
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, r *http.Request) {
 		var s status.Status
@@ -77,6 +77,12 @@ func (a *Agent) handleState(mux *http.ServeMux) {
 	mux.HandleFunc("GET /neighbors", tableHandler(a, neighborStatus))
 	mux.HandleFunc("GET /routes", tableHandler(a, routeStatus))
 	mux.HandleFunc("GET /policies", a.servePolicies)
+	mux.HandleFunc("GET /groups", func(w http.ResponseWriter, r *http.Request) {
+		var rows []status.GroupMember
+		if a.runForRequest(w, r, func() { rows = a.node.GroupMembers() }) {
+			replyRows(w, rows)
+		}
+	})
 }
 
 // tableHandler returns a handler that answers with rows of the current tables. It computes them outside the

@@ -69,6 +69,10 @@ func (a *Agent) loop(ctx context.Context) error {
 			a.engine.Events().Drain(outbox.All, a.node.OnSocket)
 		case <-a.engine.Handshakes().Wait():
 			a.node.OnHandshakes()
+		case <-a.engine.GroupReports().Wait():
+			if !a.node.OnGroupReports() {
+				continue
+			}
 		case err := <-a.engine.Fallbacks():
 			a.log.Warn("the data path is slower than configured", "error", err)
 			continue

@@ -68,6 +68,9 @@ type Config struct {
 	// ReachesAPI, if it is not nil, reports whether the API server answers a request within a second. Any goroutine may
 	// call it.
 	ReachesAPI func() bool
+	// StoreGroups sets the groups that an FDBEntry must list while it belongs to the local endpoint with the given
+	// segment; the segment 0 withdraws them. It must not block, and is nil without an API server.
+	StoreGroups func(entry model.Key, segment uint32, g model.Groups)
 	// RecordTraffic, if it is not nil, records an Event on a workload. It must not block.
 	RecordTraffic func(TrafficEvent)
 }

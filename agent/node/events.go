@@ -70,6 +70,9 @@ func (n *Node) OnNFTables() { n.update(manager.Update{NFTables: true}) }
 // OnHandshakes records that the workers have received messages of handshakes.
 func (n *Node) OnHandshakes() { n.update(manager.Update{Handshakes: true}) }
 
+// OnGroupReports reads the workers' IGMP and MLD reports, and returns true if they need a call of Apply.
+func (n *Node) OnGroupReports() bool { return n.groups.ReadReports(time.Now()) }
+
 // OnSocket records that a socket has failed. It ignores sockets whose device is only down, because the worker
 // retries those by itself.
 func (n *Node) OnSocket(e fastpath.SocketEvent) {

@@ -14,6 +14,7 @@ import (
 	"picot.dev/picot/agent/announce"
 	"picot.dev/picot/agent/drops"
 	"picot.dev/picot/agent/external"
+	"picot.dev/picot/agent/groups"
 	"picot.dev/picot/agent/keys"
 	"picot.dev/picot/agent/linkmon"
 	"picot.dev/picot/agent/manager"
@@ -43,6 +44,7 @@ type Node struct {
 	external *external.Manager
 	nexthop  *nexthop.Manager
 	publish  *publish.Manager
+	groups   *groups.Manager
 	drops    *drops.Manager
 }
 
@@ -58,6 +60,7 @@ func New(c manager.Config, id keys.Identity, api external.API) *Node {
 	n.external = external.New(c, t, n.links, n.ports, n.peers, api)
 	n.nexthop = nexthop.New(c, t, n.peers)
 	n.publish = publish.New(c, t)
+	n.groups = groups.New(c, t)
 	n.drops = drops.New(c, t, n.ports)
 
 	n.managers = []manager.Manager{
@@ -77,6 +80,7 @@ func New(c manager.Config, id keys.Identity, api external.API) *Node {
 		manager.Step(n.ports.BringUp),
 		announce.New(c, t, n.ports),
 		manager.Step(n.external.Announce),
+		n.groups,
 		manager.Step(n.ports.Sweep),
 		n.drops,
 	}

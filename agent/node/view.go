@@ -61,3 +61,6 @@ func (n *Node) PathProblems() map[string]string { return n.peers.PathProblems() 
 
 // LastMinute returns the frame counts of the last minute for each device, and the total of the drops.
 func (n *Node) LastMinute() ([]status.Recent, uint64) { return n.drops.LastMinute() }
+
+// GroupMembers returns the members of the multicast groups in this node's networks.
+func (n *Node) GroupMembers() []status.GroupMember { return n.groups.Members() }

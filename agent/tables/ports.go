@@ -3,6 +3,9 @@
 package tables
 
 import (
+	"iter"
+	"maps"
+
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/model"
 )
@@ -65,3 +68,9 @@ func (t *Tables) Port(key model.EndpointKey) (table.Port, bool) {
 	p, ok := t.ports[key]
 	return p, ok
 }
+
+// Ports yields the entries that SetPort got, by endpoint.
+func (t *Tables) Ports() iter.Seq2[model.EndpointKey, table.Port] { return maps.All(t.ports) }
+
+// Bound returns the keys of the FDB entries that belong to an endpoint of this node. The caller must not change them.
+func (t *Tables) Bound(key model.EndpointKey) map[model.Key]bool { return t.bound[key] }

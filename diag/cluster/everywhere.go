@@ -72,7 +72,7 @@ func outputOf(args []string, output string) (string, error) {
 // viewNames returns the views of "picot show". The plugin cannot ask diag/show, which builds only for Linux.
 func viewNames() []string {
 	return []string{
-		"consumed", "drops", "fdb", "gateway", "moves", "neigh", "nodes", "policies",
+		"consumed", "drops", "fdb", "gateway", "groups", "moves", "neigh", "nodes", "policies",
 		"ports", "routes", "status", "workers",
 	}
 }

@@ -40,6 +40,7 @@ var nodeFiles = map[string][]string{
 	"status.json":   {"show", "status", "-o", "json"},
 	"fdb.json":      {"show", "fdb", "-o", "json"},
 	"policies.json": {"show", "policies", "-o", "json"},
+	"groups.json":   {"show", "groups", "-o", "json"},
 	"routes.json":   {"show", "routes", "-o", "json"},
 	"neigh.json":    {"show", "neigh", "-o", "json"},
 	"moves.json":    {"show", "moves", "-o", "json"},

@@ -26,6 +26,7 @@ func Views() []View {
 		{"neigh", "neighbour table of the data path: MAC of each address", "/neighbors", decoded(printNeighbors), nil, ""},
 		{"routes", "routes of the networks' gateways, and which next hops are active, standby or down", "/routes", decoded(printRoutes), nil, ""},
 		{"policies", "the policies that isolate each port, and the labels that they select", "/policies", decoded(printPolicies), nil, ""},
+		{"groups", "multicast groups and their members on all nodes", "/groups", decoded(printGroups), nil, ""},
 		{"drops", "dropped frames by port and reason", "/status", decoded(printDrops), dropRows, "FRAMES"},
 		{"consumed", "frames that end at picot by design and are no loss, by port and reason", "/status", decoded(printConsumed), consumedRows, "FRAMES"},
 		{"workers", "worker threads and frame memory", "/status", decoded(printWorkers), workerRows, ""},
@@ -133,6 +134,13 @@ func printPolicies(w io.Writer, s []status.PortPolicies) {
 	}
 	for _, p := range s {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", p.Device, p.Endpoint, p.Network, names(p.Ingress, p.Invalid), names(p.Egress, p.Invalid), cmp.Or(p.Labels, "-"))
+	}
+}
+
+func printGroups(w io.Writer, s []status.GroupMember) {
+	fmt.Fprintln(w, "NETWORK\tGROUP\tVLAN\tENDPOINT\tWHERE\tMAC\tSTATE")
+	for _, m := range s {
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", m.Network, m.Group, cmp.Or(m.VLAN, "-"), m.Endpoint, m.Node, m.MAC, m.State)
 	}
 }
 

@@ -21,6 +21,9 @@ const (
 	// LeaseOutdated means that a migration moves an interface of a running VM to another Network, where the guest's
 	// DHCP lease is not valid. It is only an Event on the VM.
 	LeaseOutdated Code = "LeaseOutdated"
+	// GroupNotJoined means that a workload does not get a multicast group that it has joined: it is in too many
+	// groups, or its endpoint comes from a manifest and does not list the group.
+	GroupNotJoined Code = "GroupNotJoined"
 	// RequestIgnored means that an annotation of a pod or a VM has no effect: it is misspelt, is in the wrong place,
 	// or was changed after the VM started.
 	RequestIgnored Code = "RequestIgnored"

@@ -20,14 +20,15 @@ var update = flag.Bool("update", false, "write docs/json.md")
 const intro = "# JSON output\n\n" +
 	"Generated from `internal/control/status`, whose comments explain the fields. Fields are only added.\n" +
 	"`picot show status -o json` prints a Status; `ports`, `nodes` and `workers` print parts of it.\n" +
-	"`fdb`, `neigh`, `moves` and `routes` print a list of FDBEntry, Neighbor, Move and Route.\n"
+	"`fdb`, `neigh`, `moves`, `routes` and `groups` print a list of FDBEntry, Neighbor, Move, Route and\nGroupMember.\n"
 
 // The document has every field. A documented field stays, also with -update: scripts and other
 // versions of kubectl picot read it.
 func TestJSONDocument(t *testing.T) {
 	const path = "../../../docs/json.md"
 	want := intro + "\n| object | field | type | present |\n| --- | --- | --- | --- |\n"
-	objects := []reflect.Type{reflect.TypeFor[Status](), reflect.TypeFor[FDBEntry](), reflect.TypeFor[Neighbor](), reflect.TypeFor[Move](), reflect.TypeFor[Route]()}
+	objects := []reflect.Type{reflect.TypeFor[Status](), reflect.TypeFor[FDBEntry](), reflect.TypeFor[Neighbor](), reflect.TypeFor[Move](), reflect.TypeFor[Route](),
+		reflect.TypeFor[GroupMember]()}
 	for i := 0; i < len(objects); i++ {
 		for f := range objects[i].Fields() {
 			name, option, _ := strings.Cut(f.Tag.Get("json"), ",")
