@@ -70,6 +70,9 @@ func (g Guest) IPv4(address netip.Addr) (o Offer) {
 			add(p, gateway)
 		}
 	}
+	for _, to := range Groups(n, address) {
+		o.add(model.Route{To: to})
+	}
 	o.Essential = len(o.Routes)
 	for to := range Destinations(n, g.Addresses) {
 		if !to.Addr().Is4() || to.Bits() == 0 {

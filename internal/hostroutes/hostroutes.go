@@ -69,3 +69,17 @@ func Halves(p netip.Prefix) (lower, upper netip.Prefix) {
 	a, _ := netip.AddrFromSlice(b)
 	return netip.PrefixFrom(p.Addr(), p.Bits()+1), netip.PrefixFrom(a, p.Bits()+1)
 }
+
+// Groups returns the destinations of the groups and broadcasts that a network carries, in the family of the address
+// a. A host needs an on-link route to them for each program that names no interface.
+func Groups(n *model.Network, a netip.Addr) (list []netip.Prefix) {
+	switch {
+	case !n.Multicast.Enabled:
+		return nil
+	case a.Is6():
+		return []netip.Prefix{netip.PrefixFrom(netip.AddrFrom16([16]byte{0xff}), 8)}
+	case len(n.Multicast.BroadcastPorts) > 0:
+		list = append(list, netip.PrefixFrom(netip.AddrFrom4([4]byte{255, 255, 255, 255}), 32))
+	}
+	return append(list, netip.PrefixFrom(netip.AddrFrom4([4]byte{224}), 4))
+}

@@ -118,6 +118,8 @@ type Attachment struct {
 	IPAMRoutes []Route `json:"ipamRoutes,omitempty"`
 	// NetworkRoutes are the Network's routes for this pod. Only the response to PathAttach has them.
 	NetworkRoutes []Route `json:"networkRoutes,omitempty"`
+	// GroupRoutes are the destinations of the Network's groups. Only the response to PathAttach has them.
+	GroupRoutes []netip.Prefix `json:"groupRoutes,omitempty"`
 	// Launcher is true if the pod runs a KubeVirt guest. The interface then gets no other IPv4 routes than LeaseRoutes,
 	// because KubeVirt's DHCP server may offer them to the guest. Only the response to PathAttach has these fields.
 	Launcher    bool    `json:"launcher,omitempty"`

@@ -131,6 +131,11 @@ func configure(netns ns.NetNS, a *cniapi.Attachment, routes []*types.Route) erro
 		if err := addRoutes(l, a, routes); err != nil {
 			return err
 		}
+		if !a.Launcher { // its guest's routes are among the LeaseRoutes
+			if err := addGroupRoutes(l.Attrs().Index, a); err != nil {
+				return err
+			}
+		}
 		switch {
 		case a.Router && a.Interface != router.ClusterInterface:
 			// A router does not announce itself, because it must attract no flows before its container runs.

@@ -164,14 +164,14 @@ func addWithFreeMetric(r netlink.Route) (err error) {
 }
 
 // podRoutes returns the routes of the pod's main table, except those to the IPv6 link-local prefix, which
-// every interface has.
+// every interface has, and those to groups, for which the source address selects the interface.
 func podRoutes() ([]netlink.Route, error) {
 	routes, err := netlinksafe.RouteList(nil, netlink.FAMILY_ALL)
 	if err != nil {
 		return nil, fmt.Errorf("list the pod's routes: %w", err)
 	}
 	return slices.DeleteFunc(routes, func(r netlink.Route) bool {
-		return r.Dst == nil || r.Dst.IP.To4() == nil && r.Dst.IP.IsLinkLocalUnicast()
+		return r.Dst == nil || r.Dst.IP.IsMulticast() || r.Dst.IP.Equal(net.IPv4bcast) || r.Dst.IP.To4() == nil && r.Dst.IP.IsLinkLocalUnicast()
 	}), nil
 }
 

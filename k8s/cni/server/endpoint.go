@@ -121,6 +121,7 @@ func (s *Server) attach(ctx context.Context, r *cniapi.Request) (_ []cniapi.Atta
 		_, x.Static = pod.Annotations[mirrorAnnotation]
 		network, _ := s.o.Source.Network(r.Attachments[i].Network)
 		r.Attachments[i].NetworkRoutes = networkRoutes(&network, &e.Spec)
+		r.Attachments[i].GroupRoutes = groupRoutes(&network, r.Attachments[i].Addresses)
 		if stored, ok := s.o.Source.Endpoint(keyOf(e)); ok && objects.vm != nil && !r.Attachments[i].Guest {
 			x.Lease = prepareLauncher(&r.Attachments[i], &network, &stored.Endpoint, objects.vm.instance)
 		}
@@ -169,6 +170,9 @@ func (s *Server) create(ctx context.Context, r *cniapi.Request, a *cniapi.Attach
 			e.Spec.PodLabels, e.Spec.Ports = o.pod.Labels, o.ports
 			if o.vm != nil {
 				e.Spec.InstanceID = string(o.vm.InstanceUID)
+			}
+			if e.Spec.Groups, err = listedGroups(o.pod, a.Network); err != nil {
+				return nil, err
 			}
 			if err := s.reserveVirtual(ctx, o.pod, e); err != nil {
 				return nil, err

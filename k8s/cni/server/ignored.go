@@ -30,7 +30,7 @@ const (
 
 // knownAnnotations returns the annotations that picot reads from a pod.
 func knownAnnotations() []string {
-	return []string{cniapi.NetworksAnnotation, keepKey, virtualKey, nextHopKey, router.Annotation, groKey, autoconfigureKey}
+	return []string{cniapi.NetworksAnnotation, keepKey, virtualKey, nextHopKey, router.Annotation, groKey, autoconfigureKey, groupsKey}
 }
 
 // isUnknown reports whether an annotation is meant for picot, which does not know it. The domain may be misspelt too.
@@ -146,7 +146,7 @@ func settingsIn(text string) string {
 
 // absentNetworks returns a defect for each annotation with an entry NETWORK=VALUE for a Network that the pod is not in.
 func (c *checker) absentNetworks(ctx context.Context, vm *virtualMachine, pod *corev1.Pod, has []attached) (found []defect) {
-	for _, key := range []string{virtualKey, nextHopKey} {
+	for _, key := range []string{virtualKey, nextHopKey, groupsKey} {
 		for part := range strings.SplitSeq(pod.Annotations[key], ",") {
 			network, _, named := strings.Cut(strings.TrimSpace(part), "=")
 			if named && !slices.ContainsFunc(has, func(a attached) bool { return string(a.Endpoint.Spec.Network) == network }) &&

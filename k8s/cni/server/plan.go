@@ -78,6 +78,9 @@ func (s *Server) plan(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachme
 		if _, err := virtualAddresses(pod, w.Network, s.o.Source.Network); err != nil {
 			return nil, err
 		}
+		if _, err := listedGroups(pod, w.Network); err != nil {
+			return nil, err
+		}
 		network, _ := s.o.Source.Network(w.Network)
 		if all[i].Router, err = isRouter(pod, &network); err != nil {
 			return nil, err

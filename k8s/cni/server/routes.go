@@ -49,3 +49,12 @@ func networkRoutes(n *model.Network, spec *v1alpha1.NetworkEndpointSpec) (routes
 	}
 	return routes
 }
+
+// groupRoutes returns the destinations of a Network's groups, in the families of a pod's addresses.
+func groupRoutes(n *model.Network, addresses []netip.Prefix) (list []netip.Prefix) {
+	for _, a := range addresses {
+		list = append(list, hostroutes.Groups(n, a.Addr())...)
+	}
+	slices.SortFunc(list, netip.Prefix.Compare)
+	return slices.Compact(list)
+}

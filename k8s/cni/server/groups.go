@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"slices"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/resolve"
+)
+
+// groupsKey is the Pod annotation that sets spec.groups of the pod's endpoints. Its value is a list such as
+// "red=224.0.0.251, red=ff02::fb".
+const groupsKey = v1alpha1.Group + "/groups"
+
+// listedGroups returns the groups that a pod asks for in one network.
+func listedGroups(pod *metav1.ObjectMeta, network string) (list []v1alpha1.GroupAddress, err error) {
+	text := strings.TrimSpace(pod.Annotations[groupsKey])
+	if text == "" {
+		return nil, nil
+	}
+	for part := range strings.SplitSeq(text, ",") {
+		name, address, _ := strings.Cut(strings.TrimSpace(part), "=")
+		ip, ok := resolve.ParseGroup(address)
+		if !ok {
+			return nil, refuseAnnotation(pod, groupsKey, `invalid entry %.80q: write multicast addresses like "red=224.0.0.251, red=ff02::fb"`, part)
+		}
+		if group := v1alpha1.GroupAddress(ip.String()); name == network && !slices.Contains(list, group) {
+			list = append(list, group)
+		}
+		if len(list) > model.MaxGroups {
+			return nil, refuseAnnotation(pod, groupsKey, "too many groups in Network %s: list at most %d", network, model.MaxGroups)
+		}
+	}
+	return list, nil
+}
