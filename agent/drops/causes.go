@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"picot.dev/picot/agent/manager"
+	"picot.dev/picot/agent/remedy"
+	"picot.dev/picot/fastpath/protocol"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/model"
@@ -17,9 +19,15 @@ import (
 // maxNamed is the number of policies that an Event names.
 const maxNamed = 3
 
-// eventOf describes a dropped flow of the endpoint e to its owner. The text must name no object of another namespace.
+// adviceEvent tells the owner of the endpoint e which setting would carry its flow d.
+func adviceEvent(e model.EndpointKey, network string, d walk.DroppedFlow, a remedy.Advice) manager.TrafficEvent {
+	message := fmt.Sprintf("picot dropped %s in Network %s: %s; %s", a.Frames, network, a.Cause, a.Remedy)
+	return manager.TrafficEvent{Endpoint: e, Warning: !d.Protocol.IsDiscovery(), Reason: a.Reason, Message: message}
+}
+
+// eventOf describes a denied flow of the endpoint e to its owner. The text must name no object of another namespace.
 func eventOf(state *model.State, e model.EndpointKey, p *table.Port, d walk.DroppedFlow) manager.TrafficEvent {
-	event, network := manager.TrafficEvent{Endpoint: e, Warning: true}, state.Endpoints[e].Network
+	event, network := manager.TrafficEvent{Endpoint: e, Warning: !d.Protocol.IsDiscovery()}, state.Endpoints[e].Network
 	var cause string
 	switch d.Reason {
 	case walk.ReasonPolicyIngress:
@@ -81,6 +89,10 @@ func flowText(d walk.DroppedFlow, peer string) string {
 }
 
 func protocolName(d walk.DroppedFlow) string {
+	// A unicast packet to a well-known port can belong to any program.
+	if d.Protocol.IsDiscovery() || d.Protocol != protocol.Unknown && d.Protocol != protocol.Ping && d.Service == 0 {
+		return d.Protocol.String()
+	}
 	switch d.Proto {
 	case packet.ProtoTCP:
 		if d.Continued {

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"picot.dev/picot/agent/remedy"
 	"picot.dev/picot/fastpath/outbox"
 	"picot.dev/picot/fastpath/walk"
 )
@@ -19,9 +20,10 @@ const repeatEvery = 20 * time.Minute
 
 // scope identifies the Events that share a budget: those of an endpoint, of a namespace if name is empty, or of the
 // node if both are. Each direction has its own, so that other senders cannot hide a workload's own dropped frames.
+// So has discovery, which many workloads use without need.
 type scope struct {
-	namespace, name string
-	inbound         bool
+	namespace, name    string
+	inbound, discovery bool
 }
 
 func (s scope) newBudget() *rate.Limiter {
@@ -46,10 +48,12 @@ func newEventLimits() eventLimits {
 
 // allow reports whether a flow of the named endpoint gets an Event now, and charges the budgets if so.
 func (l *eventLimits) allow(now time.Time, namespace, name string, d walk.DroppedFlow) bool {
+	d = d.Key()
 	if _, ok := l.recorded[d]; ok {
 		return false
 	}
-	scopes := []scope{{namespace, name, d.Inbound}, {namespace, "", d.Inbound}, {"", "", d.Inbound}}
+	in, discovery := d.Inbound, d.Protocol.IsDiscovery()
+	scopes := []scope{{namespace, name, in, discovery}, {namespace, "", in, discovery}, {"", "", in, discovery}}
 	for _, s := range scopes {
 		if b := l.budgets[s]; b != nil && b.TokensAt(now) < 1 {
 			return false
@@ -70,17 +74,28 @@ func (l *eventLimits) expire(now time.Time) {
 	maps.DeleteFunc(l.budgets, func(_ scope, b *rate.Limiter) bool { return b.TokensAt(now) >= float64(b.Burst()) })
 }
 
-// recordEvents reads the workers' reports, and records an Event for those that the limits allow.
-func (m *Manager) recordEvents(now time.Time) {
-	m.limits.expire(now)
+// readDropped reads the workers' reports, keeps their causes, and records an Event for those that the limits allow.
+func (m *Manager) readDropped(now time.Time) {
 	snapshot := m.tables.Last()
-	if snapshot == nil || m.record == nil {
+	if snapshot == nil {
 		return
 	}
 	m.engine.DroppedFlows().Drain(outbox.All, func(d walk.DroppedFlow) {
 		p, e := snapshot.PortByID(d.Port), m.endpointOf(d.Port)
-		if p != nil && e.Name != "" && m.limits.allow(now, e.Namespace, e.Name, d) {
+		if p == nil || e.Name == "" {
+			return
+		}
+		advice, advised := remedy.For(snapshot, p, d)
+		if advised {
+			m.causes.add(d)
+		}
+		switch {
+		case m.record == nil || !advised && d.Cause != walk.CauseRules || !m.limits.allow(now, e.Namespace, e.Name, d):
+		case advised:
+			m.record(adviceEvent(e, snapshot.Networks[p.Net].Name, d, advice))
+		default:
 			m.record(eventOf(m.tables.State(), e, p, d))
 		}
 	})
+	m.causes.forgetDeleted(snapshot)
 }

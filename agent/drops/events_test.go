@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"picot.dev/picot/agent/remedy"
+	"picot.dev/picot/fastpath/protocol"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/model"
@@ -68,5 +70,32 @@ func TestEventNamesNoEndpointOfAnotherNamespace(t *testing.T) {
 		if got := eventOf(state, db, &table.Port{}, d); got.Message != want || got.Endpoint != db {
 			t.Errorf("%+v, want %q", got, want)
 		}
+	}
+}
+
+func TestDiscoveryIsNoWarningAndHidesNone(t *testing.T) {
+	l, now, e := newEventLimits(), time.Now(), model.EndpointKey{Namespace: "shop", Name: "a"}
+	for i := range 1000 {
+		l.allow(now, e.Namespace, fmt.Sprint(i), walk.DroppedFlow{Port: table.NewPortID(i+1, 1), Cause: walk.CauseMulticast, Protocol: protocol.MDNS})
+	}
+	if !l.allow(now, e.Namespace, e.Name, walk.DroppedFlow{Cause: walk.CauseMulticast, Protocol: protocol.VRRP}) {
+		t.Error("the discovery of many pods hides a warning")
+	}
+	for id, warning := range map[protocol.ID]bool{protocol.MDNS: false, protocol.LLMNR: false, protocol.SSDP: false, protocol.VRRP: true, protocol.Unknown: true} {
+		d := walk.DroppedFlow{Reason: walk.ReasonSegment, Protocol: id}
+		if eventOf(&model.State{}, e, &table.Port{}, d).Warning != warning || adviceEvent(e, "red", d, remedy.Advice{}).Warning != warning {
+			t.Errorf("protocol %q: want warning %t", id, warning)
+		}
+	}
+}
+
+func TestAPortKeepsOnlyItsLatestCauses(t *testing.T) {
+	c := recentCauses{}
+	for port := range uint16(1000) {
+		c.add(walk.DroppedFlow{Cause: walk.CauseBroadcast, Service: port})
+		c.add(walk.DroppedFlow{Cause: walk.CauseMulticast, Service: port})
+	}
+	if got := c[0]; len(got) != maxCauses || got[0].Service != 1000-maxCauses+1 {
+		t.Errorf("kept %+v, want one multicast and the latest broadcasts", got)
 	}
 }

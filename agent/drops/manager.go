@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package drops counts the frames that each port and uplink has forwarded and dropped in the last minute, and
-// reports the workloads all of whose frames are dropped. It also records Events about a workload's denied flows.
+// reports the workloads all of whose frames are dropped. It also records Events about a workload's dropped flows.
 //
 // Only the agent's event loop may call a [Manager].
 package drops
@@ -28,11 +28,12 @@ type Manager struct {
 	suspects map[table.PortID]*suspect
 	record   func(manager.TrafficEvent)
 	limits   eventLimits
+	causes   recentCauses
 }
 
 // New returns a manager that has no sample yet.
 func New(c manager.Config, t *tables.Tables, p *ports.Manager) *Manager {
-	return &Manager{tables: t, ports: p, suspects: map[table.PortID]*suspect{}, record: c.RecordTraffic, limits: newEventLimits()}
+	return &Manager{tables: t, ports: p, suspects: map[table.PortID]*suspect{}, record: c.RecordTraffic, limits: newEventLimits(), causes: recentCauses{}}
 }
 
 // OnUpdate implements [manager.Manager].
@@ -47,14 +48,22 @@ func (m *Manager) Apply(now time.Time) manager.Result {
 	changed := false
 	if !now.Before(m.recent.next) {
 		changed = m.checkRefusals(now)
-		m.recordEvents(now)
+		m.limits.expire(now)
+		m.readDropped(now)
 	}
 	m.recent.read(now, m.dropCounters)
 	return manager.Result{Next: m.recent.next, Changed: changed}
 }
 
-// Report adds the counts of the last minute.
-func (m *Manager) Report(s *status.Status) { s.LastMinute, s.DroppedLastMinute = m.LastMinute() }
+// Report adds the counts of the last minute, and the remedies of the ports in s.
+func (m *Manager) Report(s *status.Status) {
+	m.ReportCounts(s)
+	m.readDropped(time.Now()) // so that each drop in the counters has its remedy
+	m.causes.report(m.tables.Last(), s.Ports)
+}
+
+// ReportCounts adds only the counts of the last minute.
+func (m *Manager) ReportCounts(s *status.Status) { s.LastMinute, s.DroppedLastMinute = m.LastMinute() }
 
 // endpointOf returns the endpoint of a port, or the zero value if the port is gone.
 func (m *Manager) endpointOf(id table.PortID) model.EndpointKey {

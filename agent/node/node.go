@@ -140,6 +140,6 @@ func (n *Node) BriefStatus() status.Status {
 	n.underlay.ReportNodes(&s)
 	n.keys.Report(&s)
 	n.peers.Report(&s)
-	n.drops.Report(&s)
+	n.drops.ReportCounts(&s)
 	return s
 }

@@ -11,6 +11,7 @@ import (
 
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -127,6 +128,9 @@ func (w *frameSpec) destinationMAC(st *host, s *table.Snapshot) (packet.MAC, boo
 	}
 	if int(st.net) < len(s.Networks) && s.Networks[st.net].Known {
 		v := &s.Networks[st.net]
+		if p := v.PrefixOf(d); d.Is4() && model.NonHostAddress(d, p) != "" && d != p.Addr() {
+			return packet.Broadcast, true
+		}
 		if v.IsServer(d) {
 			return v.ServerMAC(), true
 		}

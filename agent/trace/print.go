@@ -62,7 +62,9 @@ func printAnswer(r *Result, row addRow) {
 	for _, d := range r.Rules {
 		row(d.Layer, "%s", d.Text)
 	}
-	if r.Check != "" {
+	if r.Remedy != "" {
+		row("remedy", "%s", r.Remedy)
+	} else if r.Check != "" {
 		row("check", "%s", r.Check)
 	}
 	for _, f := range r.Faults {

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"picot.dev/picot/agent/remedy"
 	"picot.dev/picot/fastpath/observe"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
@@ -204,6 +205,11 @@ func (x *run) port(w *frameSpec) error {
 		x.explainLimit(p, "egress", p.Bandwidth.Egress)
 	}
 	x.conclude()
+	for _, d := range x.trace.Dropped {
+		if a, ok := remedy.For(x.snap, p, d); ok {
+			x.result.Remedy = a.Remedy
+		}
+	}
 	if x.returnsToSender() {
 		x.result.Out = &Out{Device: p.Name, Endpoint: found.Endpoint, Frame: frameOfBytes(x.trace.Out)}
 	}

@@ -164,21 +164,25 @@ func printMoves(w io.Writer, s []status.Move) {
 
 // drop is a row of "picot show drops".
 type drop struct {
-	Device   string `json:"device"`
-	Reason   string `json:"reason"`
-	Frames   uint64 `json:"frames"`
-	Network  string `json:"network,omitempty"`
-	Endpoint string `json:"endpoint,omitempty"`
+	Device   string   `json:"device"`
+	Reason   string   `json:"reason"`
+	Frames   uint64   `json:"frames"`
+	Network  string   `json:"network,omitempty"`
+	Endpoint string   `json:"endpoint,omitempty"`
+	Remedies []string `json:"remedies,omitempty"`
 }
 
 func dropRows(s *status.Status) any { return map[string]any{"drops": drops(s)} }
 
 func drops(s *status.Status) []drop {
-	all := []drop{}
+	all, remedies := []drop{}, map[string]map[string][]string{}
+	for _, p := range s.Ports {
+		remedies[p.Device] = p.Remedies
+	}
 	add := func(device, network, endpoint string, t status.Traffic) {
 		row := func(reason string, frames uint64) {
 			if frames > 0 {
-				all = append(all, drop{device, reason, frames, network, endpoint})
+				all = append(all, drop{device, reason, frames, network, endpoint, remedies[device][reason]})
 			}
 		}
 		for _, r := range slices.Sorted(maps.Keys(t.Drops)) {
@@ -204,7 +208,7 @@ func consumed(s *status.Status) []drop {
 	all := []drop{}
 	add := func(device, network, endpoint string, t status.Traffic) {
 		for _, r := range slices.Sorted(maps.Keys(t.ConsumedAs)) {
-			all = append(all, drop{device, r, t.ConsumedAs[r], network, endpoint})
+			all = append(all, drop{device, r, t.ConsumedAs[r], network, endpoint, nil})
 		}
 	}
 	eachDevice(s, add)
@@ -225,10 +229,20 @@ func printDrops(w io.Writer, s status.Status) { printReasons(w, drops(&s)) }
 
 func printConsumed(w io.Writer, s status.Status) { printReasons(w, consumed(&s)) }
 
+// printReasons prints the column REMEDY only if a row has one.
 func printReasons(w io.Writer, rows []drop) {
-	fmt.Fprintln(w, "DEVICE\tENDPOINT\tNETWORK\tREASON\tFRAMES")
+	advised := slices.ContainsFunc(rows, func(d drop) bool { return len(d.Remedies) > 0 })
+	endRow := func(remedy string) {
+		if advised {
+			fmt.Fprint(w, "\t", remedy)
+		}
+		fmt.Fprintln(w)
+	}
+	fmt.Fprint(w, "DEVICE\tENDPOINT\tNETWORK\tREASON\tFRAMES")
+	endRow("REMEDY")
 	for _, d := range rows {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\n", d.Device, cmp.Or(d.Endpoint, "-"), cmp.Or(d.Network, "-"), d.Reason, d.Frames)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d", d.Device, cmp.Or(d.Endpoint, "-"), cmp.Or(d.Network, "-"), d.Reason, d.Frames)
+		endRow(cmp.Or(strings.Join(d.Remedies, " | "), "-"))
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"picot.dev/picot/arpnd"
+	"picot.dev/picot/fastpath/protocol"
 	"picot.dev/picot/fastpath/rules"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/model"
@@ -20,11 +21,13 @@ import (
 // DroppedFlow describes frames of a workload that were dropped for the same reason. It has no source port, so that all
 // attempts to reach one service are equal.
 type DroppedFlow struct {
-	Peer      packet.IP // the address of the other end; unused if IP is false
+	Peer      packet.IP // the address of the other end; see also CauseAddress
 	Port      table.PortID
 	EtherType uint16
 	Service   uint16 // the destination port of TCP, UDP or SCTP, or 0
 	Reason    DropReason
+	Cause     Cause
+	Protocol  protocol.ID
 	Proto     uint8
 	IP        bool
 	Inbound   bool // true if the frames were for the workload, and false if it sent them
@@ -37,29 +40,33 @@ type DroppedFlow struct {
 const (
 	// In each direction a port reports droppedRate flows per second, and none of its last droppedBurst flows again
 	// within droppedRepeat. So one busy flow does not hide the others.
-	droppedRate    = 1
-	droppedBurst   = 8
-	droppedRepeat  = 5e9 // nanoseconds
-	droppedPerPort = 32
+	droppedRate   = 1
+	droppedBurst  = 8
+	droppedRepeat = 5e9 // nanoseconds
+	// Causes have a sampler of their own, with a longer memory. Programs repeat their frames for ever, and must leave
+	// tokens for a program that sends only one.
+	causeBurst     = 16
+	causeRepeat    = 60e9
+	droppedPerPort = 48
 	maxDropped     = 4096
 )
 
 // droppedSampler chooses the flows that a port reports in one direction.
 type droppedSampler struct {
 	limit  arpnd.Bucket
-	recent [droppedBurst]uint32 // the hashes of the flows that were reported last
+	recent [causeBurst]uint32 // the hashes of the flows that were reported last
 	next   uint8
 	until  int64 // the time at which "recent" is cleared
 }
 
-func (x *droppedSampler) due(hash uint32, now int64) bool {
+func (x *droppedSampler) due(hash uint32, now, repeat int64) bool {
 	if now >= x.until {
-		x.recent, x.until = [droppedBurst]uint32{}, now+droppedRepeat
+		x.recent, x.until = [causeBurst]uint32{}, now+repeat
 	}
 	if slices.Contains(x.recent[:], hash) || !x.limit.Take(now) {
 		return false
 	}
-	x.recent[x.next], x.next = hash, (x.next+1)%droppedBurst
+	x.recent[x.next], x.next = hash, (x.next+1)%causeBurst
 	return true
 }
 
@@ -86,27 +93,36 @@ func DenyingPolicies(p *table.Port, r DropReason) []*model.Policy {
 // noteDropped reports the dropped frame f of the workload at port p, unless the port has reported too many. The caller
 // sets only Inbound and Unreadable in d.
 func (w *Walk) noteDropped(p *table.Port, f *Frame, d DroppedFlow) {
-	d.Port, d.Reason = p.ID, f.Reason
-	if p.External || !d.describe(f.Bytes()) {
+	var l packet.Layout
+	if !packet.Parse(f.Bytes(), &l) || d.describe(f.Bytes(), &l) {
+		w.sample(p, f, d)
+	}
+}
+
+// sample passes d to the agent, unless port p has reported the same flow lately, or too many others.
+func (w *Walk) sample(p *table.Port, f *Frame, d DroppedFlow) {
+	if p.External {
 		return
 	}
-	sampler := &w.limitsOf(p).droppedOut
-	if d.Inbound {
-		sampler = &w.limitsOf(p).droppedIn
+	d.Port, d.Reason = p.ID, f.Reason
+	limits := w.limitsOf(p)
+	sampler, repeat := &limits.droppedOut, int64(droppedRepeat)
+	switch {
+	case d.Cause != CauseRules:
+		sampler, repeat = &limits.causes, causeRepeat
+	case d.Inbound:
+		sampler = &limits.droppedIn
 	}
-	if sampler.due(uint32(maphash.Comparable(w.seed, d))|1, w.Now) {
+	if sampler.due(uint32(maphash.Comparable(w.seed, d.Key()))|1, w.Now, repeat) {
 		w.DroppedFlows.Put(d)
 	}
 }
 
 // describe fills d from the headers of frame b. It returns false for a later fragment and a TCP reset, which only
 // follow other frames.
-func (d *DroppedFlow) describe(b []byte) bool {
+func (d *DroppedFlow) describe(b []byte, l *packet.Layout) bool {
 	const tcpFlags, syn, rst, ack = 13, 0x02, 0x04, 0x10
-	var l packet.Layout
-	if !packet.Parse(b, &l) {
-		return true
-	}
+	d.Protocol = protocol.Of(b, l)
 	if d.EtherType, d.Proto, d.IP = l.EtherType, l.Proto, l.L3Len != 0; !d.IP {
 		return true
 	}

@@ -97,7 +97,7 @@ func (w *Walk) fromPort(s *table.Snapshot, p *table.Port, f *Frame, in *ingress,
 		}
 	}
 	if p.Security.Enforced() && !l.Plain && unsupportedEncap(p, b, l) {
-		f.Drop(ReasonUnsupportedEncap)
+		w.dropEncapsulation(p, f, l)
 		return
 	}
 	if !l.Plain && isARPOrND(b, l) {
@@ -108,6 +108,7 @@ func (w *Walk) fromPort(s *table.Snapshot, p *table.Port, f *Frame, in *ingress,
 	if p.Security.Enforced() && mayNeedRole(b, l) {
 		if r := checkRole(p, f, b, l); r != ReasonNone {
 			f.Drop(r)
+			w.noteRole(p, f)
 			return
 		}
 	}
@@ -117,7 +118,7 @@ func (w *Walk) fromPort(s *table.Snapshot, p *table.Port, f *Frame, in *ingress,
 			// request to refuse it, and no other host does.
 			if !l.IsIPv4() || !w.passToAgent(p, f, in) {
 				f.Drop(r)
-				w.noteForeignAddress(p, l.Source)
+				w.noteForeignAddress(p, f, l.Source, false)
 			}
 			return
 		}

@@ -219,8 +219,8 @@ const (
 	checkDown     = "that the interface in the target pod is up, and picot show ports"
 	checkPolicies = "picot trace names the policies"
 	checkLimit    = "the limits in picot show ports; spec.bandwidth and spec.grants of the Network, and the bandwidth that the pod asks for"
-	checkNothing  = "nothing: this is expected, picot does not forward broadcast and multicast"
-	checkGroup    = "whether the application can use unicast; picot pcap --dropped shows its frames"
+	checkNothing  = "nothing: this is expected, and no host misses these frames"
+	checkGroup    = "that the Network has spec.multicast"
 	checkSender   = "the sender: no working network stack sends this"
 	checkNode     = "the sender: no picot node sends this"
 	checkNDSender = checkSender + " (RFC 826, RFC 4861)"
@@ -236,10 +236,10 @@ var reasonTable = [NumReasons]ReasonInfo{
 	ReasonMalformed:         {"malformed", StageValidate, Fault, "a VLAN tag, IP header or extension header is truncated, or its length fields contradict each other", checkSender},
 	ReasonSourceMAC:         {"invalid_source_mac", StageValidate, Fault, "the source MAC is a multicast address or zero", checkSender},
 	ReasonSpoofedMAC:        {"spoofed_mac", StageValidate, Fault, "port security: the source MAC, or a MAC in the ARP, ND or DHCP message, is not the endpoint's", "spec.mac of the NetworkEndpoint against " + checkSecurity},
-	ReasonSpoofedIP:         {"spoofed_ip", StageValidate, Fault, "port security mac+ip: the source address, or an address in the ARP or ND message, is not the endpoint's; in any mode: the message claims the address of the gateway or an outside host, or another's static address", "spec.addresses of the NetworkEndpoint against " + checkSecurity + "; for a router, picot show routes"},
+	ReasonSpoofedIP:         {"spoofed_ip", StageValidate, Fault, "port security mac+ip: the source address, or an address in the ARP or ND message, is not the endpoint's; in any mode: the message claims the address of the gateway or an outside host, or another's static address", "spec.addresses of the NetworkEndpoint against " + checkSecurity + "; an added address needs the annotation picot.dev/virtual-addresses; for a router, picot show routes"},
 	ReasonRogueRouter:       {"rogue_router", StageValidate, Fault, "port security: the endpoint sends Router Advertisements or Redirects without the role router", "spec.grants of the Network: give it the role router if it is one"},
 	ReasonRogueDHCP:         {"rogue_dhcp", StageValidate, Fault, "port security: the endpoint sends to DHCP clients without the role dhcpServer", "spec.grants of the Network: give it the role dhcpServer if it is a DHCP server or relay"},
-	ReasonUnsupportedEncap:  {"unsupported_encapsulation", StageValidate, Fault, "port security cannot inspect this encapsulation: mac+ip allows IPv4, IPv6 and ARP behind at most two VLAN tags; mac allows no third tag and no 802.2 SNAP header", "what the pod sends; set portSecurity to off on the NetworkEndpoint and the Network if it must send this"},
+	ReasonUnsupportedEncap:  {"unsupported_encapsulation", StageValidate, Fault, "port security cannot inspect this encapsulation: mac+ip allows IPv4, IPv6, ARP and wake-on-LAN behind at most two VLAN tags; mac allows no third tag and no 802.2 SNAP header", "what the workload sends; other protocols need portSecurity: mac in spec.grants of the Network"},
 	ReasonNetwork:           {"network_unknown", StageValidate, Fault, "the port's network is not programmed", "picot show status, and the Network that the endpoint names"},
 	ReasonStaticMACConflict: {"static_mac_conflict", StageLookup, Fault, "the source MAC is statically bound to another port or node, or is the gateway's or an outside host's, and port security is off", "whether a guest bridges two of its ports (a loop), or another endpoint uses this MAC"},
 	ReasonMACFlapping:       {"mac_flapping", StageLookup, Fault, "the port exceeds 1000 frames per second from MACs that were learned on other ports, or sends the same frame 128 times from a MAC that has just moved or is frozen", "picot show moves: two hosts with one MAC, a guest that bridges two of its ports, or an API server that does not answer"},
@@ -250,12 +250,12 @@ var reasonTable = [NumReasons]ReasonInfo{
 	ReasonGroupPodDHCP: {"not_flooded_pod_dhcp", StageGroup, Expected, "a broadcast between a guest and the DHCP server in its KubeVirt pod, whose bridge has delivered it already", checkNothing},
 	ReasonGroupMLD:     {"not_flooded_mld", StageGroup, Expected, "Multicast Listener Discovery, which no other host gets; with spec.multicast, picot reads the reports", checkNothing},
 	ReasonGroupIGMP:    {"not_flooded_igmp", StageGroup, Expected, "IGMP, which no other host gets; with spec.multicast, picot reads the reports", checkNothing},
-	ReasonGroupVRRP:    {"not_flooded_vrrp", StageGroup, Notable, "VRRP advertisement: picot forwards no multicast", "whether two VRRP routers must share this network: without advertisements both become master"},
-	ReasonGroupMDNS:    {"not_flooded_mdns", StageGroup, Notable, "mDNS: picot forwards no multicast", checkGroup},
+	ReasonGroupVRRP:    {"not_flooded_vrrp", StageGroup, Notable, "a VRRP advertisement in a Network that does not carry multicast; without advertisements all routers become master", checkGroup},
+	ReasonGroupMDNS:    {"not_flooded_mdns", StageGroup, Notable, "mDNS in a Network that does not carry multicast", checkGroup},
 	ReasonGroupSTP:     {"not_flooded_stp", StageGroup, Expected, "spanning tree BPDU: a picot network has no spanning tree", checkNothing},
 	ReasonGroupLLDP:    {"not_flooded_lldp", StageGroup, Expected, "LLDP: link-local, never forwarded", checkNothing},
 	ReasonGroupARP:     {"not_flooded_arp", StageGroup, Expected, "a broadcast ARP reply or announcement (gratuitous ARP): picot may learn from it, but does not forward it", checkNothing},
-	ReasonGroupOther:   {"not_flooded_other", StageGroup, Notable, "picot does not forward an application's broadcast or multicast", checkGroup},
+	ReasonGroupOther:   {"not_flooded_other", StageGroup, Notable, "the Network does not carry this broadcast or multicast", checkGroup + ", and lists the UDP port of a broadcast in spec.multicast.broadcastPorts; no setting carries other broadcasts, or multicast that is not IP"},
 	ReasonRARP:         {"not_flooded_rarp", StageGroup, Expected, "RARP announces a host's MAC, as after a live migration: picot may learn from it, but does not forward it", checkNothing},
 
 	ReasonGroupNoMember: {"group_no_member", StageGroup, Expected, "no other running endpoint has joined the multicast group", "picot show groups, if an endpoint should get it"},

@@ -43,6 +43,9 @@ func (w *Walk) dropForeignMAC(p *table.Port, f *Frame, l *packet.Layout) {
 	if f.Drop(foreignMACReason(b, l)); f.Reason == ReasonSpoofedMAC && !mayBeFromPodBridge(b, l) {
 		w.noteRefusal(p, Refusal{Reason: ReasonSpoofedMAC, MAC: packet.MAC(b[6:12])})
 	}
+	if f.Reason == ReasonSpoofedMAC && isVRRPMAC(mac48(b[6:])) {
+		w.sample(p, f, DroppedFlow{Cause: CauseVirtualMAC})
+	}
 }
 
 // mayBeFromPodBridge reports whether the bridge in a guest's pod could have sent frame b. That bridge has only
@@ -56,7 +59,8 @@ func mayBeFromPodBridge(b []byte, l *packet.Layout) bool {
 }
 
 // noteForeignAddress reports a frame that port security has dropped for its source address ip.
-func (w *Walk) noteForeignAddress(p *table.Port, ip packet.IP) {
+func (w *Walk) noteForeignAddress(p *table.Port, f *Frame, ip packet.IP, announced bool) {
+	w.noteAddress(p, f, ip, announced)
 	if checkAddress(p, ip) != ReasonNone {
 		w.noteRefusal(p, Refusal{Reason: ReasonSpoofedIP, IP: ip})
 	}

@@ -67,6 +67,7 @@ func (w *Walk) group(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) {
 	default:
 		if !w.toGroup(s, p, f, in) {
 			f.Drop(groupKind(b, l))
+			w.noteGroup(p, f, in)
 		}
 	}
 }

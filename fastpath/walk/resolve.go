@@ -42,13 +42,14 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 	if p.Security.Enforced() {
 		if r := checkMessageRole(p, m); r != ReasonNone {
 			f.Drop(r)
+			w.noteRole(p, f)
 			return
 		}
 	}
 	if p.Security == model.SecurityMACIP {
 		if r := w.checkMessage(s, p, m); r != ReasonNone {
 			if f.Drop(r); r == ReasonSpoofedIP {
-				w.noteForeignAddress(p, claimed(m))
+				w.noteForeignAddress(p, f, claimed(m), m.Announcement)
 			}
 			return
 		}
@@ -108,6 +109,7 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 			f.Drop(ReasonProbeAnswer)
 		case claimsStatic(s, p, m):
 			f.Drop(ReasonSpoofedIP)
+			w.noteAddress(p, f, claimed(m), false)
 		case !m.Unicast:
 			w.group(s, p, f, in)
 		default:

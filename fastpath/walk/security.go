@@ -4,6 +4,7 @@ package walk
 
 import (
 	"picot.dev/picot/arpnd"
+	"picot.dev/picot/fastpath/protocol"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
@@ -42,20 +43,25 @@ func foreignMACReason(b []byte, l *packet.Layout) DropReason {
 }
 
 // unsupportedEncap reports whether a unicast frame has an encapsulation that could hide addresses from port
-// security. Mode mac+ip rejects every frame that [packet.Parse] cannot read as IPv4, IPv6, ARP or RARP. Mode
-// mac allows other protocols, but rejects the encapsulations that receivers remove automatically: 802.2 SNAP
-// (RFC 1042), and a third VLAN tag (Linux removes any number of tags with VLAN ID 0, see
-// __netif_receive_skb_core in net/core/dev.c). Broadcast and multicast frames are dropped later, with the
-// reason for their protocol.
+// security. Mode mac+ip rejects every frame that [packet.Parse] cannot read as IPv4, IPv6, ARP or RARP, except
+// wake-on-LAN, which no network stack reads. Mode mac allows other protocols, unless they hide headers. Broadcast
+// and multicast frames are dropped later, with the reason for their protocol.
 func unsupportedEncap(p *table.Port, b []byte, l *packet.Layout) bool {
 	switch l.EtherType {
-	case packet.EtherTypeIPv4, packet.EtherTypeIPv6, packet.EtherTypeARP, packet.EtherTypeRARP:
+	case packet.EtherTypeIPv4, packet.EtherTypeIPv6, packet.EtherTypeARP, packet.EtherTypeRARP, protocol.EtherTypeWakeOnLAN:
 		return false
 	}
 	if b[0]&1 != 0 {
 		return false
 	}
-	return p.Security == model.SecurityMACIP || l.EtherType == packet.EtherTypeVLAN || l.EtherType == packet.EtherTypeQinQ ||
+	return p.Security == model.SecurityMACIP || hidesHeaders(b, l)
+}
+
+// hidesHeaders reports whether a frame has an encapsulation that receivers remove automatically: 802.2 SNAP (RFC 1042),
+// or a third VLAN tag (Linux removes any number of tags with VLAN ID 0, see __netif_receive_skb_core in
+// net/core/dev.c).
+func hidesHeaders(b []byte, l *packet.Layout) bool {
+	return l.EtherType == packet.EtherTypeVLAN || l.EtherType == packet.EtherTypeQinQ ||
 		l.EtherType < packet.EtherTypeMin && l.L3+2 <= len(b) && b[l.L3] == lsapSNAP && b[l.L3+1] == lsapSNAP
 }
 

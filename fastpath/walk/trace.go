@@ -47,6 +47,8 @@ type Trace struct {
 	Sender, Beyond table.Target
 	// Policies has an element for each port whose policies have checked the frame.
 	Policies []PolicyCheck
+	// Dropped holds the reports about the frame from which the agent would make Events.
+	Dropped []DroppedFlow
 
 	// Message is the frame's ARP, RARP or ND message. Message.Op is OpNone if no such message was parsed.
 	Message arpnd.Message
@@ -184,7 +186,7 @@ func (w *Walk) trace(f *Frame) Trace {
 		Verdict: f.Verdict, Reason: f.Reason, ToAgent: f.ToAgent(), Router: w.router,
 		Outside: w.outside, Asks: f.SendsRequest(),
 		Sender: w.ingress.sender, Beyond: w.beyond, Policies: w.policy.checks,
-		Outer: w.outers[0], Claims: w.Observations.Take(),
+		Outer: w.outers[0], Claims: w.Observations.Take(), Dropped: w.DroppedFlows.Take(),
 		Message: w.ingress.message,
 		MAC:     packet.MACFromUint64(w.keys[0]), FDB: w.targets[0], Net: table.NetIndex(w.keys[0] >> 48),
 	}

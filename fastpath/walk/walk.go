@@ -174,6 +174,7 @@ type portLimits struct {
 	refusals       arpnd.Bucket // limits the rate of the port's entries in Walk.Refusals
 	droppedIn      droppedSampler
 	droppedOut     droppedSampler
+	causes         droppedSampler
 	repeats        repeats
 	linkLocals     newLinkLocals
 	requests       arpnd.Bucket // limits the rate of requests for the agent, and of frames that are relayed to a list of endpoints
@@ -246,6 +247,7 @@ func (l *portLimits) begin(id table.PortID, w *Walk) {
 	l.refusals = arpnd.NewBucket(refusalRate, refusalBurst, w.Now)
 	l.droppedIn = droppedSampler{limit: arpnd.NewBucket(droppedRate, droppedBurst, w.Now)}
 	l.droppedOut = l.droppedIn
+	l.causes = droppedSampler{limit: arpnd.NewBucket(droppedRate, causeBurst, w.Now)}
 	l.repeats, l.linkLocals, l.fragments = repeats{}, newLinkLocals{}, fragments{}
 	l.inbound.begin(w.limits, w.Now)
 	l.signals.begin(w.Now)

@@ -114,8 +114,8 @@ func TestAHealthyClusterLooksHealthy(t *testing.T) {
 			c.detachAll([]*member{source.member})
 			c.wantGone("source.net1")
 
-			// Real losses must stay visible. Both pings get no answer.
-			_, _ = target.guest.Try("ping", "-c", "1", "-W", "0.1", "-I", "eth0", "239.1.1.1")
+			// Real losses must stay visible. Discovery is one, but causes no warning.
+			_, _ = target.guest.Try("bash", "-c", "ip route add 239.0.0.0/8 dev eth0; echo >/dev/udp/239.255.255.250/1900")
 			_, _ = target.guest.Try("ping", "-c", "1", "-W", "0.1", "10.0.0.201")
 			c.wantShown(c.n2, "drops", "not_flooded_other", "unanswered_unknown_address")
 

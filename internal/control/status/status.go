@@ -153,7 +153,9 @@ type Port struct {
 	Driver   string `json:"driver"` // "af_xdp" or "af_packet"; empty if the port is not attached
 	Error    string `json:"error,omitempty"`
 	Traffic  `json:"traffic"`
-	Sockets  []Socket `json:"sockets,omitempty"`
+	// Remedies has, by drop reason, the settings that would carry the frames that the port has dropped last.
+	Remedies map[string][]string `json:"remedies,omitempty"`
+	Sockets  []Socket            `json:"sockets,omitempty"`
 
 	// Offloads is true if the port's Network has spec.offloads.
 	Offloads bool `json:"offloads,omitempty"`

@@ -1,0 +1,173 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package remedy explains which setting would carry the frames that a worker has dropped by design. Events, "picot
+// trace" and "picot show drops" all print its texts. They name no object of another namespace, because tenants read
+// them.
+package remedy
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"picot.dev/picot/fastpath/protocol"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/fastpath/walk"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+)
+
+// Advice explains a dropped flow.
+type Advice struct {
+	Reason string // the reason of the Event
+	Frames string // such as "VRRP to 224.0.0.18"
+	Cause  string
+	Remedy string
+}
+
+const (
+	multicastDropped = "MulticastDropped"
+	broadcastDropped = "BroadcastDropped"
+	securityDenied   = "PortSecurityDenied"
+)
+
+// For explains the flow d of port p. It returns false if rules have denied the flow, or if the setting has been
+// applied since.
+func For(s *table.Snapshot, p *table.Port, d walk.DroppedFlow) (Advice, bool) {
+	x := explainer{s, &s.Networks[p.Net], p, d}
+	n, a := x.network, Advice{Reason: securityDenied, Frames: frames(d)}
+	switch d.Cause {
+	case walk.CauseMulticast:
+		a.Reason, a.Cause = multicastDropped, "the Network does not carry multicast"
+		a.Remedy = "set spec.multicast: {} in Network " + n.Name + ", and recreate the pods of programs that do not choose an interface" + x.outside()
+		return a, !n.Multicast.Enabled
+	case walk.CauseBroadcast:
+		a.Reason, a.Cause = broadcastDropped, "the Network does not carry broadcasts to this port"
+		a.Remedy = fmt.Sprintf("add %d to spec.multicast.broadcastPorts of Network %s%s", d.Service, n.Name, x.outside())
+		return a, !slices.Contains(n.Multicast.BroadcastPorts, d.Service)
+	case walk.CauseNoSetting:
+		a.Reason, a.Cause, a.Remedy = broadcastDropped, "picot carries only IP multicast and UDP broadcasts", x.noSetting()
+		return a, true
+	case walk.CauseGroupRate:
+		a.Reason, a.Cause = multicastDropped, "the workload exceeds its rate limit for groups, which no setting raises"
+		a.Remedy = "send fewer frames, or to a group with fewer members, or by unicast"
+		return a, true
+	case walk.CauseAddress:
+		a.Frames = "frames from " + d.Peer.String()
+		a.Cause, a.Remedy = x.address()
+		return a, !slices.Contains(p.IPs, d.Peer)
+	case walk.CauseVirtualMAC:
+		a.Frames, a.Cause = "frames from the virtual MAC of a VRRP router", "port security allows only the endpoint's MAC"
+		a.Remedy = "let VRRP use the interface's own MAC: in keepalived, remove use_vmac"
+		return a, p.Security.Enforced()
+	case walk.CauseEtherType:
+		a.Cause, a.Remedy = "port security mac+ip allows only IP, ARP and wake-on-LAN", x.grant("portSecurity: mac")
+		return a, p.Security == model.SecurityMACIP
+	case walk.CauseHidden:
+		a.Frames, a.Cause = "a frame with a third VLAN tag or an 802.2 SNAP header", "port security cannot inspect it"
+		a.Remedy = "only if all members trust this workload, " + x.grant(`portSecurity: "off"`)
+		return a, p.Security.Enforced()
+	case walk.CauseRouter:
+		a.Frames, a.Cause = "a Router Advertisement", "the workload is not a router of the Network"
+		a.Remedy = x.role(model.RoleRouter, "router", n.DHCP.RouterInNetwork, "routerAdvertisements")
+	case walk.CauseDHCPServer:
+		a.Frames, a.Cause = "a DHCP answer", "the workload is not a DHCP server of the Network"
+		a.Remedy = x.role(model.RoleDHCPServer, "dhcpServer", n.DHCP.ServerInNetwork, "server")
+	case walk.CauseRules:
+	}
+	return a, a.Remedy != ""
+}
+
+// frames returns a text such as "mDNS to 224.0.0.251 on port 5353".
+func frames(d walk.DroppedFlow) string {
+	name := d.Protocol.String()
+	switch {
+	case !d.IP && d.EtherType < packet.EtherTypeMin:
+		return cmp.Or(name, "an 802.2 LLC frame")
+	case !d.IP:
+		return cmp.Or(name, fmt.Sprintf("a frame of EtherType %#04x", d.EtherType))
+	case d.Proto == packet.ProtoUDP:
+		return fmt.Sprintf("%s to %s on port %d", cmp.Or(name, "UDP"), d.Peer, d.Service)
+	}
+	return cmp.Or(name, fmt.Sprintf("IP protocol %d", d.Proto)) + " to " + d.Peer.String()
+}
+
+// explainer holds the arguments of [For].
+type explainer struct {
+	snapshot *table.Snapshot
+	network  *table.NetworkView
+	port     *table.Port
+	flow     walk.DroppedFlow
+}
+
+func (x explainer) outside() string {
+	if x.network.External.Enabled() {
+		return " (hosts behind the external port need unicast)"
+	}
+	return ""
+}
+
+func (x explainer) noSetting() string {
+	switch x.flow.Protocol {
+	case protocol.WakeOnLAN:
+		return "send it to the target's MAC, as etherwake does without -b"
+	case protocol.Ping:
+		return "ping each host by its address"
+	}
+	return "let the program use unicast"
+}
+
+// grant returns the remedy that gives the workload's namespace a setting. The first grant with a setting decides.
+func (x explainer) grant(setting string) string {
+	return fmt.Sprintf("put {namespaces: [%s], %s} first in spec.grants of Network %s", x.port.Member.Namespace, setting, x.network.Name)
+}
+
+// role returns the steps that are missing before the workload can serve the others, or "".
+func (x explainer) role(role model.Roles, name string, relayed bool, field string) string {
+	const prefix = "only if it is meant to serve the other members, "
+	relay := fmt.Sprintf("set spec.dhcp.%s: network in Network %s", field, x.network.Name)
+	if role == model.RoleDHCPServer && x.network.PortSecurity == model.SecurityUnset {
+		relay += ", which also needs spec.portSecurity: mac"
+	}
+	switch grant := x.grant("roles: [" + name + "]"); {
+	case x.port.Roles&role == 0 && !relayed:
+		return prefix + grant + ", and " + relay
+	case x.port.Roles&role == 0:
+		return prefix + grant
+	case !relayed:
+		return prefix + relay
+	}
+	return ""
+}
+
+// address explains how the workload can get the address that it uses. Its conditions are those under which the CNI
+// plugin refuses a virtual address.
+func (x explainer) address() (cause, remedy string) {
+	n, ip := x.network, x.flow.Peer.Addr()
+	owner, bound := x.snapshot.Neighbor(x.port.Net, x.flow.Peer)
+	if bound && !owner.Movable() || n.IsServer(ip) || model.NonHostAddress(ip, n.PrefixOf(ip)) != "" {
+		return "the address is reserved, or belongs to another host", "let the workload use a free address"
+	}
+	remedy = fmt.Sprintf("give each pod or VM template that uses the address the annotation picot.dev/virtual-addresses: %s=%s, "+
+		"and recreate it (in a NetworkEndpoint written by hand: spec.virtualAddresses)", n.Name, ip)
+	m := x.port.Member
+	switch rights := n.RightsOf(m.Namespace, maps.Collect(m.Profile.Labels())); {
+	case n.IsNextHop(ip):
+		if rights.Roles&model.RoleRouter == 0 {
+			remedy = x.grant("roles: [router]") + "; then " + remedy
+		}
+	case n.External.Enabled() && n.Allocation.LeavesOut(ip):
+		return "the address is outside spec.allocation, so it may belong to a host behind the external port",
+			fmt.Sprintf("let spec.allocation of Network %s include %s; then %s", n.Name, ip, remedy)
+	case rights.ChooseAddress != model.ChooseAny && n.Allocation.LeavesOut(ip):
+		remedy = x.grant("chooseAddress: any") + "; then " + remedy
+	case rights.ChooseAddress == model.ChooseNone:
+		remedy = x.grant("chooseAddress: pool") + "; then " + remedy
+	}
+	if !n.Contains(x.flow.Peer) {
+		return "the address is outside the Network's prefixes",
+			fmt.Sprintf("unless the workload has it by mistake, add the subnet of %s to spec.prefixes of Network %s; then %s", ip, n.Name, remedy)
+	}
+	return "the workload's endpoint does not have this address", remedy
+}

@@ -1,0 +1,117 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package walk
+
+import (
+	"picot.dev/picot/fastpath/group"
+	"picot.dev/picot/fastpath/protocol"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/packet"
+)
+
+// This file finds the setting that a dropped frame of a workload lacks. It leaves out the frames that an idle kernel
+// sends, and those that no program needs. Package agent/remedy has the texts.
+
+// Cause is the part of a [DroppedFlow] that determines its remedy.
+type Cause uint8
+
+// These are the causes of dropped flows.
+const (
+	CauseRules      Cause = iota // a policy or an isolation rule denies the flow
+	CauseMulticast               // the Network does not carry multicast
+	CauseBroadcast               // the Network does not list the UDP port
+	CauseNoSetting               // no Network carries this broadcast or multicast
+	CauseGroupRate               // the port sends more to groups than it may
+	CauseAddress                 // the endpoint does not have the address in DroppedFlow.Peer
+	CauseVirtualMAC              // the source is the MAC of a VRRP router
+	CauseEtherType               // port security mac would allow the protocol
+	CauseHidden                  // only port security off would allow the encapsulation
+	CauseRouter                  // the Network does not take Router Advertisements from the endpoint
+	CauseDHCPServer              // the Network does not take DHCP answers from the endpoint
+)
+
+// Key returns a value that is equal for all flows that need only one Event.
+func (d DroppedFlow) Key() DroppedFlow {
+	key := DroppedFlow{Port: d.Port, Cause: d.Cause, Protocol: d.Protocol}
+	switch d.Cause {
+	case CauseRules:
+		return d
+	case CauseBroadcast:
+		key.Service = d.Service
+	case CauseAddress:
+		key.Peer, key.Protocol = d.Peer, protocol.Unknown
+	case CauseVirtualMAC:
+		key.Protocol = protocol.Unknown
+	}
+	return key
+}
+
+// noteCause reports the dropped frame f of port p, whose headers w.ingress.layout describes.
+func (w *Walk) noteCause(p *table.Port, f *Frame, c Cause) {
+	d := DroppedFlow{Cause: c}
+	if d.describe(f.Bytes(), &w.ingress.layout) {
+		w.sample(p, f, d)
+	}
+}
+
+// noteGroup reports a broadcast or multicast frame that the Network does not carry.
+func (w *Walk) noteGroup(p *table.Port, f *Frame, in *ingress) {
+	b, l := f.Bytes(), &in.layout
+	switch f.Reason {
+	case ReasonGroupOther, ReasonGroupVRRP, ReasonGroupMDNS:
+	case ReasonGroupRA:
+		w.noteCause(p, f, CauseRouter)
+		return
+	case ReasonGroupDHCP:
+		if bootpTo(b, l, dhcpClient, bootReply) != nil && in.network.Contains(l.Source) {
+			w.noteCause(p, f, CauseDHCPServer)
+		}
+		return
+	default:
+		return
+	}
+	id := protocol.Of(b, l)
+	switch kind, _, port := group.Of(b, l); {
+	case id == protocol.Unknown && (l.Proto == packet.ProtoICMP || l.Proto == packet.ProtoICMPv6):
+		// Kernels send these by themselves, for example to find routers.
+	case kind == group.Broadcast:
+		if port != 0 {
+			w.noteCause(p, f, CauseBroadcast)
+		}
+	case kind != group.None:
+		w.noteCause(p, f, CauseMulticast)
+	case id != protocol.Unknown:
+		w.noteCause(p, f, CauseNoSetting)
+	}
+}
+
+// noteAddress reports a frame that was dropped because port p does not have the address ip. An address outside the
+// network counts only if the workload announces it: otherwise a finding explains it, or the workload forwards it.
+func (w *Walk) noteAddress(p *table.Port, f *Frame, ip packet.IP, announced bool) {
+	in := &w.ingress
+	if ip.IsRoutable() && checkAddress(p, ip) != ReasonNone && (announced || in.network.Contains(ip)) &&
+		!protocol.Of(f.Bytes(), &in.layout).IsDiscovery() {
+		w.sample(p, f, DroppedFlow{Cause: CauseAddress, Peer: ip})
+	}
+}
+
+// noteRole reports a frame that port security has dropped for a missing role. A kernel that forwards packets sends
+// Redirects by itself, and no host misses them.
+func (w *Walk) noteRole(p *table.Port, f *Frame) {
+	switch b, l := f.Bytes(), &w.ingress.layout; {
+	case f.Reason == ReasonRogueDHCP:
+		w.noteCause(p, f, CauseDHCPServer)
+	case f.Reason == ReasonRogueRouter && l.IsIPv6() && b[l.L4] == packet.ICMPv6RouterAdvert:
+		w.noteCause(p, f, CauseRouter)
+	}
+}
+
+// dropEncapsulation drops a frame that port security cannot inspect.
+func (w *Walk) dropEncapsulation(p *table.Port, f *Frame, l *packet.Layout) {
+	f.Drop(ReasonUnsupportedEncap)
+	if hidesHeaders(f.Bytes(), l) {
+		w.noteCause(p, f, CauseHidden)
+		return
+	}
+	w.noteCause(p, f, CauseEtherType)
+}

@@ -1,0 +1,78 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/k8s/apitest"
+)
+
+// A VM sends single frames that picot drops by design, while a pod stays idle.
+func TestEventTraceAndDropsGiveOneRemedy(t *testing.T) {
+	t.Parallel()
+	c := newClusterWith(t, apitest.Options{})
+	c.server.InstallKubeVirt(t)
+	c.addRed()
+	c.start(0)
+	c.server.CreateVM(t, "app")
+	app := c.addLauncher(c.n1, "app", c.server.StartVM(t, "app"), "veth")
+	c.startPod(c.n2, "idle", "")
+	send := func(script string) { _, _ = app.Try("bash", "-c", script) }
+	send("ip route add 224.0.0.0/4 dev net1; ip address add 10.0.0.253/32 dev net1")
+	causes := []struct{ send, trace, event, remedy string }{
+		{"ping -c1 -W0.1 -I net1 ff02::1", "--dst ff02::1", "Warning MulticastDropped picot dropped ping", "set spec.multicast: {} in Network red"},
+		{"for g in 251 251 252; do echo >/dev/udp/224.0.0.$g/5353; done", "--dst 224.0.0.251 --dport 5353", "Normal MulticastDropped picot dropped mDNS", "set spec.multicast: {}"},
+		{"ping -c1 -W0.1 -b 10.0.0.255", "--dst 10.0.0.255", "Warning BroadcastDropped picot dropped ping", "ping each host"},
+		{"ping -c1 -W0.1 -I 10.0.0.253 10.0.0.254", "--src 10.0.0.253 --arp-for 10.0.0.253", "Warning PortSecurityDenied", "picot.dev/virtual-addresses: red=10.0.0.253"},
+	}
+	for _, x := range causes {
+		send(x.send)
+	}
+	events := func(kind, name string) (texts []string) {
+		var list corev1.EventList
+		c.read("/api/v1/namespaces/default/events?fieldSelector=involvedObject.kind="+kind+",involvedObject.name="+name, &list)
+		for _, e := range list.Items {
+			if strings.HasPrefix(e.Message, "picot dropped") {
+				texts = append(texts, e.Type+" "+e.Reason+" "+e.Message)
+			}
+		}
+		return texts
+	}
+	for _, x := range causes {
+		out, err := c.n1.Run(testnet.Within(t, time.Minute), picot, strings.Fields("trace --in default/app.net1 --run-dir "+c.n1.RunDir()+" "+x.trace)...)
+		_, remedy, _ := strings.Cut(out, "\nremedy ")
+		remedy, _, _ = strings.Cut(strings.TrimSpace(remedy), "\n")
+		if !strings.Contains(remedy, x.remedy) {
+			t.Fatalf("trace %s lacks the remedy %q (%v):\n%s", x.trace, x.remedy, err, out)
+		}
+		c.wantShown(c.n1, "drops", remedy)
+		for _, kind := range []string{"Pod", "VirtualMachine"} {
+			c.eventually(time.Minute, "the Event "+x.event+" of the "+kind, func() error {
+				got := events(kind, "app")
+				if !slices.ContainsFunc(got, func(e string) bool { return strings.HasPrefix(e, x.event) && strings.HasSuffix(e, remedy) }) {
+					return fmt.Errorf("there are %q", got)
+				}
+				return nil
+			})
+		}
+	}
+	if busy, idle := events("Pod", "app"), events("Pod", "idle"); len(busy) != len(causes) || len(idle) != 0 {
+		t.Errorf("want one Event for each cause; the VM has %q, and the idle pod %q", busy, idle)
+	}
+
+	testnet.Must(t, c.patchRed(`{"spec": {"multicast": {}}}`))
+	c.eventually(time.Minute, "the applied remedy to disappear", func() error {
+		if out := c.show(c.n1, "drops"); strings.Contains(out, "set spec.multicast") || !strings.Contains(out, "virtual-addresses") {
+			return fmt.Errorf("picot show drops prints\n%s", out)
+		}
+		return nil
+	})
+}
