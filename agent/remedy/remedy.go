@@ -47,7 +47,7 @@ func For(s *table.Snapshot, p *table.Port, d walk.DroppedFlow) (Advice, bool) {
 		a.Remedy = fmt.Sprintf("add %d to spec.multicast.broadcastPorts of Network %s%s", d.Service, n.Name, x.outside())
 		return a, !slices.Contains(n.Multicast.BroadcastPorts, d.Service)
 	case walk.CauseNoSetting:
-		a.Reason, a.Cause, a.Remedy = broadcastDropped, "picot carries only IP multicast and UDP broadcasts", x.noSetting()
+		a.Reason, a.Cause, a.Remedy = broadcastDropped, "picot carries only IP multicast, and UDP to the Network's broadcast addresses", x.noSetting()
 		return a, true
 	case walk.CauseGroupRate:
 		a.Reason, a.Cause = multicastDropped, "the workload exceeds its rate limit for groups, which no setting raises"
@@ -109,10 +109,12 @@ func (x explainer) outside() string {
 }
 
 func (x explainer) noSetting() string {
-	switch x.flow.Protocol {
-	case protocol.WakeOnLAN:
+	switch d := x.flow; {
+	case d.Proto == packet.ProtoUDP && d.Peer.Is4() && !d.Peer.IsMulticast():
+		return fmt.Sprintf("send it to 255.255.255.255, with %d in spec.multicast.broadcastPorts of Network %s", d.Service, x.network.Name)
+	case d.Protocol == protocol.WakeOnLAN:
 		return "send it to the target's MAC, as etherwake does without -b"
-	case protocol.Ping:
+	case d.Protocol == protocol.Ping:
 		return "ping each host by its address"
 	}
 	return "let the program use unicast"

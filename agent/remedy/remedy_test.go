@@ -103,6 +103,7 @@ func TestEachCauseNamesItsProtocolAndSetting(t *testing.T) {
 		{udp(t, "239.1.1.1", 5001), nil, "MulticastDropped UDP to 239.1.1.1 on port 5001", multicast},
 		{udp(t, "10.0.0.255", 9), nil, "BroadcastDropped wake-on-LAN", "add 9 to spec.multicast.broadcastPorts of Network red"},
 		{udp(t, "255.255.255.255", 694), carries, "BroadcastDropped UDP", "add 694 to spec.multicast.broadcastPorts"},
+		{udp(t, "10.0.0.127", 7), carries, "BroadcastDropped wake-on-LAN", "send it to 255.255.255.255"},
 		{raw(packet.Broadcast, MACA, 8, 0x42), carries, "BroadcastDropped wake-on-LAN", "without -b"},
 		{toGroup(t, "10.0.0.255", layers.IPProtocolICMPv4, 8), nil, "BroadcastDropped ping", "ping each host"},
 		{announcement(t, "10.0.0.100"), nil, "PortSecurityDenied frames from 10.0.0.100", "address; give each pod"},
@@ -196,5 +197,25 @@ func TestBusyProgramsHideNoSingleFrame(t *testing.T) {
 		w.FromPort(s, &s.Ports[n.PortA.Index()], frames)
 	}); allocs != 0 {
 		t.Errorf("%v allocations for a dropped frame", allocs)
+	}
+}
+
+func TestACarriedGroupReportsIsolationAndItsRateLimit(t *testing.T) {
+	n, w := FullNode(t), walk.New(16, walk.DefaultLimits())
+	network := n.Snapshot().Networks[n.Snapshot().PortByID(n.PortA).Net].Network
+	network.Multicast.Enabled = true
+	network.Isolation = model.Isolation{DefaultDeny: true}
+	n.Must(n.SetNetwork(network))
+	s := n.Snapshot()
+	p, frame := s.PortByID(n.PortA), udp(t, "ff02::1", 5001)
+	trace, err := walk.TracePort(s, p, walk.DefaultLimits(), frame)
+	if err != nil || len(trace.Dropped) != 1 || trace.Dropped[0].Reason != walk.ReasonGroupIsolated {
+		t.Errorf("%s is reported as %+v (%v)", trace.Reason, trace.Dropped, err)
+	}
+	for range 1000 {
+		w.FromPort(s, p, []walk.Frame{{Buf: frame, Len: len(frame)}})
+	}
+	if got := w.DroppedFlows.Take(); len(got) != 1 || got[0].Cause != walk.CauseGroupRate {
+		t.Errorf("a flood is reported as %+v", got)
 	}
 }

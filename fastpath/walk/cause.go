@@ -71,9 +71,11 @@ func (w *Walk) noteGroup(p *table.Port, f *Frame, in *ingress) {
 		return
 	}
 	id := protocol.Of(b, l)
-	switch kind, _, port := group.Of(b, l); {
+	switch kind, to, port := group.Of(b, l); {
 	case id == protocol.Unknown && (l.Proto == packet.ProtoICMP || l.Proto == packet.ProtoICMPv6):
 		// Kernels send these by themselves, for example to find routers.
+	case kind == group.Broadcast && !in.network.IsBroadcast(to):
+		w.noteCause(p, f, CauseNoSetting)
 	case kind == group.Broadcast:
 		if port != 0 {
 			w.noteCause(p, f, CauseBroadcast)

@@ -90,6 +90,7 @@ func (w *Walk) toGroup(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) 
 	}
 	if kind != group.Joined && !limits.everyone.Take(w.Now) {
 		f.Drop(ReasonGroupRate)
+		w.noteCause(p, f, CauseGroupRate)
 		return true
 	}
 	f.Verdict, f.Next, f.Hash = Local, Members, 0
@@ -167,6 +168,13 @@ func (w *Walk) NextOfGroup(s *table.Snapshot, c *Frame) bool {
 func (w *Walk) refuseGroup(f *Frame) {
 	f.Drop(w.fan.none)
 	w.fan.none = ReasonNone
+	switch from := w.fan.from; {
+	case from == nil:
+	case f.Reason == ReasonGroupRate:
+		w.noteCause(from, f, CauseGroupRate)
+	case f.Reason == ReasonGroupIsolated:
+		w.noteDropped(from, f, DroppedFlow{})
+	}
 }
 
 // nextMember chooses the member for the next copy, or returns false if there is none.
