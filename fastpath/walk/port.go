@@ -100,9 +100,15 @@ func (w *Walk) fromPort(s *table.Snapshot, p *table.Port, f *Frame, in *ingress,
 		w.dropEncapsulation(p, f, l)
 		return
 	}
-	if !l.Plain && isARPOrND(b, l) {
-		w.resolve(s, p, f, in, target, owner)
-		return
+	if !l.Plain {
+		if isARPOrND(b, l) {
+			w.resolve(s, p, f, in, target, owner)
+			return
+		}
+		// With unicast queries, a workload could put off another's reports until its memberships end.
+		if b[0]&1 == 0 && w.readReport(p, f, in) {
+			return
+		}
 	}
 	// With port security, a port may send the messages of a router or a DHCP server only if it has that role.
 	if p.Security.Enforced() && mayNeedRole(b, l) {
