@@ -29,6 +29,8 @@ const (
 	// copy, also on other nodes, except the first. So a sender causes a bounded amount of work more than by unicast.
 	copyCost  = int64(time.Second) / 100_000
 	copyBurst = 8000 * copyCost
+	// copyLen is the number of bytes for which copyCost pays. A longer frame costs as much as several.
+	copyLen = 2048
 	// skipCost is the price of a member that gets no copy.
 	skipCost = copyCost / 32
 
@@ -158,7 +160,7 @@ func (w *Walk) NextOfGroup(s *table.Snapshot, c *Frame) bool {
 	}
 	if x.from != nil && x.cost > copyCost {
 		limits := &w.limitsOf(x.from).groups
-		limits.paidAt = max(limits.paidAt, w.Now) + x.cost - copyCost
+		limits.paidAt = max(limits.paidAt, w.Now) + (x.cost-copyCost)*int64((x.frame.Len+copyLen-1)/copyLen)
 	}
 	*x = fanOut{} // an old snapshot must not stay in memory
 	return false

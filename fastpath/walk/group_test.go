@@ -11,6 +11,7 @@ import (
 
 	"picot.dev/picot/fastpath/flow"
 	"picot.dev/picot/fastpath/group"
+	"picot.dev/picot/fastpath/igmp"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
@@ -325,6 +326,37 @@ func (c *club) passed(frame []byte, n int, over time.Duration) (local, remote in
 		})
 	}
 	return local, remote
+}
+
+func TestLongCopiesCostMore(t *testing.T) {
+	c, m := newClub(t, "239.1.1.1"), udp(1, 9)
+	c.addMembers(97)
+	m.data = append(m.data[:8], make([]byte, 8000)...)
+	frame, passed := c.to(c.group, 'a', m), 0
+	for c.fates('a', frame) != "group_rate_limit" && passed < 1000 {
+		passed++
+	}
+	if passed != 20 {
+		t.Errorf("a burst has %d frames of 8 kB for 101 members, want 20", passed)
+	}
+}
+
+func TestNoWorkloadQueriesAnother(t *testing.T) {
+	inBothClubs(t, func(c *club) {
+		query, want := igmp.Query{From: hostMAC('a'), Within: time.Second}, walk.ReasonGroupIGMP
+		frame := query.IGMP()
+		if c.group.Is6() {
+			frame, want = query.MLD(), walk.ReasonGroupMLD
+		}
+		for _, to := range []byte("be") {
+			packet.Ethernet(frame).SetDestination(hostMAC(to))
+			c.want("unicast query", 'a', frame, want.String())
+			c.want("with a tag", 'a', Tagged(frame, 0), want.String())
+		}
+		c.network.Multicast = model.Multicast{}
+		c.Must(c.SetNetwork(c.network))
+		c.want("without the setting", 'a', frame, "node2")
+	})
 }
 
 func TestASenderCausesABoundedNumberOfCopies(t *testing.T) {
