@@ -3,6 +3,7 @@
 package e2ek8s
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -47,11 +48,13 @@ func TestEventTraceAndDropsGiveOneRemedy(t *testing.T) {
 		return texts
 	}
 	for _, x := range causes {
-		out, err := c.n1.Run(testnet.Within(t, time.Minute), picot, strings.Fields("trace --in default/app.net1 --run-dir "+c.n1.RunDir()+" "+x.trace)...)
-		_, remedy, _ := strings.Cut(out, "\nremedy ")
-		remedy, _, _ = strings.Cut(strings.TrimSpace(remedy), "\n")
+		out, err := c.n1.Run(testnet.Within(t, time.Minute), picot, strings.Fields("trace -o json --in default/app.net1 --run-dir "+c.n1.RunDir()+" "+x.trace)...)
+		testnet.Must(t, err)
+		var result struct{ Remedy string }
+		testnet.Must(t, json.Unmarshal([]byte(out), &result))
+		remedy := result.Remedy
 		if !strings.Contains(remedy, x.remedy) {
-			t.Fatalf("trace %s lacks the remedy %q (%v):\n%s", x.trace, x.remedy, err, out)
+			t.Fatalf("trace %s lacks the remedy %q:\n%s", x.trace, x.remedy, out)
 		}
 		c.wantShown(c.n1, "drops", remedy)
 		for _, kind := range []string{"Pod", "VirtualMachine"} {
