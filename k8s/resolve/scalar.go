@@ -122,16 +122,15 @@ func (p *problems) device(field, s string) string {
 	switch {
 	case len(s) > maxInterface:
 		p.invalid(field, "give a name of at most 15 bytes", "%q is too long for a device name", s)
-	case s == "." || s == ".." || strings.ContainsFunc(s, invalidInDeviceName):
+	case s != "" && !ValidDeviceName(s):
 		p.invalid(field, "give the name of a device, without spaces, / and :", "%q is not a valid device name", s)
 	}
 	return s
 }
 
-// invalidInDeviceName reports whether the kernel rejects r in a device name (dev_valid_name in
-// net/core/dev.c).
-func invalidInDeviceName(r rune) bool {
-	return r == '/' || r == ':' || r == ' ' || r >= '\t' && r <= '\r' || r == 0
+// ValidDeviceName reports whether the kernel accepts s as the name of a device (dev_valid_name in net/core/dev.c).
+func ValidDeviceName(s string) bool {
+	return s != "" && len(s) <= maxInterface && s != "." && s != ".." && !strings.ContainsAny(s, "/: \t\n\v\f\r\x00")
 }
 
 func (p *problems) rangeOf(field string, v, lo, hi int32) int {

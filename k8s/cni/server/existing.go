@@ -7,10 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/containernetworking/cni/pkg/utils"
-
 	"picot.dev/picot/k8s/api/v1alpha1"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/resolve"
 )
 
 // offerPrefix is the start of the interface alias (ip link set ... alias) with which an administrator allows
@@ -28,7 +27,7 @@ func offeredTo(alias, namespace string) bool {
 // claim reserves an existing device of the node for an attachment, if the pod may use the device. It does not
 // change the device.
 func (s *Server) claim(ctx context.Context, r *cniapi.Request, device string) error {
-	if utils.ValidateInterfaceName(device) != nil || cniapi.IsDeviceName(device) {
+	if !resolve.ValidDeviceName(device) || cniapi.IsDeviceName(device) {
 		return refuse("invalid device %q: name a device of the node that picot did not make", device)
 	}
 	// Return the same error for a device that does not exist and for one that the pod's namespace may not

@@ -14,7 +14,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	cnitypes "github.com/containernetworking/cni/pkg/types"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -160,14 +159,27 @@ func (s *Server) available() error {
 	return nil
 }
 
+// cniError is an error in the form of the CNI specification ("Error"), which the plugin passes on.
+type cniError struct {
+	Code uint   `json:"code"`
+	Msg  string `json:"msg"`
+}
+
+const (
+	codeInvalidConfig = 7
+	codeTryAgainLater = 11
+)
+
+func (e *cniError) Error() string { return e.Msg }
+
 // retryLater returns the CNI error that asks the container runtime to try again later.
 func retryLater(format string, args ...any) error {
-	return cnitypes.NewError(cnitypes.ErrTryAgainLater, fmt.Sprintf(format, args...), "")
+	return &cniError{codeTryAgainLater, fmt.Sprintf(format, args...)}
 }
 
 // refuse returns the CNI error for an invalid configuration of the network or the pod.
 func refuse(format string, args ...any) error {
-	return cnitypes.NewError(cnitypes.ErrInvalidNetworkConfig, fmt.Sprintf(format, args...), "")
+	return &cniError{codeInvalidConfig, fmt.Sprintf(format, args...)}
 }
 
 // refuseAnnotation is like refuse, and names the Pod and its annotation that is wrong.
@@ -177,15 +189,15 @@ func refuseAnnotation(pod *metav1.ObjectMeta, key, format string, args ...any) e
 
 // asCNI converts err to a CNI error. If the API server refused a request as invalid or forbidden, the result
 // reports an invalid configuration. Otherwise it asks the runtime to try again later.
-func asCNI(err error) *cnitypes.Error {
-	var e *cnitypes.Error
+func asCNI(err error) *cniError {
+	var e *cniError
 	if errors.As(err, &e) {
 		return e
 	}
 	if apierrors.IsInvalid(err) || apierrors.IsForbidden(err) {
-		return cnitypes.NewError(cnitypes.ErrInvalidNetworkConfig, err.Error(), "")
+		return &cniError{codeInvalidConfig, err.Error()}
 	}
-	return cnitypes.NewError(cnitypes.ErrTryAgainLater, err.Error(), "")
+	return &cniError{codeTryAgainLater, err.Error()}
 }
 
 // requestTimeout is the timeout of a request with which the agent checks or repairs a pod.
