@@ -12,7 +12,7 @@ import (
 
 	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/agent/tables"
-	"picot.dev/picot/fastpath/igmp"
+	"picot.dev/picot/fastpath/group"
 	"picot.dev/picot/fastpath/outbox"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
@@ -45,7 +45,7 @@ func (r *rig) Reply(_ table.PortID, frame []byte) error {
 	r.queries++
 	for _, m := range r.answers.List() {
 		if m.Tags == packet.TagsOf(frame, &l) && m.Group.Is4() == l.IsIPv4() {
-			r.box.Put(walk.GroupReport{Membership: m, Port: r.port.ID, Change: igmp.Join})
+			r.box.Put(walk.GroupReport{Membership: m, Port: r.port.ID, Change: group.Join})
 		}
 	}
 	return nil
@@ -99,7 +99,7 @@ func (r *rig) setEntry(n byte, node string, segment uint32, g model.Groups) {
 	r.change(model.Delta{FDB: map[model.Key]*model.Binding{entryKey(n): {Node: node, Endpoint: r.endpoint.EndpointRef, Segment: segment, Groups: g}}})
 }
 
-func (r *rig) report(c igmp.Change, g model.Groups) {
+func (r *rig) report(c group.Change, g model.Groups) {
 	for _, m := range g.List() {
 		r.box.Put(walk.GroupReport{Membership: m, Port: r.port.ID, Change: c})
 	}
@@ -138,23 +138,23 @@ func newMember(t *testing.T, g model.Groups) *rig {
 func TestMembersStayWhileTheyAnswerAndCauseNoWrite(t *testing.T) {
 	r := newMember(t, "239.1.1.1,ff02::fb")
 	r.answers += ",239.2.2.2@100"
-	r.report(igmp.Join, "239.2.2.2@100")
+	r.report(group.Join, "239.2.2.2@100")
 	r.want(time.Second, "1=239.1.1.1,239.2.2.2@100,ff02::fb")
 	r.writes, r.queries = 0, 0
-	r.run(20 * igmp.QueryInterval)
+	r.run(20 * group.QueryInterval)
 	if r.writes != 0 || r.queries != 20*4 {
 		t.Errorf("%d writes and %d queries", r.writes, r.queries)
 	}
 	r.answers = "ff02::fb"
-	r.want(igmp.QueryInterval, "1=239.1.1.1,239.2.2.2@100,ff02::fb")
-	r.want(igmp.MembershipInterval-igmp.QueryInterval+time.Second, "1=ff02::fb")
+	r.want(group.QueryInterval, "1=239.1.1.1,239.2.2.2@100,ff02::fb")
+	r.want(group.MembershipInterval-group.QueryInterval+time.Second, "1=ff02::fb")
 }
 
 func TestLeaveEndsAGroupUnlessAnotherHostWantsIt(t *testing.T) {
 	r := newMember(t, "239.1.1.1,239.2.2.2,239.3.3.3")
 	r.answers = "239.2.2.2"
-	r.report(igmp.JoinV1, "239.3.3.3")
-	r.report(igmp.Leave, "239.1.1.1,239.2.2.2,239.3.3.3,239.4.4.4")
+	r.report(group.JoinV1, "239.3.3.3")
+	r.report(group.Leave, "239.1.1.1,239.2.2.2,239.3.3.3,239.4.4.4")
 	r.want(2*time.Second, "1=239.1.1.1,239.2.2.2,239.3.3.3")
 	r.want(2*time.Second, "1=239.2.2.2,239.3.3.3")
 }
@@ -163,14 +163,14 @@ func TestStoredGroupsSurviveARestartOrMigration(t *testing.T) {
 	r := newRig(t)
 	r.answers = "239.1.1.1@100,239.9.9.9"
 	r.setEntry(1, "n2", 7, "239.1.1.1@100,239.2.2.2")
-	r.report(igmp.Join, "239.8.8.8")
+	r.report(group.Join, "239.8.8.8")
 	if r.want(time.Minute, ""); r.queries != 0 {
 		t.Errorf("a port on standby got %d queries", r.queries)
 	}
 	r.setEntry(1, "n1", 7, "239.1.1.1@100,239.2.2.2")
 	r.want(time.Millisecond, "1=239.1.1.1@100,239.2.2.2")
 	r.want(time.Second, "1=239.1.1.1@100,239.2.2.2,239.9.9.9")
-	r.want(igmp.MembershipInterval, "1=239.1.1.1@100,239.9.9.9")
+	r.want(group.MembershipInterval, "1=239.1.1.1@100,239.9.9.9")
 }
 
 func TestMembershipEnds(t *testing.T) {
@@ -187,7 +187,7 @@ func TestMembershipEnds(t *testing.T) {
 			r := newMember(t, "239.1.1.1")
 			end(r)
 			r.queries = 0
-			if r.want(2*igmp.QueryInterval, ""); r.queries != 0 || !r.due.IsZero() {
+			if r.want(2*group.QueryInterval, ""); r.queries != 0 || !r.due.IsZero() {
 				t.Errorf("%d queries, and more work at %v", r.queries, r.due)
 			}
 		})
@@ -198,7 +198,7 @@ func TestPortIsAskedWhenItComesUp(t *testing.T) {
 	r := newMember(t, "")
 	r.port.Down, r.answers = true, "239.1.1.1"
 	r.setPort()
-	r.want(2*igmp.QueryInterval, "1=")
+	r.want(2*group.QueryInterval, "1=")
 	r.port.Down = false
 	r.setPort()
 	r.want(2*time.Second, "1=239.1.1.1")
@@ -213,9 +213,9 @@ func TestListedGroupsNeedNoReport(t *testing.T) {
 	r.endpoint.Groups = "224.0.0.252"
 	r.setEndpoint()
 	r.want(time.Second, "1=224.0.0.252")
-	r.report(igmp.Join, "224.0.0.252")
-	r.report(igmp.Leave, "224.0.0.252")
-	r.want(2*igmp.MembershipInterval, "1=224.0.0.252")
+	r.report(group.Join, "224.0.0.252")
+	r.report(group.Leave, "224.0.0.252")
+	r.want(2*group.MembershipInterval, "1=224.0.0.252")
 }
 
 func TestEndpointWithoutMACUsesOneLearnedEntry(t *testing.T) {
@@ -233,13 +233,13 @@ func TestEndpointWithoutMACUsesOneLearnedEntry(t *testing.T) {
 
 func TestOnePortHasFewGroupsAndCausesFewWrites(t *testing.T) {
 	r := newMember(t, "239.0.0.0")
-	group := func(i int) model.Groups {
+	nth := func(i int) model.Groups {
 		return model.Groups(netip.AddrFrom4([4]byte{239, 1, byte(i >> 8), byte(i)}).String())
 	}
 	r.writes, r.queries = 0, 0
 	for i := range 1200 { // one minute
-		r.report(igmp.Join, group(i))
-		r.report(igmp.Leave, group(i))
+		r.report(group.Join, nth(i))
+		r.report(group.Leave, nth(i))
 		r.run(50 * time.Millisecond)
 		if g := r.wanted[entryKey(1)]; len(r.ports[r.port.ID].joined) > model.MaxGroups || !strings.Contains(string(g), "239.0.0.0") {
 			t.Fatalf("the port has %v", g)
@@ -252,7 +252,7 @@ func TestOnePortHasFewGroupsAndCausesFewWrites(t *testing.T) {
 	if f := r.Findings(); len(f) != 1 || !strings.Contains(f[0].Cause, "refused the group 239.1.0.31 in Network red") {
 		t.Errorf("findings %v", f)
 	}
-	if r.run(igmp.MembershipInterval); len(r.Findings()) > 0 {
+	if r.run(group.MembershipInterval); len(r.Findings()) > 0 {
 		t.Errorf("later findings %v", r.Findings())
 	}
 }

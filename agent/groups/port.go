@@ -9,7 +9,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"picot.dev/picot/agent/manager"
-	"picot.dev/picot/fastpath/igmp"
+	"picot.dev/picot/fastpath/group"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
@@ -19,7 +19,7 @@ const (
 	// quickInterval is the time between two queries after a start or a leave, and the time that a host has to answer.
 	quickInterval = time.Second
 	// leaveTime is how long a group stays after the first query that follows a leave.
-	leaveTime = (igmp.Robustness + 1) * quickInterval
+	leaveTime = (group.Robustness + 1) * quickInterval
 	// The groups of a port are stored at most once in writeEvery, after a burst. Each write is a watch event for
 	// every node of the network.
 	writeEvery, writeBurst = 3 * time.Second, 10
@@ -60,14 +60,14 @@ func (p *port) adopt(now time.Time, stored model.Groups) {
 	listed := p.listed.List()
 	for _, m := range stored.List() {
 		if !slices.Contains(listed, m) {
-			p.joined = append(p.joined, member{Membership: m, expires: now.Add(igmp.MembershipInterval)})
+			p.joined = append(p.joined, member{Membership: m, expires: now.Add(group.MembershipInterval)})
 		}
 	}
 }
 
 // askSoon schedules the quick queries, and returns the time of the first.
 func (p *port) askSoon(now time.Time) time.Time {
-	p.quick, p.nextQuery = igmp.Robustness, p.lastQuery.Add(quickInterval)
+	p.quick, p.nextQuery = group.Robustness, p.lastQuery.Add(quickInterval)
 	if p.nextQuery.Before(now) {
 		p.nextQuery = now
 	}
@@ -77,7 +77,7 @@ func (p *port) askSoon(now time.Time) time.Time {
 // note records a report. It returns true if the port has just run out of room.
 func (p *port) note(now time.Time, r walk.GroupReport) (overflows bool) {
 	i := slices.IndexFunc(p.joined, func(m member) bool { return m.Membership == r.Membership })
-	if r.Change == igmp.Leave {
+	if r.Change == group.Leave {
 		// Another host behind the port may still want the group.
 		if i >= 0 && !now.Before(p.joined[i].v1Until) && p.joined[i].expires.After(now.Add(quickInterval+leaveTime)) {
 			p.joined[i].expires = p.askSoon(now).Add(leaveTime)
@@ -89,12 +89,12 @@ func (p *port) note(now time.Time, r walk.GroupReport) (overflows bool) {
 			if overflows = p.refusedUntil.IsZero(); overflows {
 				p.refused = r.Group
 			}
-			p.refusedUntil = now.Add(igmp.MembershipInterval)
+			p.refusedUntil = now.Add(group.MembershipInterval)
 			return overflows
 		}
 		i, p.joined, p.dirty = len(p.joined), append(p.joined, member{Membership: r.Membership}), true
 	}
-	if p.joined[i].expires = now.Add(igmp.MembershipInterval); r.Change == igmp.JoinV1 {
+	if p.joined[i].expires = now.Add(group.MembershipInterval); r.Change == group.JoinV1 {
 		p.joined[i].v1Until = p.joined[i].expires
 	}
 	return false
@@ -121,12 +121,12 @@ func (p *port) expire(now time.Time) {
 // queries returns the frames of the query that is due, and schedules the next one. All ports get their periodic
 // queries at the same time, so that an idle agent wakes only once for them.
 func (p *port) queries(now time.Time, from packet.MAC) [][]byte {
-	q := igmp.Query{From: from, Within: igmp.ResponseInterval}
+	q := group.Query{From: from, Within: group.ResponseInterval}
 	if p.quick > 0 {
 		p.quick, q.Within = p.quick-1, quickInterval
 	}
 	if p.lastQuery, p.nextQuery = now, now.Add(quickInterval); p.quick == 0 {
-		p.nextQuery = now.Add(igmp.QueryInterval - now.Sub(now.Truncate(igmp.QueryInterval)))
+		p.nextQuery = now.Add(group.QueryInterval - now.Sub(now.Truncate(group.QueryInterval)))
 	}
 	if p.down {
 		return nil

@@ -1,7 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package group tells which broadcast and multicast frames a Network with spec.multicast can carry, and how their
-// copies are addressed between nodes. It does not allocate.
+// copies are addressed between nodes. It also reads the membership reports of IGMP and of its IPv6 form MLD, and
+// writes their queries. Only writing a query allocates.
+//
+//	version  RFC   report         leave
+//	IGMPv1   1112  0x12           none
+//	IGMPv2   2236  0x16           0x17
+//	IGMPv3   3376  0x22: records  0x22
+//	MLDv1    2710  131            132
+//	MLDv2    3810  143: records   143
+//
+// picot keeps no source filters: a host that wants any source of a group gets all, and drops the others itself.
 package group
 
 import (
@@ -24,7 +34,7 @@ const (
 const (
 	linkScope = 0xff02 << 48
 	siteScope = 0xff05 << 48
-	headerLen = 8 // of UDP and ICMP
+	headerLen = 8 // of UDP, ICMP and IGMP
 )
 
 // Of returns the kind of the frame b, its IP destination and its UDP destination port. The port is 0 for other protocols

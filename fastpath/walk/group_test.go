@@ -11,7 +11,6 @@ import (
 
 	"picot.dev/picot/fastpath/flow"
 	"picot.dev/picot/fastpath/group"
-	"picot.dev/picot/fastpath/igmp"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
@@ -343,7 +342,7 @@ func TestLongCopiesCostMore(t *testing.T) {
 
 func TestNoWorkloadQueriesAnother(t *testing.T) {
 	inBothClubs(t, func(c *club) {
-		query, want := igmp.Query{From: hostMAC('a'), Within: time.Second}, walk.ReasonGroupIGMP
+		query, want := group.Query{From: hostMAC('a'), Within: time.Second}, walk.ReasonGroupIGMP
 		frame := query.IGMP()
 		if c.group.Is6() {
 			frame, want = query.MLD(), walk.ReasonGroupMLD

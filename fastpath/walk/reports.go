@@ -3,7 +3,7 @@
 package walk
 
 import (
-	"picot.dev/picot/fastpath/igmp"
+	"picot.dev/picot/fastpath/group"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
@@ -17,7 +17,7 @@ import (
 type GroupReport struct {
 	model.Membership
 	Port   table.PortID
-	Change igmp.Change
+	Change group.Change
 }
 
 const (
@@ -39,7 +39,7 @@ func (w *Walk) readReport(p *table.Port, f *Frame, in *ingress) bool {
 		return false
 	}
 	f.Drop(reason)
-	records, tags := igmp.Read(b, l), packet.TagsOf(b, l)
+	records, tags := group.Read(b, l), packet.TagsOf(b, l)
 	for r, ok := records.Next(); ok; r, ok = records.Next() {
 		// The groups of an idle kernel are not joinable, so it does not wake the agent.
 		if !model.IsJoinable(r.Group) {

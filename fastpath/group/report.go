@@ -1,17 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package igmp reads the membership reports of IGMP and of its IPv6 form MLD, and writes their queries.
-//
-//	version  RFC   report         leave
-//	IGMPv1   1112  0x12           none
-//	IGMPv2   2236  0x16           0x17
-//	IGMPv3   3376  0x22: records  0x22
-//	MLDv1    2710  131            132
-//	MLDv2    3810  143: records   143
-//
-// picot keeps no source filters: a host that wants any source of a group gets all, and drops the others itself.
-// Reading does not allocate.
-package igmp
+package group
 
 import (
 	"encoding/binary"
@@ -55,7 +44,6 @@ const (
 )
 
 const (
-	headerLen       = 8 // of every message
 	recordHeaderLen = 4
 	addressLen4     = 4
 	addressLen6     = 16
