@@ -84,7 +84,8 @@ type outcome struct {
 func outcomeOf(s model.State, problems []string) outcome {
 	o := outcome{s.Networks, s.Nodes, map[string]model.Endpoint{}, problems}
 	for _, e := range s.Endpoints {
-		if e.UID = ""; e.Node == "node1" {
+		// The segment is derived from the UID, which only the API server assigns.
+		if e.UID, e.Segment = "", 0; e.Node == "node1" {
 			o.Endpoints[e.Name] = e
 		}
 	}
