@@ -29,7 +29,6 @@ SIGTERM or SIGINT. One replica is active, and the others stand by. It needs the 
 	return cmd
 }
 
-
 func (c *controllerFlags) runNames(ctx context.Context) error {
 	o, err := c.options()
 	if err != nil {
