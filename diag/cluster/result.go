@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/agent/trace"
+	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
@@ -81,6 +82,7 @@ func (j *journey) result() []string {
 	// These are the two pods' counters of the last minute, or nil if a trace has none.
 	var sender, receiver *status.Recent
 	var drops []string
+	var denied uint64
 	for _, r := range slices.Concat(j.there, j.back) {
 		for i, c := range r.LastMinute {
 			from := "uplink " + c.Device
@@ -95,20 +97,28 @@ func (j *journey) result() []string {
 				// A packet and its reply can pass the same port, so both traces list that port's drops.
 				// Report each combination of node, port and drop reason only once.
 				key := fmt.Sprint(r.Node, c.Device, d.Reason)
-				if !slices.Contains(drops, key) {
-					drops = append(drops, key)
-					all = append(all, fmt.Sprintf("node %s counted in the last minute, from %s: %s", r.Node, from, d))
+				if slices.Contains(drops, key) {
+					continue
 				}
+				if drops = append(drops, key); deniedByRules(d) {
+					denied += d.Frames
+					continue
+				}
+				all = append(all, fmt.Sprintf("node %s counted in the last minute, from %s: %s", r.Node, from, d))
 			}
 		}
 	}
 	if !ends {
 		return all
 	}
-	if len(drops) > 0 {
+	if len(all) > 0 {
 		all = slices.Insert(all, 0, "picot would forward this packet, but it has dropped other frames on this path:")
 	}
 	all = append(all, "picot would deliver it to "+j.receiver+", where picot's part ends")
+	if denied > 0 {
+		all = append(all, fmt.Sprintf("the rules allow this flow, but denied %d frames on this path in the last minute: "+
+			"if yours fails, trace it with its --proto and --dport", denied))
+	}
 	const inside = "addresses, routes and firewall inside that pod"
 	switch {
 	case sender == nil || receiver == nil:
@@ -118,6 +128,13 @@ func (j *journey) result() []string {
 		return append(all, fmt.Sprintf("%s got %d frames in the last minute and sent %d: if it should answer, check %s", j.receiver, receiver.Delivered, receiver.Forwarded, inside))
 	}
 	return append(all, "if it does not arrive, check addresses, routes and firewalls inside both pods; kubectl picot pcap shows their frames")
+}
+
+// deniedByRules reports whether policies or isolation rules caused a drop. The trace has checked those rules for
+// its own flow, so such drops are no sign of a fault on the path.
+func deniedByRules(d trace.Drop) bool {
+	r, _ := walk.ParseReason(d.Reason)
+	return r == walk.ReasonPolicyIngress || r == walk.ReasonPolicyEgress || r == walk.ReasonSegment
 }
 
 // The trace reports that a pod does not answer if the pod receives more than silentRatio frames for each

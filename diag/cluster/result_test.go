@@ -35,6 +35,10 @@ func TestResultOfATrace(t *testing.T) {
 			j.there[0].Faults, j.there[1].LastMinute[0].Dropped = []string{"no answer"}, map[string]uint64{"outer_wrong_mac": 9}
 		}, `^node node1: no answer\nnode node2 counted in the last minute, from uplink eth0: 9 dropped as outer_wrong_mac[^\n]*$`},
 		{"port security", func(j *journey) { j.there[0].LastMinute[0].Dropped = map[string]uint64{"spoofed_ip": 4} }, `^picot would forward this packet, but .*from pod web: 4 dropped as spoofed_ip`},
+		{"denials of other flows", func(j *journey) {
+			j.there[0].LastMinute[0].Dropped = map[string]uint64{"policy_egress": 4, "segment_denied": 1}
+			j.there[1].LastMinute[0].Dropped = map[string]uint64{"policy_ingress": 2}
+		}, `^picot would deliver it to pod db[^\n]*\nthe rules allow this flow, but denied 7 frames[^\n]*\nif it does not arrive`},
 		{"no route in the sender", func(j *journey) { j.there[0].LastMinute[0].Forwarded = 0 }, `part ends\npod web sent no packet`},
 		{"firewall in the receiver", func(j *journey) { j.there[1].LastMinute[1].Forwarded = 1 }, `part ends\npod db got 20 frames in the last minute and sent 1: .*firewall inside that pod`},
 	} {

@@ -217,7 +217,7 @@ const (
 	checkBindings = "picot show fdb and picot show neigh; with an API server: kubectl get fdb,neigh"
 	checkSecurity = "the pod's device; spec.portSecurity and spec.grants of the Network"
 	checkDown     = "that the interface in the target pod is up, and picot show ports"
-	checkPolicies = "picot trace names the policies"
+	checkPolicies = "the rules of those policies, and the labels in picot show policies"
 	checkLimit    = "the limits in picot show ports; spec.bandwidth and spec.grants of the Network, and the bandwidth that the pod asks for"
 	checkNothing  = "nothing: this is expected, and no host misses these frames"
 	checkGroup    = "that the Network has spec.multicast"
