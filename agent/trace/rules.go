@@ -5,12 +5,14 @@ package trace
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"picot.dev/picot/fastpath/flow"
 	"picot.dev/picot/fastpath/rules"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
+	"picot.dev/picot/internal/model"
 )
 
 // maxNamed is the number of policies that the text of a Decision names.
@@ -132,5 +134,25 @@ func (x *run) whyDenied(c *walk.PolicyCheck, d *Decision, e *rules.Explanation) 
 	case !e.LabelsCount && !c.Peer.External():
 		text += fmt.Sprintf(", but only an ipBlock can match the address %s", c.Query.Address)
 	}
+	if c.Query.Direction == rules.Ingress {
+		own, _ := x.snap.Member(c.Port.Net, c.Port.Target())
+		text += unknownPortName(e.Isolating, own.Profile)
+	}
 	return text
+}
+
+// unknownPortName describes the first ingress rule with a port name that the receiver lacks, or returns "".
+func unknownPortName(policies []*model.Policy, receiver model.Profile) string {
+	ports := slices.Collect(receiver.Ports())
+	for _, p := range policies {
+		for i, rule := range p.Ingress.Rules {
+			for _, want := range rule.Ports {
+				same := func(has model.NamedPort) bool { return has.Name == want.Name && has.Protocol == want.Protocol }
+				if want.Name != "" && !slices.ContainsFunc(ports, same) {
+					return fmt.Sprintf("; spec.ingress[%d] of policy %s names the port %q, but the receiver has no port with that name and protocol", i, p, want.Name)
+				}
+			}
+		}
+	}
+	return ""
 }

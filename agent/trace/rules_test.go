@@ -72,6 +72,25 @@ func TestTraceNamesThePolicyAndTheRule(t *testing.T) {
 	}
 }
 
+func TestTraceNamesAMisspelledPort(t *testing.T) {
+	n := testNode(t, func(b *table.Builder) {
+		testnet.Must(t, b.SetPolicy(100, &model.Policy{
+			PolicyKey: model.PolicyKey{Namespace: "default", Name: "db"}, Networks: []string{"red"},
+			Ingress: model.Direction{Isolates: true, Rules: []model.PolicyRule{{Ports: []model.PolicyPort{{Protocol: packet.ProtoTCP, Name: "sqll"}}}}},
+		}))
+	})
+	r, err := Run(n, Request{In: "va", Dst: "10.0.0.11", Proto: "tcp", Dport: "5432"})
+	testnet.Must(t, err)
+	d := r.Rules[len(r.Rules)-1]
+	if !strings.Contains(d.Text, `spec.ingress[0] of policy default/db names the port "sqll"`) {
+		t.Errorf("the trace says: %s", d.Text)
+	}
+	policies := []*model.Policy{{Ingress: model.Direction{Rules: []model.PolicyRule{{Ports: []model.PolicyPort{{Protocol: packet.ProtoTCP, Name: "sql"}}}}}}}
+	if text := unknownPortName(policies, model.NewProfile(nil, []model.NamedPort{{Name: "sql", Protocol: packet.ProtoTCP, Port: 5432}})); text != "" {
+		t.Errorf("a port that exists is reported: %s", text)
+	}
+}
+
 // The sender's ingress is isolated, so the reply passes only if it is traced as one, with the ports of the request.
 func TestReplyToAnAllowedPacketPasses(t *testing.T) {
 	n := nodeWithPolicies(t, false)
