@@ -156,21 +156,39 @@ func (c *File) load(bindings bool) (s model.State, ok bool, err error) {
 	}
 }
 
-// Note queues the change d for the next write of the checkpoint. s is the whole desired state, either before
-// or after the change; only its size is used, to decide whether to rewrite the file.
+// Note queues the change d for the next write of the checkpoint. s is the whole desired state before the
+// change.
 func (c *File) Note(d model.Delta, s *model.State) {
 	n := d.Len()
 	if n == 0 {
 		return
 	}
 	// A crash must not bring back rules that allow more. Rewrites are rare, so these writes are small.
-	c.urgent = c.urgent || len(d.Policies)+len(d.Namespaces)+len(d.Networks)+len(d.Endpoints) > 0
+	c.urgent = c.urgent || len(d.Policies)+len(d.Namespaces)+len(d.Networks)+len(d.Endpoints) > 0 || c.relabels(d, s)
 	c.appended += n
 	if c.rewrite || !c.created || c.appended > max(minAppendLimit, len(s.FDB)+len(s.Neighbors)) {
 		c.rewrite, c.changes = true, model.Delta{}
 		return
 	}
 	c.changes.Merge(d)
+}
+
+// relabels reports whether d may give a MAC in the checkpoint file other labels, named ports or another namespace.
+// Those of a remote workload are only in its FDBEntry.
+func (c *File) relabels(d model.Delta, s *model.State) bool {
+	for k, b := range d.FDB {
+		if b == nil {
+			continue
+		}
+		if old := s.FDB[k]; old != nil {
+			if old.Profile != b.Profile || old.Endpoint.Namespace != b.Endpoint.Namespace {
+				return true
+			}
+		} else if _, deleted := c.changes.FDB[k]; deleted || c.rewrite {
+			return true // the file may still have the MAC's previous owner
+		}
+	}
+	return false
 }
 
 // Sync starts writing the queued changes to the checkpoint file if a write is due. It returns when to call

@@ -313,6 +313,39 @@ func TestPolicyIsWrittenAtOnce(t *testing.T) {
 	testnet.Must(t, c.Flush(s))
 }
 
+// A crash must not bring back the old labels of a remote pod. Other changes of bindings are collected.
+func TestLabelsOfARemotePodAreWrittenAtOnce(t *testing.T) {
+	web := model.Binding{Node: "node2", Static: true, Profile: "web"}
+	relabelled, moved, foreign := web, web, web
+	relabelled.Profile, moved.Node, foreign.Endpoint.Namespace = "app", "node3", "other"
+	known, unknown := model.MACKey("red", packet.MAC{2, 1}), model.MACKey("red", packet.MAC{2, 2})
+	for _, x := range []struct {
+		name   string
+		key    model.Key
+		values []*model.Binding
+		atOnce bool
+	}{
+		{"other labels", known, []*model.Binding{&relabelled}, true},
+		{"another namespace", known, []*model.Binding{&foreign}, true},
+		{"recreated with other labels", known, []*model.Binding{nil, &relabelled}, true},
+		{"another node", known, []*model.Binding{&moved}, false},
+		{"deleted", known, []*model.Binding{nil}, false},
+		{"a new pod", unknown, []*model.Binding{&web}, false},
+	} {
+		c, s := testCheckpoint(t.TempDir()), model.NewState()
+		c.change(t, &s, model.Delta{FDB: map[model.Key]*model.Binding{known: &web}})
+		for _, b := range x.values {
+			d := model.Delta{FDB: map[model.Key]*model.Binding{x.key: b}}
+			c.Note(d, &s)
+			s.Apply(d)
+		}
+		if c.Sync(c.next.Add(-time.Second), s); (c.writing != nil) != x.atOnce {
+			t.Errorf("%s: written at once: %t", x.name, !x.atOnce)
+		}
+		testnet.Must(t, c.Flush(s))
+	}
+}
+
 // The run directory is in memory, and a tenant can edit a large policy as often as it likes.
 func TestEditsOfALargePolicyDoNotFillTheDisk(t *testing.T) {
 	c, s := testCheckpoint(t.TempDir()), model.NewState()
