@@ -4,6 +4,8 @@ package manifests
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -49,6 +51,22 @@ func TestNoMistakeInAManifestLiftsAPolicy(t *testing.T) {
 			read(dbPolicy, allows)
 			read(c.text, "isolates true, rules 1")
 		})
+	}
+}
+
+func TestAnUnreadableFileMayHidePolicies(t *testing.T) {
+	for _, c := range []struct {
+		unreadable, other string
+		hidden            int
+	}{{"db.yaml", dbPolicy, 1}, {"Policies.yaml", "", 1}, {"db.yaml", "", 0}} {
+		dir := t.TempDir()
+		write(t, dir, "lab.yaml", lab, "other-policy.yaml", c.other)
+		if err := os.Symlink("missing", filepath.Join(dir, c.unreadable)); err != nil {
+			t.Fatal(err)
+		}
+		if s, errs := Load(dir); len(s.HiddenPolicies) != c.hidden || len(errs) != 1 {
+			t.Errorf("%+v: hidden %v, errors %v", c, s.HiddenPolicies, errs)
+		}
 	}
 }
 

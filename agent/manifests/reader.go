@@ -32,7 +32,8 @@ type State struct {
 	// read, and now lack objects or the end of their text. Files that were deleted or replaced by a rename
 	// are not listed.
 	Cut []string
-	// HiddenPolicies lists the files with a policy that is too broken to tell whom it isolates.
+	// HiddenPolicies lists the files with a policy that is too broken to tell whom it isolates, and the
+	// files that could never be read and may hold policies.
 	HiddenPolicies []string
 }
 
@@ -97,6 +98,12 @@ func (r *reader) read() (State, []Error) {
 	objects, clashes := r.unique()
 	errs = append(errs, clashes...)
 	state, problems := r.resolve(objects)
+	for _, name := range r.names() {
+		// Without any sign of policies, an unreadable file must not stop a node.
+		if r.files[name].text == nil && (len(state.Policies) > 0 || strings.Contains(strings.ToLower(name), "polic")) {
+			hidden = append(hidden, filepath.Join(r.dir, name))
+		}
+	}
 	state.Cut, state.HiddenPolicies = shorter, hidden
 	r.last = state
 	for _, p := range problems {
