@@ -62,6 +62,7 @@ type facts struct {
 	networks   []v1alpha1.Network
 	endpoints  []v1alpha1.NetworkEndpoint
 	controller finding.List // the findings of picot controller
+	names      finding.List // the finding about picot-names, if any
 	loads      loads
 	loadsErr   error // why the loads or the Nodes could not be read
 }
@@ -101,6 +102,9 @@ func readReport(ctx context.Context, o *options) (*report, error) {
 	if f.controller, err = active.ReadFindings(ctx, c.api, c.system); err != nil && !apierrors.IsForbidden(err) {
 		return nil, err
 	}
+	if f.names, err = c.checkNames(ctx); err != nil && !apierrors.IsForbidden(err) {
+		return nil, err
+	}
 	f.nodes, f.pending, f.networks, f.endpoints = nodes.Items, pods.Items, networks.Items, endpoints.Items
 	return f.report(), nil
 }
@@ -128,7 +132,7 @@ func (f *facts) report() *report {
 	for _, x := range unserved.AtLeast(finding.Problem) {
 		r.Nodes = append(r.Nodes, nodeReport{Node: x.Object.Name, Error: "no agent"})
 	}
-	all.add("", slices.Concat(unserved, f.rollout(), f.versions(), f.waitingPods(), f.openPorts(), f.upgradeRoom())...)
+	all.add("", slices.Concat(unserved, f.rollout(), f.versions(), f.waitingPods(), f.openPorts(), f.upgradeRoom(), f.names)...)
 	f.countObjects(r, &all)
 	r.Findings = all.sorted()
 	r.Ready = !slices.ContainsFunc(r.Findings, func(x reported) bool { return x.Severity.AtLeast(finding.Problem) })

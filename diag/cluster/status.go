@@ -109,7 +109,7 @@ func (r *report) print(out io.Writer) error {
 		}
 	}
 	section("problems", lines(problems))
-	section("workloads that lack a network", lines(workloads))
+	section("faults of single pods and policies", lines(workloads))
 	section("notes", lines(notes))
 	section("dropped in the last minute", drops)
 	return nil

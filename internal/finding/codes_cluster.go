@@ -16,6 +16,9 @@ const (
 	FindingsOmitted Code = "FindingsOmitted"
 	// NoAgent means that a node has no agent's pod. It is only a note unless the node has NetworkEndpoints.
 	NoAgent Code = "NoAgent"
+	// NamesNotRunning means that a Service names a Network, but no pod of the Deployment picot-names runs. It is only
+	// a note if that Deployment has no pods at all.
+	NamesNotRunning Code = "NamesNotRunning"
 	// RolloutWaits means that a new agent's pod is not ready to replace the old one.
 	RolloutWaits Code = "RolloutWaits"
 	// VersionsDiffer means that the nodes run different images of picot.

@@ -30,13 +30,18 @@ type service struct {
 	selector labels.Selector
 }
 
+// Wanted reports whether a Service has one of picot's annotations.
+func Wanted(s *corev1.Service) bool {
+	_, hasNetwork := s.Annotations[networkAnnotation]
+	_, hasSelector := s.Annotations[selectorAnnotation]
+	return hasNetwork || hasSelector
+}
+
 // trimService keeps the fields that this package reads, and none of a Service without picot's annotations.
 func trimService(s *corev1.Service) *corev1.Service {
 	out := &corev1.Service{}
-	network, hasNetwork := s.Annotations[networkAnnotation]
-	selector, hasSelector := s.Annotations[selectorAnnotation]
-	if hasNetwork || hasSelector {
-		out.Annotations = map[string]string{networkAnnotation: network, selectorAnnotation: selector}
+	if Wanted(s) {
+		out.Annotations = map[string]string{networkAnnotation: s.Annotations[networkAnnotation], selectorAnnotation: s.Annotations[selectorAnnotation]}
 		out.Spec, out.DeletionTimestamp = s.Spec, s.DeletionTimestamp
 	}
 	return out

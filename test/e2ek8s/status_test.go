@@ -71,6 +71,18 @@ func TestStatusNeedsOnlyToRead(t *testing.T) {
 	}
 	testnet.Must(t, shows("tenant", `^error: [^\n]*forbidden[^\n]*$`))
 
+	c.server.Apply(t, `{apiVersion: v1, kind: Service, metadata: {name: db, namespace: default, annotations: {picot.dev/network: red}}, spec: {clusterIP: None}}`)
+	testnet.Must(t, shows("watcher", `notes:.*picot-names: it is not installed[^\n]*Service default/db[^\n]*\[NamesNotRunning\]`))
+	c.server.Apply(t, `apiVersion: v1
+kind: Pod
+metadata: {name: names, namespace: picot-system, labels: {app.kubernetes.io/name: picot-names}}
+spec: {serviceAccountName: watcher, containers: [{name: names, image: none}]}`)
+	testnet.Must(t, shows("watcher", `problems:.*Service default/db, because pod names is Pending`))
+	c.server.Patch(t, "/api/v1/namespaces/picot-system/pods/names/status", `{"status": {"phase": "Running"}}`)
+	if err := shows("watcher", "NamesNotRunning"); err == nil {
+		t.Error("picot-names runs, but is reported")
+	}
+
 	c.sh(pods[0], "ip neigh replace 10.0.0.99 lladdr 02:00:00:00:00:99 dev eth0", "ping -c 1 -W 0.1 10.0.0.99 || true")
 	s, err := control.Status(t.Context(), c.n2.RunDir())
 	testnet.Must(t, err)
