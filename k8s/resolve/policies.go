@@ -162,7 +162,7 @@ func (r *Resolver) networksOf(p *model.Policy) (names []string, list []model.Pro
 		switch network, defined := r.policies.definitions[target]; {
 		case !defined:
 			if names = append(names, target.Name); !r.hasNetwork(target.Name) {
-				problem("correct the name, or create the object", "policy-for names %s, which is neither a %s of one Network in %s nor a Network",
+				problem("correct the name, or create the object", "policy-for names %s, which is neither a %s of one Network in %s nor a Network, so this entry has no effect",
 					target.Name, KindDefinition, target.Namespace)
 			}
 		case network != "":
