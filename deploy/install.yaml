@@ -211,7 +211,7 @@ rules:
   resources: [leases] # the agents and the controller write their findings there
   verbs: [get, list]
 - apiGroups: [""]
-  resources: [nodes, pods, events]
+  resources: [nodes, pods, services, events]
   verbs: [list]
 - apiGroups: [apps]
   resources: [daemonsets]
