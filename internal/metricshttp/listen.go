@@ -57,7 +57,7 @@ func scrape(w http.ResponseWriter, r *http.Request, from prometheus.Gatherer) {
 		http.Error(w, "gather metrics: "+err.Error(), http.StatusInternalServerError)
 		return
 	}
-	format := expfmt.Negotiate(r.Header)
+	format := expfmt.NegotiateAccept(r.Header, expfmt.DefaultAcceptedFormats()...)
 	w.Header().Set("Content-Type", string(format))
 	var body io.Writer = w
 	if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {

@@ -96,7 +96,8 @@ func (c *cluster) want(pods map[string]*pod, flows string, allowed bool) {
 		if _, err := fmt.Sscan(text, &from, &to, &v.Protocol, &v.Port); err != nil {
 			c.t.Fatalf("flow %q: %v", text, err)
 		}
-		a, b, got := pods[from], pods[to], false
+		a, b := pods[from], pods[to]
+		var got bool
 		switch {
 		case v.Protocol != "other":
 			got = c.opens(frames{}, a, b, v)
