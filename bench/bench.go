@@ -48,6 +48,7 @@ func List() []Benchmark {
 		podBenchmark("nodes", "one TCP stream between two nodes by both transports, against a bridge with VXLAN and against wireguard-go"),
 		podBenchmark("datagrams", "64-byte UDP datagrams from a socket, against a bridge"),
 		podBenchmark("policies", "TCP and small datagrams with 1,000 policies among 10,000 pods, against none"),
+		podBenchmark("groups", "datagrams to 1, 16 and 256 members on two nodes, against a snooping bridge with VXLAN"),
 		podBenchmark("ping", "round trips on an idle node with a sleeping and with a polling worker, against a bridge"),
 		{"overload", "rate at three times the peak load; latency at 10, 50 and 90 % of it, against a bridge", benchOverload},
 		{"veth", "veth to veth on one core: bare AF_XDP, kernel bridge and XDP redirect, asavie/xdp, OVS netdev-afxdp", benchVeth},

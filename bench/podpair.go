@@ -34,6 +34,7 @@ type connection struct {
 	transport string // empty if both pods are on one node
 	polling   bool   // true if the agent runs with --polling
 	policies  bool   // true if the pods are two of 10,000, and 1,000 policies select them
+	members   int    // the number of further pods, which are the members of a group
 }
 
 func (c connection) String() string {
@@ -55,12 +56,16 @@ type podPair struct {
 	nodes   []*liveAgent // one or two nodes, whose agents are started only if picot connects the pods
 	pods    [2]*netns.Namespace
 	tunnels []*exec.Cmd // the processes of wireguard-go
+	sockets []int       // the sockets by which the members have joined
 }
 
 // connect creates the nodes and the pods, and waits until the pods reach each other. The caller must call
 // close, also after an error.
 func (p *podPair) connect(ctx context.Context, s *session) error {
 	if err := p.wire(s); err != nil {
+		return err
+	}
+	if err := p.addMembers(); err != nil {
 		return err
 	}
 	start := p.startAgents
@@ -79,7 +84,7 @@ func (p *podPair) connect(ctx context.Context, s *session) error {
 	if err != nil {
 		return fmt.Errorf("wait for an answer to ping: %w", err)
 	}
-	return errors.Join(ctx.Err(), p.pause(true))
+	return errors.Join(ctx.Err(), p.joinGroup(ctx), p.pause(true))
 }
 
 // pause stops or continues a polling agent, which would otherwise take a CPU while others are measured.
@@ -113,6 +118,9 @@ func (p *podPair) close() error {
 	for _, cmd := range p.tunnels {
 		_, _ = cmd.Process.Kill(), cmd.Wait()
 	}
+	for _, fd := range p.sockets {
+		err = errors.Join(err, unix.Close(fd))
+	}
 	for _, a := range p.nodes {
 		err = errors.Join(err, a.close())
 	}
@@ -123,13 +131,16 @@ func (p *podPair) close() error {
 }
 
 // nodeOf returns the node of the i-th pod.
-func (p *podPair) nodeOf(i int) *liveAgent { return p.nodes[i%len(p.nodes)] }
+func (p *podPair) nodeOf(i int) *liveAgent { return p.nodes[p.nodeNumber(i)] }
 
 // wire creates the nodes and the pods. With two nodes, one veth pair connects their uplinks.
 func (p *podPair) wire(s *session) error {
 	var args []string
 	if p.transport == byUDP {
 		args = append(args, "--transport=udp")
+	}
+	if p.members > 0 {
+		args = append(args, "--max-ports=256")
 	}
 	if p.polling {
 		args = append(args, "--polling")
@@ -178,8 +189,13 @@ func (p *podPair) createBridges(context.Context) (err error) {
 		if p.transport == byVXLAN {
 			err = errors.Join(err, script(a.host, "ip link add vx0 up master br0 type vxlan id 1 dstport 4789 remote fd00:99::%d dev up0", 2-i))
 		}
+		if p.members > 0 {
+			// A bridge floods all groups until it has waited one response interval for its querier's answers.
+			err = errors.Join(err, script(a.host, `ip link set br0 type bridge mcast_query_response_interval 100 mcast_startup_query_interval 300
+				ip link set br0 type bridge mcast_querier 1; ip link set vx0 type bridge_slave mcast_router 2`))
+		}
 	}
-	for i := range p.pods {
+	for i := range p.ports() {
 		err = errors.Join(err, script(p.nodeOf(i).host, "ip link set v%d master br0", i))
 	}
 	return err
@@ -210,6 +226,9 @@ func (p *podPair) manifests() (string, error) {
 	if p.driver == afPacket {
 		network += ", offloads: true"
 	}
+	if p.members > 0 {
+		network += ", multicast: {}"
+	}
 	m := fmt.Sprintf(object, "Network", "red", network)
 	for i, a := range p.nodes {
 		name := fmt.Sprint("node", i+1)
@@ -220,10 +239,14 @@ func (p *podPair) manifests() (string, error) {
 		m += fmt.Sprintf(object, "SRv6Node", name,
 			fmt.Sprintf(`locator: "2001:db8:0:%d::/64", nextHop: "fd00:99::%[1]d", addresses: ["fd00:99::%[1]d"], publicKey: "%s"`, i+1, id.Public))
 	}
-	for i := range p.pods {
+	for i := range p.ports() {
+		groups := ""
+		if i >= len(p.pods) {
+			groups = ", groups: [" + benchGroup + "]"
+		}
 		m += fmt.Sprintf(object, "NetworkEndpoint", fmt.Sprintf("pod-%d, namespace: default", i),
-			fmt.Sprintf("network: red, nodeName: node%d, mac: %q, addresses: [%s], interface: %s, podLabels: {app: measured}",
-				i%len(p.nodes)+1, portMAC(i), portAddr(i).Addr(), portName(i)))
+			fmt.Sprintf("network: red, nodeName: node%d, mac: %q, addresses: [%s], interface: %s, podLabels: {app: measured}%s",
+				p.nodeNumber(i)+1, portMAC(i), portAddr(i).Addr(), portName(i), groups))
 	}
 	if p.policies {
 		m += policyManifests()

@@ -66,6 +66,7 @@ func podComparisons(benchmark string) []comparison {
 		},
 		"datagrams": {against(datagrams, xdp, atLeast(0.6)), against(datagrams, packet, Goal{})},
 		"policies":  {filtered(oneStream, packet), filtered(oneStream, xdp), filtered(datagrams, xdp), filtered(oneStream, sealed)},
+		"groups":    groupComparisons(),
 		"ping": {
 			against(pings, xdp, Goal{}), against(pings, packet, Goal{}),
 			against(pings, connection{driver: afXDP, polling: true}, atMost(1.5)),
@@ -82,7 +83,11 @@ func (c comparison) peerName() string {
 }
 
 func (c comparison) name() string {
-	return fmt.Sprintf("%s, %s / %s", c.ours.traffic, c.ours.connection, c.peerName())
+	name := fmt.Sprintf("%s, %s / %s", c.ours.traffic, c.ours.connection, c.peerName())
+	if c.ours.members > 0 {
+		return fmt.Sprintf("group of %d, %s", c.ours.members, name)
+	}
+	return name
 }
 
 // podBenchmark returns a benchmark that measures the rows of podComparisons.

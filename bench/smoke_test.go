@@ -78,6 +78,7 @@ func TestAgent(t *testing.T) {
 	smoke(t, "nodes", binary, 5)
 	smoke(t, "datagrams", binary, 2)
 	smoke(t, "policies/UDP", binary, 1)
+	smoke(t, "groups/of 16", binary, 2)
 	smoke(t, "ping", binary, 3)
 	smoke(t, "ping/af_packet", binary, 1)
 }

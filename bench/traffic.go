@@ -22,6 +22,8 @@ const (
 	fourStreams traffic = "four TCP streams"
 	datagrams   traffic = "64-byte UDP"
 	pings       traffic = "ping"
+	groupCost   traffic = "25,000 copies/s"
+	groupPeak   traffic = "highest rate"
 )
 
 const (
@@ -41,6 +43,10 @@ func (t traffic) unit() string {
 		return "datagrams/s"
 	case pings:
 		return "us"
+	case groupCost:
+		return "CPU us/copy"
+	case groupPeak:
+		return "copies/s"
 	default:
 		return "Gbit/s"
 	}
@@ -48,7 +54,7 @@ func (t traffic) unit() string {
 
 // result holds the measurements of one run of iperf3 or ping.
 type result struct {
-	value       float64 // the rate at the receiver, or the median round-trip time
+	value       float64 // the rate at the receiver, the median round-trip time, or the CPU time of a copy
 	cpu         float64 // the CPU seconds of the whole machine per GB of received payload; 0 for ping
 	retransmits float64 // the number of TCP segments that were sent again, of 10,000
 }
@@ -62,6 +68,8 @@ func (p *podPair) send(ctx context.Context, t traffic, d time.Duration) (result,
 	switch t {
 	case pings:
 		return p.ping(ctx, d)
+	case groupCost, groupPeak:
+		return p.sendToGroup(ctx, t, d)
 	case datagrams:
 		r, err := p.iperf(ctx, d, "--udp", "--bitrate", "0", "--length", strconv.Itoa(datagramSize))
 		r.value *= 1e9 / 8 / datagramSize

@@ -1,0 +1,180 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/internal/netns"
+)
+
+// This file extends a podPair by the members of a group. The first pod sends to the group, and the second is not a
+// member. The members have the ports from 2 on, and their devices share one namespace.
+
+const (
+	benchGroup = "239.1.1.1"
+	// copyRate is the load of groupCost in copies per second. It is below picot's limit for one sender.
+	copyRate = 25_000
+)
+
+// groupComparisons returns the rows of the benchmark "groups".
+func groupComparisons() (rows []comparison) {
+	for _, t := range []traffic{groupCost, groupPeak} {
+		for _, members := range []int{1, 16, 256} {
+			c := against(t, connection{driver: afXDP, transport: byUDP, members: members}, Goal{})
+			c.peer.members = members
+			rows = append(rows, c)
+		}
+	}
+	return rows
+}
+
+// ports returns the number of ports on all nodes.
+func (p *podPair) ports() int { return len(p.pods) + p.members }
+
+// nodeNumber returns the index of the node that has the i-th port. A single member is not on the sender's node.
+func (p *podPair) nodeNumber(i int) int {
+	if i >= len(p.pods) {
+		i++
+	}
+	return i % len(p.nodes)
+}
+
+func (p *podPair) memberSpace() *netns.Namespace { return p.nodes[1].pods }
+
+// addMembers creates the devices of the members.
+func (p *podPair) addMembers() error {
+	for i := len(p.pods); i < p.ports(); i++ {
+		err := netns.Veth(netns.End{In: p.nodeOf(i).host, Name: portName(i), MTU: podMTU},
+			netns.End{In: p.memberSpace(), Name: portName(i), MTU: podMTU, MAC: portMAC(i).String()})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// joinGroup makes the members join, and waits until a datagram reaches all of them and nobody else. Their sockets
+// have no port, so the members' kernel discards each datagram.
+func (p *podPair) joinGroup(ctx context.Context) error {
+	if p.members == 0 {
+		return nil
+	}
+	err := p.memberSpace().Do(func() error {
+		for i := len(p.pods); i < p.ports(); i++ {
+			device, err := p.memberSpace().Netlink().LinkByName(portName(i))
+			if err != nil {
+				return err
+			}
+			fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+			if err != nil {
+				return err
+			}
+			p.sockets = append(p.sockets, fd)
+			request := unix.IPMreqn{Multiaddr: netip.MustParseAddr(benchGroup).As4(), Ifindex: int32(device.Attrs().Index)}
+			if err := unix.SetsockoptIPMreqn(fd, unix.IPPROTO_IP, unix.IP_ADD_MEMBERSHIP, &request); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("join the group: %w", err)
+	}
+	waited := waitFor(patience, func() bool {
+		_, err = p.sendToGroup(ctx, groupCost, 200*time.Millisecond)
+		return err == nil || ctx.Err() != nil
+	})
+	if waited != nil {
+		return fmt.Errorf("wait for the members: %w", err)
+	}
+	return ctx.Err()
+}
+
+// received returns how many frames each device of a namespace has received.
+func received(ns *netns.Namespace) (map[string]uint64, error) {
+	links, err := ns.Netlink().LinkList()
+	counts := map[string]uint64{}
+	for _, l := range links {
+		counts[l.Attrs().Name] = l.Attrs().Statistics.RxPackets
+	}
+	return counts, err
+}
+
+// groupCounts returns the number of frames that each port's pod has received.
+func (p *podPair) groupCounts() ([]uint64, error) {
+	counts := make([]uint64, p.ports())
+	members, err := received(p.memberSpace())
+	other, otherErr := received(p.pods[1])
+	for i := range counts {
+		counts[i] = members[portName(i)]
+	}
+	counts[1] = other[portName(1)]
+	return counts, errors.Join(err, otherErr)
+}
+
+// cpuTime returns the CPU time of the sender and the agents. It includes the kernel's work for the frames, which
+// runs in their threads or in ksoftirqd.
+func (p *podPair) cpuTime() time.Duration {
+	total := processTime()
+	for _, a := range p.nodes {
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", a.PID())) // The pattern is valid.
+		for _, dir := range threads {
+			total += runTime(dir)
+		}
+	}
+	return total
+}
+
+// sendToGroup sends datagrams to the group for d. The result's value has the unit of t.
+func (p *podPair) sendToGroup(ctx context.Context, t traffic, d time.Duration) (result, error) {
+	var socket *net.UDPConn
+	err := p.pods[0].Do(func() (err error) { // The source address chooses the device.
+		socket, err = net.ListenUDP("udp4", &net.UDPAddr{IP: portAddr(0).Addr().AsSlice()})
+		return err
+	})
+	if err != nil {
+		return result{}, fmt.Errorf("open the sender's socket: %w", err)
+	}
+	defer socket.Close()
+	before, err := p.groupCounts()
+	to, payload := netip.AddrPortFrom(netip.MustParseAddr(benchGroup), 9), make([]byte, datagramSize)
+	cpuBefore, began, sent := p.cpuTime(), time.Now(), uint64(0)
+	for err == nil && ctx.Err() == nil && time.Since(began) < d {
+		if t == groupCost && float64(sent)*float64(p.members) > copyRate*time.Since(began).Seconds() {
+			time.Sleep(time.Millisecond)
+			continue
+		}
+		_, err = socket.WriteToUDPAddrPort(payload, to)
+		sent++
+	}
+	took := time.Since(began)
+	cpu := p.cpuTime() - cpuBefore
+	after, countErr := p.groupCounts()
+	if err := errors.Join(err, countErr, ctx.Err()); err != nil {
+		return result{}, fmt.Errorf("send to the group: %w", err)
+	}
+	const queries = 5 // which every pod may get
+	if after[1]-before[1] > queries {
+		return result{}, fmt.Errorf("%w: a pod that is no member got %d frames", errWrongPath, after[1]-before[1])
+	}
+	var copies float64
+	for i := len(p.pods); i < p.ports(); i++ {
+		if after[i]-before[i] <= queries {
+			return result{}, fmt.Errorf("member %s: %w", portName(i), errNothingArrived)
+		}
+		copies += float64(after[i] - before[i])
+	}
+	if t == groupCost {
+		return result{value: float64(cpu.Microseconds()) / copies}, nil
+	}
+	return result{value: copies / took.Seconds()}, nil
+}
