@@ -1,0 +1,285 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+)
+
+// everyday is a program of testdata/program.
+type everyday struct {
+	name     string
+	protocol string   // the word by which an Event must name its frames
+	needs    []string // the settings that its Events must name, sorted; it must not work with fewer
+}
+
+const setMulticast = "spec.multicast: {}"
+
+var everydayPrograms = []everyday{
+	{"keepalived", "VRRP", []string{"keepalived=10.0.0.100", "keepalived=fd00:10::100", setMulticast}},
+	{"arping", "10.0.0.100", []string{"arping=10.0.0.100"}},
+	{"avahi", "mDNS", []string{setMulticast}},
+	{"ospf", "OSPF", []string{setMulticast}},
+	{"corosync-udp", "corosync", []string{setMulticast}},
+	{"iperf", "UDP", []string{setMulticast}},
+	{"wakeonlan", "wake-on-LAN", []string{"9"}},
+	{"ping", "ping", []string{setMulticast}},
+	{name: "etherwake"}, {name: "corosync-knet"}, {name: "bgp"}, {name: "ospf-neighbors"}, {name: "nmap"}, {name: "arp-scan"},
+}
+
+// everydayHosts are the hosts that testdata/program expects.
+var everydayHosts = [2]struct{ name, mac, v4, v6 string }{
+	{"a", "02:00:00:00:00:0a", "10.0.0.10/24", "fd00:10::a/64"},
+	{"b", "02:00:00:00:00:0b", "10.0.0.11/24", "fd00:10::b/64"},
+}
+
+func requireEverydayPrograms(t *testing.T) {
+	t.Helper()
+	testnet.SkipInCore(t, "bird, corosync and other daemons")
+	testnet.RequireRoot(t)
+	testnet.RequireTool(t, "keepalived", "arping", "avahi-daemon", "bird", "corosync", "iperf", "wakeonlan", "etherwake", "nmap", "arp-scan", "tcpdump")
+}
+
+// programRun is a program that runs in both hosts.
+type programRun struct {
+	stop  func()
+	ended [2]chan struct{}
+	err   [2]error // valid once ended is closed
+}
+
+func startProgram(t *testing.T, name string, hosts [2]*testnet.NS) *programRun {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	r := &programRun{}
+	for i, ns := range hosts {
+		log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+		testnet.Must(t, err)
+		cmd := ns.Command(ctx, "testdata/program", name, everydayHosts[i].name)
+		cmd.Stdout, cmd.Stderr = log, log
+		testnet.Must(t, cmd.Start(), log.Close())
+		r.ended[i] = make(chan struct{})
+		go func() { r.err[i] = cmd.Wait(); close(r.ended[i]) }()
+		t.Cleanup(func() {
+			<-r.ended[i]
+			if text, _ := os.ReadFile(log.Name()); t.Failed() && r.err[1] != nil {
+				t.Logf("%s in %s:\n%s", name, everydayHosts[i].name, lastLines(string(text), 15))
+			}
+		})
+	}
+	r.stop = func() { cancel(); <-r.ended[0]; <-r.ended[1] }
+	t.Cleanup(r.stop)
+	return r
+}
+
+// works reports whether the program has done its job. It then stops the program.
+func (r *programRun) works(t *testing.T, name string) bool {
+	t.Helper()
+	select {
+	case <-r.ended[1]:
+		if r.err[1] != nil {
+			t.Fatalf("%s has failed in b: %v", name, r.err[1])
+		}
+		r.stop()
+		return true
+	case <-r.ended[0]:
+		t.Fatalf("%s has ended in a: %v", name, r.err[0])
+	default:
+	}
+	return false
+}
+
+// awaitPrograms calls "works" for each program, until it has returned true for all.
+func awaitPrograms(t *testing.T, works func(i int) bool) {
+	t.Helper()
+	began, done := time.Now(), make([]bool, len(everydayPrograms))
+	testnet.Eventually(t, 2*time.Minute, "all programs to work", func() (err error) {
+		for i, p := range everydayPrograms {
+			if done[i] {
+				continue
+			}
+			if done[i] = works(i); done[i] {
+				t.Logf("%s works after %v", p.name, time.Since(began).Round(time.Second))
+			} else {
+				err = errors.Join(err, fmt.Errorf("%s does not", p.name))
+			}
+		}
+		return err
+	})
+}
+
+// The control for TestEverydayProgramsWorkAfterFollowingTheEvents.
+func TestEverydayProgramsWorkOnALinuxBridge(t *testing.T) {
+	t.Parallel()
+	requireEverydayPrograms(t)
+	node := testnet.New(t, "bridges")
+	var runs []*programRun
+	for i, p := range everydayPrograms {
+		node.IP(t, fmt.Sprintf("link add br%d up type bridge", i))
+		var hosts [2]*testnet.NS
+		for j, h := range everydayHosts {
+			hosts[j] = testnet.New(t, h.name)
+			port := fmt.Sprint(h.name, i)
+			testnet.Veth(t, testnet.End{NS: node, Name: port}, testnet.End{NS: hosts[j], Name: "net1", MAC: h.mac, Addrs: []string{h.v4, h.v6}})
+			node.IP(t, fmt.Sprintf("link set %s master br%d", port, i))
+		}
+		runs = append(runs, startProgram(t, p.name, hosts))
+	}
+	awaitPrograms(t, func(i int) bool { return runs[i].works(t, everydayPrograms[i].name) })
+}
+
+// deployment is a program in two pods on two nodes, with a Network of its own. All have the program's name.
+type deployment struct {
+	everyday
+	c    *cluster
+	pods [2]*member
+	run  *programRun
+
+	generation int      // how often the pods were created
+	addresses  []string // the value of their annotation picot.dev/virtual-addresses
+	applied    []string // the settings that were taken from Events
+}
+
+// createPods replaces the pods, as after a change of their template, and starts the program.
+func (d *deployment) createPods() {
+	c, t := d.c, d.c.t
+	if d.run != nil {
+		d.run.stop()
+		c.detachAll(d.pods[:])
+	}
+	d.generation++
+	annotation := ""
+	if len(d.addresses) > 0 {
+		annotation = fmt.Sprintf("picot.dev/virtual-addresses: %q", strings.Join(d.addresses, ", "))
+	}
+	for i, n := range []*lab.Node{c.n1, c.n2} {
+		if old := d.pods[i]; old != nil {
+			c.server.Patch(t, podsPath+old.name+"/status", `{"status": {"phase": "Succeeded"}}`)
+			c.server.Delete(t, podsPath+old.name)
+		}
+		h, r := everydayHosts[i], c.runtime(n)
+		d.pods[i] = &member{cri: r, list: r.list("1.1.0", fmt.Sprintf(`"network": %q`, d.name)),
+			sandbox: r.sandbox(fmt.Sprint(d.name, "-", h.name, d.generation), annotation)}
+		d.pods[i].conf.CapabilityArgs = map[string]any{"mac": h.mac, "ips": []string{h.v4, h.v6}}
+	}
+	c.attachAll(d.pods[:])
+	c.setRunning(d.pods[0].name, d.pods[1].name)
+	d.run = startProgram(t, d.name, [2]*testnet.NS{d.pods[0].NS, d.pods[1].NS})
+}
+
+// The remedies that the test's user understands. The first group is the setting.
+var (
+	multicastRemedy = regexp.MustCompile(`set (spec\.multicast: \{\}) in Network`)
+	broadcastRemedy = regexp.MustCompile(`add (\d+) to spec\.multicast\.broadcastPorts of Network`)
+	addressRemedy   = regexp.MustCompile(`picot\.dev/virtual-addresses: ([\w-]+=[0-9a-f.:]*[0-9a-f])`)
+)
+
+// follow does what an Event says, unless that is done already.
+func (d *deployment) follow(e corev1.Event) {
+	c, t := d.c, d.c.t
+	isNew := func(remedy *regexp.Regexp) (string, bool) {
+		m := remedy.FindStringSubmatch(e.Message)
+		if m == nil || slices.Contains(d.applied, m[1]) {
+			return "", false
+		}
+		t.Logf("%s: %s %s: %s", e.InvolvedObject.Name, e.Type, e.Reason, e.Message)
+		d.applied = append(d.applied, m[1])
+		return m[1], true
+	}
+	network := "/apis/picot.dev/v1alpha1/networks/" + d.name
+	if _, ok := isNew(multicastRemedy); ok {
+		c.server.Patch(t, network, `{"spec": {"multicast": {}}}`)
+	}
+	if port, ok := isNew(broadcastRemedy); ok {
+		c.server.Patch(t, network, `{"spec": {"multicast": {"broadcastPorts": [`+port+`]}}}`)
+	}
+	if address, ok := isNew(addressRemedy); ok {
+		d.addresses = append(d.addresses, address)
+	}
+}
+
+// owns reports whether an Event is about one of the deployment's pods, also an earlier one.
+func (d *deployment) owns(e corev1.Event) bool {
+	name := e.InvolvedObject.Name
+	return e.InvolvedObject.Kind == "Pod" && name[:strings.LastIndex(name, "-")] == d.name
+}
+
+// check compares all Events of the deployment with the expected ones.
+func (d *deployment) check(events []corev1.Event) {
+	t := d.c.t
+	if slices.Sort(d.applied); !slices.Equal(d.applied, d.needs) {
+		t.Errorf("%s works with the settings %q, want %q", d.name, d.applied, d.needs)
+	}
+	wantType, named := corev1.EventTypeWarning, d.protocol == ""
+	if d.protocol == "mDNS" {
+		wantType = corev1.EventTypeNormal
+	}
+	for _, e := range events {
+		if !d.owns(e) {
+			continue
+		}
+		named = named || strings.Contains(e.Message, d.protocol)
+		hasRemedy := slices.ContainsFunc([]*regexp.Regexp{multicastRemedy, broadcastRemedy, addressRemedy}, func(r *regexp.Regexp) bool { return r.MatchString(e.Message) })
+		if !hasRemedy || e.Type != wantType || e.Count > 1 {
+			t.Errorf("%s has an unwanted Event, %d times: %s %s: %s", e.InvolvedObject.Name, e.Count, e.Type, e.Reason, e.Message)
+		}
+	}
+	if !named {
+		t.Errorf("no Event of %s names %s", d.name, d.protocol)
+	}
+}
+
+// Each program starts in a Network with default settings. The test changes only what the Events of its pods say.
+func TestEverydayProgramsWorkAfterFollowingTheEvents(t *testing.T) {
+	t.Parallel()
+	requireEverydayPrograms(t)
+	c := newCluster(t)
+	for i, p := range everydayPrograms {
+		testnet.Must(t, c.AddNetwork(p.name, 100+i, []string{"10.0.0.0/24", "fd00:10::/64"}, ""))
+	}
+	c.start(0)
+	var all []*deployment
+	for _, p := range everydayPrograms {
+		d := &deployment{everyday: p, c: c}
+		d.createPods()
+		all = append(all, d)
+	}
+	var events corev1.EventList
+	var read time.Time
+	awaitPrograms(t, func(i int) bool {
+		if time.Since(read) > time.Second {
+			events, read = corev1.EventList{}, time.Now()
+			c.read("/api/v1/namespaces/default/events", &events)
+		}
+		d := all[i]
+		if d.run.works(t, d.name) {
+			return true
+		}
+		before := len(d.addresses)
+		for _, e := range events.Items {
+			if d.owns(e) {
+				d.follow(e)
+			}
+		}
+		if len(d.addresses) > before {
+			d.createPods()
+		}
+		return false
+	})
+	for _, d := range all {
+		d.check(events.Items)
+	}
+}
