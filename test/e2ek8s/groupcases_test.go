@@ -1,0 +1,268 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/gopacket/gopacket"
+	"github.com/gopacket/gopacket/layers"
+
+	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/k8s/apitest"
+)
+
+// groupHost is a pod whose kernel joins groups. It records which frames its device gets.
+type groupHost struct {
+	*plugged
+	wire *wire
+	// The wire's mutex guards these fields.
+	datagrams map[netip.Addr]int // by their group
+	reports   int                // the IGMP and MLD reports of other hosts
+}
+
+const groupPort = 5001
+
+func (c *cluster) addGroupHost(n *lab.Node, name, annotations string) *groupHost {
+	h := &groupHost{plugged: c.plug(n, name, annotations, `"network": "red"`), datagrams: map[netip.Addr]int{}}
+	h.wire = c.newWireAt(h.Do, "net1")
+	h.wire.onFrame(func(b []byte) {
+		p := gopacket.NewPacket(b, layers.LayerTypeEthernet, gopacket.Default)
+		igmp, icmp := p.Layer(layers.LayerTypeIGMP), p.Layer(layers.LayerTypeICMPv6)
+		switch {
+		case p.Layer(layers.LayerTypeUDP) != nil:
+			group, _ := netip.AddrFromSlice(p.NetworkLayer().NetworkFlow().Dst().Raw())
+			h.datagrams[group]++
+		case igmp != nil && p.NetworkLayer().LayerPayload()[0] != byte(layers.IGMPMembershipQuery),
+			icmp != nil && slices.Contains([]byte{131, 132, 143}, icmp.LayerContents()[0]):
+			h.reports++
+		}
+	})
+	return h
+}
+
+// wantOnly checks that the host has seen no report, and the datagrams of no other group.
+func (h *groupHost) wantOnly(groups ...netip.Addr) {
+	h.c.t.Helper()
+	h.wire.mu.Lock()
+	defer h.wire.mu.Unlock()
+	for group, count := range h.datagrams {
+		if !slices.Contains(groups, group) {
+			h.c.t.Errorf("%s got %d datagrams for %s", h.name, count, group)
+		}
+	}
+	if h.reports > 0 {
+		h.c.t.Errorf("%s got %d reports of other hosts", h.name, h.reports)
+	}
+}
+
+// groupSocket is a socket that has joined a group. It reads numbered datagrams, and fails the test unless they come
+// once and in order.
+type groupSocket struct {
+	*net.UDPConn
+	host  *groupHost
+	group netip.Addr
+	count atomic.Int64
+	lost  atomic.Int64 // between the first datagram and the last
+}
+
+func (h *groupHost) join(group netip.Addr) *groupSocket {
+	t, s := h.c.t, &groupSocket{host: h, group: group}
+	testnet.Must(t, h.Do(func() error {
+		device, err := net.InterfaceByName("net1")
+		if err == nil {
+			s.UDPConn, err = net.ListenMulticastUDP("udp", device, &net.UDPAddr{IP: group.AsSlice(), Port: groupPort})
+		}
+		return err
+	}))
+	ended := make(chan struct{})
+	t.Cleanup(func() { s.Close(); <-ended })
+	go func() {
+		defer close(ended)
+		var last int64
+		for b := make([]byte, 100); ; {
+			n, err := s.Read(b)
+			if err != nil {
+				return
+			}
+			if string(b[8:n]) != group.String() { // Go binds the socket to the wildcard address
+				continue
+			}
+			number := int64(binary.BigEndian.Uint64(b))
+			if number <= last {
+				t.Errorf("%s got datagram %d for %s after %d", h.name, number, group, last)
+			} else if last > 0 {
+				s.lost.Add(number - last - 1)
+			}
+			last = number
+			s.count.Add(1)
+		}
+	}()
+	return s
+}
+
+// wantDatagramsAt waits until each socket has got five more datagrams.
+func wantDatagramsAt(t *testing.T, sockets ...*groupSocket) {
+	t.Helper()
+	var before []int64
+	for _, s := range sockets {
+		before = append(before, s.count.Load())
+	}
+	for i, s := range sockets {
+		testnet.Until(t, fmt.Sprintf("%s to get datagrams for %s", s.host.name, s.group), func() bool { return s.count.Load() >= before[i]+5 })
+	}
+}
+
+// sendTo sends numbered datagrams to the groups until the test ends. It names no device, so the pod's routes choose it.
+func (h *groupHost) sendTo(groups ...netip.Addr) {
+	t := h.c.t
+	var socket *net.UDPConn
+	testnet.Must(t, h.Do(func() (err error) { socket, err = net.ListenUDP("udp", nil); return err }))
+	ended := make(chan struct{})
+	t.Cleanup(func() { <-ended; socket.Close() })
+	go func() {
+		defer close(ended)
+		for number := uint64(1); t.Context().Err() == nil; number++ {
+			for _, group := range groups {
+				_, err := socket.WriteToUDPAddrPort(append(binary.BigEndian.AppendUint64(nil, number), group.String()...), netip.AddrPortFrom(group, groupPort))
+				if err != nil {
+					t.Errorf("send to %s: %v", group, err)
+					return
+				}
+			}
+			time.Sleep(50 * time.Millisecond)
+		}
+	}()
+}
+
+// wantNoCopies waits until five frames of the host in a row have ended at its port, because their group has no member.
+func (h *groupHost) wantNoCopies() {
+	h.c.t.Helper()
+	var since status.Port
+	h.wantPort("its frames find no member", func(p status.Port) bool {
+		if since.Endpoint == "" || p.Local != since.Local || p.Remote != since.Remote {
+			since = p
+		}
+		return p.Ended("group_no_member") >= since.Ended("group_no_member")+5
+	})
+}
+
+// wantGroup waits until the FDBEntry of the host lists the group, or does not.
+func (h *groupHost) wantGroup(group netip.Addr, listed bool) {
+	h.c.t.Helper()
+	h.c.eventually(time.Minute, fmt.Sprintf("%s to be a member of %s: %t", h.name, group, listed), func() error {
+		_, fdb, _ := h.c.lists()
+		for _, e := range fdb {
+			if string(e.Spec.MAC) == h.mac && slices.Contains(strings.Split(e.Status.Groups, ","), group.String()) == listed {
+				return nil
+			}
+		}
+		return errors.New("its FDBEntry says otherwise")
+	})
+}
+
+func newGroupCluster(t *testing.T, args ...string) *cluster {
+	c := newClusterWith(t, apitest.Options{}, args...)
+	testnet.Must(t, c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, "multicast: {}"))
+	c.start(0)
+	return c
+}
+
+// With IGMPv1, IGMPv2 and MLDv1 a host that hears another member's report sends none itself. So each version has two
+// members on one node, and a third on the other.
+func TestGroupsReachTheirMembersInEveryVersion(t *testing.T) {
+	t.Parallel()
+	c := newGroupCluster(t)
+	sender := c.addGroupHost(c.n1, "sender", "")
+	others := []*groupHost{sender, c.addGroupHost(c.n1, "near", ""), c.addGroupHost(c.n2, "far", "")}
+	joined := map[*groupHost][]netip.Addr{}
+	var leaving, staying []*groupSocket
+	for version := 1; version <= 3; version++ {
+		// The groups of each family have the same MAC.
+		groups := []netip.Addr{netip.MustParseAddr(fmt.Sprintf("23%d.1.1.1", 3+version)), netip.MustParseAddr(fmt.Sprintf("ff15::%d:0:101", version))}
+		for i, n := range []*lab.Node{c.n2, c.n2, c.n1} {
+			h := c.addGroupHost(n, fmt.Sprintf("v%d-%d", version, i), "")
+			h.Sysctl(t, "net.ipv4.conf.net1.force_igmp_version", fmt.Sprint(version))
+			h.Sysctl(t, "net.ipv6.conf.net1.force_mld_version", fmt.Sprint(max(version-1, 1)))
+			joined[h] = groups
+			for _, group := range groups {
+				if s := h.join(group); i == 0 && version > 1 { // IGMPv1 cannot leave
+					leaving = append(leaving, s)
+				} else {
+					staying = append(staying, s)
+				}
+			}
+		}
+		sender.sendTo(groups...)
+	}
+	wantDatagramsAt(t, slices.Concat(leaving, staying)...)
+
+	t.Log("one member leaves, and both agents are upgraded")
+	for _, s := range leaving {
+		testnet.Must(t, s.Close())
+	}
+	for _, s := range leaving {
+		s.host.wantGroup(s.group, false)
+	}
+	for _, n := range c.Nodes() {
+		testnet.Must(t, n.TakeOver(testnet.Within(t, time.Minute)))
+	}
+	wantDatagramsAt(t, staying...)
+	for _, s := range staying {
+		if lost := s.lost.Load(); lost > 0 {
+			t.Errorf("%s has lost %d datagrams for %s", s.host.name, lost, s.group)
+		}
+	}
+
+	t.Log("both agents restart while the API server is away")
+	c.way.Cut()
+	for _, n := range c.Nodes() {
+		testnet.Must(t, n.Stop(testnet.Within(t, time.Minute)), n.Start(testnet.Within(t, time.Minute)))
+	}
+	wantDatagramsAt(t, staying...)
+	c.way.Restore()
+
+	for h, groups := range joined {
+		h.wantOnly(groups...)
+	}
+	for _, h := range others {
+		h.wantOnly()
+	}
+}
+
+// No member in this test sends a leave.
+func TestCopiesEndWithTheLastMember(t *testing.T) {
+	t.Parallel()
+	c := newGroupCluster(t, mortal...)
+	group := netip.MustParseAddr("224.0.0.200")
+	sender, silent := c.addGroupHost(c.n1, "sender", ""), c.addGroupHost(c.n2, "silent", "")
+	sender.sendTo(group)
+
+	t.Log("a host that never reports is a member only by the annotation, and until its endpoint ends")
+	listed := c.addGroupHost(c.n2, "listed", "picot.dev/groups: red=224.0.0.200")
+	for _, h := range []*groupHost{silent, listed} {
+		h.Sysctl(t, "net.ipv4.igmp_link_local_mcast_reports", "0")
+	}
+	silent.join(group)
+	wantDatagramsAt(t, listed.join(group))
+	c.detachAll([]*member{listed.member})
+	sender.wantNoCopies()
+	silent.wantOnly()
+
+	t.Log("a member's node is deleted")
+	wantDatagramsAt(t, c.addGroupHost(c.n2, "member", "").join(group))
+	testnet.Must(t, c.n2.Kill())
+	c.server.Delete(t, "/api/v1/nodes/node2")
+	sender.wantNoCopies()
+}
