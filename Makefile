@@ -177,7 +177,7 @@ test: needs-test
 	scripts/test core
 
 # test-all runs all tests in their large sizes (testnet.Long). test-rest runs all that make test leaves out.
-test-all: needs-test needs-test-rest apiserver coredns ovn
+test-all: needs-test needs-test-rest needs-test-cluster apiserver coredns ovn
 	PICOT_LONG=1 scripts/test all
 
 test-rest: needs-test needs-test-rest apiserver coredns ovn

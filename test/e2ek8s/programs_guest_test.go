@@ -1,0 +1,164 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/netns"
+)
+
+// guestScripts is the directory of the scripts that build and start a QEMU guest as KubeVirt does.
+const guestScripts = "../e2ecluster/testdata/vm/"
+
+// keepalivedScript returns a shell script that runs keepalived with an address of each family.
+func keepalivedScript(dir, device string, priority int) string {
+	const instance = "vrrp_instance i%d {\ninterface %s\nvirtual_router_id %[1]d\npriority %[3]d\nvirtual_ipaddress {\n%s\n}\n}\n"
+	config := fmt.Sprintf(instance, 4, device, priority, "10.0.0.100/24") + fmt.Sprintf(instance, 6, device, priority, "fd00:10::100/64")
+	return fmt.Sprintf("cd %s; echo '%s' >conf; exec keepalived -n -l -G -P -f $PWD/conf -p $PWD/pid -r $PWD/vrrp >log 2>&1\n", dir, config)
+}
+
+// converse sends a text to a server, and returns all that the server sends until it closes the connection.
+func converse(inside func(func() error) error, network, address, text string) (string, error) {
+	var conn net.Conn
+	if err := inside(func() (err error) { conn, err = net.DialTimeout(network, address, 2*time.Second); return err }); err != nil {
+		return "", err
+	}
+	defer conn.Close()
+	_, err := io.WriteString(conn, text)
+	err = errors.Join(err, conn.SetDeadline(time.Now().Add(testnet.Patience)))
+	answer, readErr := io.ReadAll(conn)
+	return string(answer), errors.Join(err, readErr)
+}
+
+// qemuPod is a launcher pod with the binding managedTap, whose bridge snoops IGMP and MLD too.
+type qemuPod struct {
+	*plugged
+	files string
+	qemu  *exec.Cmd
+}
+
+// execute sends a command to QEMU, and waits until QEMU has printed a text.
+func (p *qemuPod) execute(command, until string) {
+	t := p.c.t
+	var conn net.Conn
+	p.c.eventually(time.Minute, "QEMU to start", func() (err error) {
+		conn, err = net.Dial("unix", filepath.Join(p.files, p.name+".qmp"))
+		return err
+	})
+	defer conn.Close()
+	_, err := io.WriteString(conn, `{"execute": "qmp_capabilities"}`+command)
+	testnet.Must(t, err, conn.SetDeadline(time.Now().Add(testnet.Patience)))
+	for out, b := "", make([]byte, 4096); !strings.Contains(out, until); {
+		n, err := conn.Read(b)
+		if out += string(b[:n]); err != nil || strings.Contains(out, `"error"`) {
+			t.Fatalf("%s: %v: %s", command, err, out)
+		}
+	}
+}
+
+// A QEMU guest and a pod run keepalived. The guest migrates as the backup and as the master, and neither changes its state.
+func TestKeepalivedInAGuestThatMigrates(t *testing.T) {
+	t.Parallel()
+	if !testnet.Long() {
+		t.Skip("an emulated guest takes minutes: set PICOT_LONG=1")
+	}
+	testnet.RequireRoot(t)
+	testnet.RequireTool(t, "keepalived", "qemu-system-x86_64", "cpio", "busybox", "dhcpcd")
+	files := t.TempDir()
+	_, err := netns.Output(exec.Command(guestScripts+"build", files, "keepalived"))
+	testnet.Must(t, err)
+	c := newGroupCluster(t)
+	c.server.InstallKubeVirt(t)
+	c.server.CreateVM(t, "vm")
+	instance := c.server.StartVM(t, "vm")
+	const annotation = `picot.dev/virtual-addresses: "red=10.0.0.100, red=fd00:10::100"`
+	client, pod := c.plug(c.n1, "client", "", `"network": "red"`), c.plug(c.n2, "pod", annotation, `"network": "red"`)
+
+	launch := func(n *lab.Node, name string, arguments ...string) *qemuPod {
+		r := c.runtime(n)
+		p := &qemuPod{files: files, plugged: &plugged{member: &member{cri: r, list: r.list("1.1.0", `"network": "red"`), sandbox: r.sandbox(name, annotation)}}}
+		c.server.Patch(t, podsPath+name, instance)
+		p.result, err = r.add(p.list, p.sandbox)
+		testnet.Must(t, err)
+		p.mac = p.result.Interfaces[1].Mac
+		c.setRunning(name)
+		p.Exec(t, guestScripts+"handler", "managedTap", "net1")
+		p.qemu = p.Start(t, files+"/launcher", append([]string{name, "net1"}, arguments...)...)
+		return p
+	}
+	guest := launch(c.n1, "launcher")
+	shell := net.JoinHostPort(guest.result.IPs[0].Address.IP.String(), "9")
+	inGuest := func(script string) (out string) {
+		c.eventually(3*time.Minute, "the guest's shell", func() (err error) {
+			out, err = converse(client.Do, "tcp", shell, script+"\nexit\n")
+			return err
+		})
+		return out
+	}
+	migrate := func(n *lab.Node, name string) {
+		target := launch(n, name, "-incoming", "defer")
+		uri := `"arguments": {"uri": "unix:` + name + `.migration"}`
+		target.execute(`{"execute": "migrate-incoming", `+uri+`, "id": "listens"}`, "listens")
+		guest.execute(`{"execute": "migrate-set-capabilities", "arguments": {"capabilities": [{"capability": "events", "state": true}]}}`+
+			`{"execute": "migrate", `+uri+`}`, "completed")
+		c.wantReason(guest.name+".net1", "Migrated")
+		testnet.Must(t, guest.qemu.Process.Kill())
+		c.detachAll([]*member{guest.member})
+		guest = target
+	}
+
+	dir := t.TempDir()
+	startInPod := func(priority int) (stop func()) {
+		ctx, cancel := context.WithCancel(t.Context())
+		cmd := pod.Command(ctx, "sh", "-ec", keepalivedScript(dir, "net1", priority))
+		cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+		testnet.Must(t, cmd.Start())
+		stop = func() { cancel(); _ = cmd.Wait() }
+		t.Cleanup(stop)
+		return stop
+	}
+	// wantMaster waits until the client reaches both addresses at the master. A backup that hears no master takes over
+	// after four seconds, so the client then pings for longer.
+	wantMaster := func(master *plugged, backupLog func() string) {
+		t.Helper()
+		for _, address := range []string{"10.0.0.100", "fd00:10::100"} {
+			c.pings(client.host, address)
+			client.wantOutput("neighbour show "+address, master.mac)
+		}
+		testnet.Until(t, "both instances of the backup to start", func() bool { return strings.Count(backupLog(), "Entering BACKUP STATE") >= 2 })
+		_, err := testnet.Echoes(t.Context(), client, 8, "-w", "120", "10.0.0.100")
+		testnet.Must(t, err)
+		if log := backupLog(); strings.Contains(log, "Entering MASTER STATE") {
+			t.Fatalf("the backup has become a master:\n%s", log)
+		}
+	}
+	guestLog := func() string { return inGuest("cat /run/log") }
+	podLog := func() string { return c.sh(pod, "cat "+dir+"/log") }
+
+	stop := startInPod(150)
+	pod.wantOutput("address show net1", "fd00:10::100/")
+	inGuest("(PATH=/; export PATH; " + keepalivedScript("/run", "eth0", 100) + ") </dev/null >/dev/null 2>&1 &")
+	wantMaster(pod, guestLog)
+	migrate(c.n2, "backup")
+	wantMaster(pod, guestLog)
+
+	stop()
+	testnet.Until(t, "the guest to take over", func() bool { return strings.Count(guestLog(), "Entering MASTER STATE") == 2 })
+	startInPod(50)
+	wantMaster(guest.plugged, podLog)
+	migrate(c.n1, "master")
+	wantMaster(guest.plugged, podLog)
+}
