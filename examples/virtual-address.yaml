@@ -1,14 +1,13 @@
 # keepalived moves 10.17.0.100 between two pods. Both list it as a virtual address, so port security
 # lets them use it, and all nodes follow the gratuitous ARP that keepalived sends. Do not set
 # use_vmac in keepalived: port security allows one MAC.
-# VRRP advertisements are multicast, which picot does not forward: give the peers in
-# unicast_peer of keepalived.conf.
 apiVersion: picot.dev/v1alpha1
 kind: Network
 metadata: {name: service}
 spec:
   namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: default}}
   prefixes: [10.17.0.0/24]
+  multicast: {} # carries the VRRP advertisements
   allocation:
     exclude: [10.17.0.100/32]
   grants: [{namespaces: [default], podLabels: {app: keepalived}, chooseAddress: any}]
