@@ -27,7 +27,7 @@ func (x *run) explainGroup(net table.NetIndex) bool {
 	if !t.Group.IsMulticast() && !t.Group.Is4() {
 		return false
 	}
-	x.step("group", "%s has members: %d", t.Group, t.Members)
+	x.step("group", "members of %s: %d", t.Group, t.Members)
 	for _, c := range t.Copies {
 		out := Copy{Members: c.Members, Verdict: c.Verdict.String()}
 		if c.Reason != walk.ReasonNone {

@@ -30,13 +30,13 @@ func TestTraceListsTheCopiesOfAGroup(t *testing.T) {
 		request Request
 		want    string
 	}{
-		{Request{In: "va", Dst: "239.1.1.1", Dport: "5"}, `^VERDICT local.*policy default/p allows it.* copy to default/b: local copy to node node2, for 1 of its members: remote$`},
+		{Request{In: "va", Dst: "239.1.1.1", Dport: "5"}, `^VERDICT local.*policy default/p allows it.* copy to default/b: local copy to node node2, for 1 of its members: remote frame `},
 		{Request{In: "va", Dst: "239.1.1.1", Dport: "6"}, `^VERDICT remote.* copy to default/b: dropped policy_ingress copy to node node2`},
-		{Request{In: "va", Dst: "ff02::1", Dport: "5"}, `copy to node node3, for 1 of its members: dropped next_hop_unresolved$`},
+		{Request{In: "va", Dst: "ff02::1", Dport: "5"}, `copy to node node3, for 1 of its members: dropped next_hop_unresolved frame `},
 		{Request{In: "va", Dst: "239.1.1.2", Dport: "5"}, `^VERDICT dropped group_isolated`},
-		{Request{In: "va", Dst: "239.1.1.3", Dport: "5"}, `^VERDICT consumed group_no_member.* group 239.1.1.3 has members: 0$`},
+		{Request{In: "va", Dst: "239.1.1.3", Dport: "5"}, `^VERDICT consumed group_no_member.* group members of 239.1.1.3: 0$`},
 		{Request{In: "up0", FromNode: "node2", Network: "red", Src: "10.0.0.13", Dst: "239.1.1.1", Dport: "6"},
-			`^VERDICT dropped policy_ingress.*isolated by policy default/p.* copy to default/b: dropped policy_ingress$`},
+			`^VERDICT dropped policy_ingress.*isolated by policy default/p.* copy to default/b: dropped policy_ingress frame `},
 	} {
 		r, err := Run(n, c.request)
 		testnet.Must(t, err)

@@ -37,9 +37,6 @@ func Print(w io.Writer, r *Result, verbose bool) error {
 	default:
 		row("response", "%s", o.Frame.Text)
 	}
-	for _, line := range r.CopyLines() {
-		row("copy", "%s", line)
-	}
 	for _, n := range r.Notes {
 		row("note", "%s", n)
 	}
@@ -52,7 +49,7 @@ func Print(w io.Writer, r *Result, verbose bool) error {
 // addRow adds one labelled line to the text of a trace.
 type addRow func(label, format string, a ...any)
 
-// printAnswer prints the verdict, and all known causes of losses on the frame's path.
+// printAnswer prints the verdict, the copies for a group, and all known causes of losses on the frame's path.
 func printAnswer(r *Result, row addRow) {
 	verdict := strings.TrimSpace(r.Verdict + " " + r.Reason)
 	if len(r.Faults) > 0 && r.Reason == "" {
@@ -69,6 +66,9 @@ func printAnswer(r *Result, row addRow) {
 	}
 	for _, f := range r.Faults {
 		row("FAULT", "%s", f)
+	}
+	for _, line := range r.CopyLines() {
+		row("copy", "%s", line)
 	}
 	for _, c := range r.LastMinute {
 		for _, d := range Drops(c) {

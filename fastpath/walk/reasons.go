@@ -255,10 +255,10 @@ var reasonTable = [NumReasons]ReasonInfo{
 	ReasonGroupSTP:     {"not_flooded_stp", StageGroup, Expected, "spanning tree BPDU: a picot network has no spanning tree", checkNothing},
 	ReasonGroupLLDP:    {"not_flooded_lldp", StageGroup, Expected, "LLDP: link-local, never forwarded", checkNothing},
 	ReasonGroupARP:     {"not_flooded_arp", StageGroup, Expected, "a broadcast ARP reply or announcement (gratuitous ARP): picot may learn from it, but does not forward it", checkNothing},
-	ReasonGroupOther:   {"not_flooded_other", StageGroup, Notable, "the Network does not carry this broadcast or multicast", checkGroup + ", and lists the UDP port of a broadcast in spec.multicast.broadcastPorts; no setting carries other broadcasts, or multicast that is not IP"},
+	ReasonGroupOther:   {"not_flooded_other", StageGroup, Notable, "the Network does not carry this broadcast or multicast", checkGroup + ", and lists the UDP port of a broadcast in spec.multicast.broadcastPorts; no setting carries other broadcasts, TCP to a group, or multicast that is not IP"},
 	ReasonRARP:         {"not_flooded_rarp", StageGroup, Expected, "RARP announces a host's MAC, as after a live migration: picot may learn from it, but does not forward it", checkNothing},
 
-	ReasonGroupNoMember: {"group_no_member", StageGroup, Expected, "no other running endpoint has joined the multicast group", "picot show groups, if an endpoint should get it; one that sends no IGMP or MLD report needs the annotation picot.dev/groups"},
+	ReasonGroupNoMember: {"group_no_member", StageGroup, Expected, "no other running endpoint has joined the multicast group", "picot show groups, if an endpoint should get it; one that sends no IGMP or MLD report needs the annotation picot.dev/groups, and an endpoint in manifests needs spec.groups"},
 	ReasonGroupIsolated: {"group_isolated", StageGroup, Notable, "the network's isolation rules separate the sender from all other members of the group", "picot show groups, and spec.isolation of the Network"},
 	ReasonGroupRate:     {"group_rate_limit", StageGroup, Notable, "the port sends more than 100 frames per second to all hosts, reports more than 128 groups per second by IGMP and MLD, or its frames to groups need more than 100,000 further copies per second", "which program sends so much: groups are for discovery and heartbeats"},
 
