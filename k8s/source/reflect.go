@@ -175,9 +175,10 @@ func reflectOnce[T runtime.Object](ctx context.Context, s *Source, example T, to
 		o.LabelSelector, o.FieldSelector = l.selector.label, l.selector.field
 		return o
 	}
+	notFound := to.notFound // a list can outlive its reflector, and must not end the next one
 	record := func(ctx context.Context, r request, err error) {
-		if to.notFound != nil && apierrors.IsNotFound(err) {
-			to.notFound()
+		if notFound != nil && apierrors.IsNotFound(err) {
+			notFound()
 			return
 		}
 		s.recordResult(ctx, r, err)
