@@ -70,6 +70,10 @@ func TestOrderOfArrival(t *testing.T) {
 				if err != nil {
 					return err
 				}
+				// A recreated endpoint gets a new segment, so the rounds agree only on whether an entry has one.
+				for j := range got.FDB {
+					got.FDB[j].Segment = min(got.FDB[j].Segment, 1)
+				}
 				if round > 0 {
 					return errors.Join(differ(got.FDB, first[i].FDB), differ(got.Neighbors, first[i].Neighbors))
 				}
