@@ -62,7 +62,7 @@ func (p *podPair) addMembers() error {
 	return nil
 }
 
-// joinGroup makes the members join, and waits until a datagram reaches all of them and nobody else. Their sockets
+// joinGroup makes the members join, and waits until a datagram reaches exactly these members. Their sockets
 // have no port, so the members' kernel discards each datagram.
 func (p *podPair) joinGroup(ctx context.Context) error {
 	if p.members == 0 {

@@ -363,7 +363,7 @@ func (e *Engine) Refusals() *outbox.Reader[walk.Refusal] { return e.refusals }
 // GroupReports returns the reader for the records of the workloads' IGMP and MLD reports.
 func (e *Engine) GroupReports() *outbox.Reader[walk.GroupReport] { return e.groupReports }
 
-// DroppedFlows returns the reader for samples of the flows that workloads are told about.
+// DroppedFlows returns the reader for the samples of dropped flows that become Events.
 func (e *Engine) DroppedFlows() *outbox.Reader[walk.DroppedFlow] { return e.droppedFlows }
 
 // Counters returns a workload port's counters, summed over all workers. Any goroutine may call it.

@@ -11,7 +11,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// Verdict says whether a packet passes the policies of a port, and why.
+// Verdict is the reason for which a packet passes or fails the policies of a port.
 type Verdict uint8
 
 const (

@@ -40,7 +40,7 @@ const (
 // Of returns the kind of the frame b, its IP destination and its UDP destination port. The port is 0 for other protocols
 // and for later fragments.
 //
-// ARP, ND, DHCP, router discovery, IGMP and MLD have the kind None, whatever their destination. So a member can neither
+// ARP, ND, DHCP, router discovery, IGMP and MLD have the kind None for every destination. So a member can neither
 // read nor forge them through a group.
 func Of(b []byte, l *packet.Layout) (k Kind, to packet.IP, port uint16) {
 	if l.L3Len == 0 || l.ChainBroken {

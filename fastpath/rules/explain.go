@@ -33,7 +33,7 @@ func (p *Port) Selecting(d Direction) (list []*model.Policy) {
 	return list
 }
 
-// Explain is like [Port.Match], but tries each rule alone, which is slow. The argument ownAddress says whether an
+// Explain is like [Port.Match], but tries each rule alone, which is slow. The argument ownAddress is true if an
 // ipBlock counts for the peer.
 func (p *Port) Explain(peer *Peer, q Query, ownAddress bool) Explanation {
 	d := q.Direction

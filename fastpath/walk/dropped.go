@@ -70,7 +70,7 @@ func (x *droppedSampler) due(hash uint32, now, repeat int64) bool {
 	return true
 }
 
-// dropSeparated drops a frame that the isolation rules deny. Only its sender is told, if that is the port "from".
+// dropSeparated drops a frame that the isolation rules deny. Only its sender gets an Event, if that is the port "from".
 func (w *Walk) dropSeparated(from *table.Port, f *Frame) {
 	if f.Drop(ReasonSegment); from != nil {
 		w.noteDropped(from, f, DroppedFlow{})

@@ -13,7 +13,7 @@ import (
 // No policy stops ARP, ND or DHCP, because a host needs them before any allowed flow. A frame that only looks like one of
 // them must not become a way to reach other hosts or ports.
 
-// isExempt reports whether the frame f passes port p in direction d, whatever its policies say. "peer" is the other end.
+// isExempt reports whether the frame f passes port p in direction d without a policy check. "peer" is the other end.
 func isExempt(s *table.Snapshot, p *table.Port, d rules.Direction, peer table.Target, f *Frame, l *packet.Layout) bool {
 	n := &s.Networks[p.Net]
 	if l.Proto == packet.ProtoUDP {

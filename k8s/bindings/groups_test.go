@@ -66,7 +66,7 @@ func TestLearnedEntryHasGroupsThatNoEndpointInherits(t *testing.T) {
 		r.setMulticast("{}")
 		r.static.SetGroups(model.MACKey("red", mac(1)), 99, "239.1.1.1")
 		r.wantGroups(1, "mac1~x", "239.1.1.1")
-		r.patch(v1alpha1.ResourceFDBEntries, entry.Name, `{"status":{"groups":null}}`) // as if it was learned anew
+		r.patch(v1alpha1.ResourceFDBEntries, entry.Name, `{"status":{"groups":null}}`) // as if it was learned again
 		r.wantGroups(1, "mac1~x", "239.1.1.1")
 		r.Put(pod("a", 1))
 		r.wantGroups(3, "a:Programmed mac1=a", "")

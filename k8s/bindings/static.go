@@ -83,7 +83,7 @@ func (p *Static) Changed(k source.Object) {
 		if r, _, stored := p.o.Source.Stored(k.Binding); len(concerned) > 0 || stored && p.managedHere(&r) {
 			p.enqueue(k)
 		} else if g, ok := p.reportedGroups(k.Binding, r.Segment); ok && g != r.Groups {
-			p.o.Queue.Enqueue(k, writer.Learned) // learning has written the entry anew, without its groups
+			p.o.Queue.Enqueue(k, writer.Learned) // learning has recreated the entry, without its groups
 		} else {
 			// No local endpoint needs this as a static binding. But the queue may be waiting to write it as a
 			// learned binding, and must hear of the change. Touch keeps the priority of that write, whereas

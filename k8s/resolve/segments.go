@@ -116,8 +116,8 @@ func (r *Resolver) remembered(e *endpointRow) (model.Endpoint, bool) {
 	return last, ok && (last.UID == e.UID || e.Kept && last.Interface == e.Interface && cniapi.IsDeviceName(e.Interface))
 }
 
-// numberManifests sets the segments of endpoints from manifests. Every node must compute the same ones, whatever it
-// has read earlier. If endpoints of one node have the same candidate, none gets it, so that a segment never passes
+// numberManifests sets the segments of endpoints from manifests. Every node must compute the same ones, regardless of
+// its history. If endpoints of one node have the same candidate, none gets it, so that a segment never passes
 // from one endpoint to another.
 func numberManifests(endpoints []*endpointRow) {
 	type number struct {

@@ -13,8 +13,8 @@ import (
 	"picot.dev/picot/internal/lab/testnet"
 )
 
-// A guest announces itself once, while its agent cannot store the bindings. They are stored later, whatever happens
-// to that agent.
+// A guest announces itself once, while its agent cannot store the bindings. They are stored later, also if
+// that agent ends.
 func TestOneAnnouncementIsEnough(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]func(t *testing.T, l *learnLab, announce func()){

@@ -69,7 +69,7 @@ type IsolationPeer struct {
 
 	// Numbered is true if the peer is a segment number, as in a Network that an earlier version of picot stored.
 	Numbered bool `json:"-"`
-	// Mistake says why the peer could not be decoded, if so.
+	// Mistake is the error from decoding the peer, or empty.
 	Mistake string `json:"-"`
 }
 
