@@ -152,6 +152,14 @@ func (p *Packet) advance(e entry, tick int64) entry {
 // store writes the entry e of the flow of p into the word that held "old", or into a new one if that is nil. It also
 // records that the two hosts have a flow, for their later fragments.
 func (t *Table) store(p *Packet, hash uint64, word *atomic.Uint64, old, e entry, tick int64) {
+	// The hosts' entry comes first, because in a full bucket it could displace the new flow.
+	hosts := t.hash(p, anyFlow(e.opener()))
+	fresh := newEntry(hosts, e.opener()).until(tick + datagramLife)
+	if w, was := t.find(hosts, tick); w == nil {
+		t.insert(hosts, fresh, tick)
+	} else if was != fresh {
+		w.CompareAndSwap(uint64(was), uint64(fresh))
+	}
 	switch {
 	case word == nil:
 		t.insert(hash, e, tick)
@@ -164,13 +172,6 @@ func (t *Table) store(p *Packet, hash uint64, word *atomic.Uint64, old, e entry,
 		if word, old = t.find(hash, tick); word != nil && p.kind != request {
 			word.CompareAndSwap(uint64(old), uint64(p.advance(old, tick)))
 		}
-	}
-	hash = t.hash(p, anyFlow(e.opener()))
-	e = newEntry(hash, e.opener()).until(tick + datagramLife)
-	if word, old = t.find(hash, tick); word == nil {
-		t.insert(hash, e, tick)
-	} else if old != e {
-		word.CompareAndSwap(uint64(old), uint64(e))
 	}
 }
 
