@@ -127,7 +127,7 @@ func (l *Learned) Decide(o source.Object) writer.Op {
 	if !ok {
 		return writer.Op{}
 	}
-	b, binds, there := l.o.Source.Stored(k)
+	b, binds, there := l.o.Source.Trusted(k)
 	if r, ok := cachedConflict(&w, &b, binds, there); ok {
 		l.finish(w, r)
 		return writer.Op{}
@@ -198,7 +198,7 @@ const rereadTimeout = 5 * time.Second
 // that state in the result for w. It uses the cache if the cache already shows the conflicting change, and
 // asks the API server otherwise.
 func (l *Learned) reread(w *pendingWrite) model.Result {
-	b, binds, there := l.o.Source.Stored(w.Key)
+	b, binds, there := l.o.Source.Trusted(w.Key)
 	if r, ok := cachedConflict(w, &b, binds, there); ok {
 		return r
 	}

@@ -5,6 +5,7 @@ package bindings
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
@@ -209,4 +210,24 @@ func (r *rig) pending() int {
 	r.learned.mu.Lock()
 	defer r.learned.mu.Unlock()
 	return len(r.learned.pending)
+}
+
+// Learning ignores watch events that are older than the version in a conflict, so that version must not be one that a
+// restore has undone.
+func TestConflictAfterARestoreHasTheRestoredVersion(t *testing.T) {
+	forBothKinds(t, func(r *rig, k model.Key, b model.Binding) {
+		want := r.write(model.OpCreate, k, b).Version
+		restore := r.Backup()
+		b.Version = want
+		b.LastObserved += time.Minute.Microseconds()
+		r.write(model.OpRefresh, k, b)
+		time.Sleep(time.Second)
+		restore()
+		for noticed := false; !noticed; time.Sleep(time.Millisecond) {
+			r.locked(func() { noticed = slices.Contains(r.reports, "restored") })
+		}
+		if x := r.write(model.OpCreate, k, b); x.Outcome != model.Conflict || x.Current == nil || x.Current.Version != want {
+			r.t.Errorf("%+v, %+v, want a conflict with %+v", x, x.Current, want)
+		}
+	})
 }

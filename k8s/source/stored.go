@@ -19,6 +19,17 @@ func (s *Source) Stored(k model.Key) (b model.Binding, binds, ok bool) {
 	return *r.value, bindingOrReservation(k, r) != nil, true
 }
 
+// Trusted is like Stored, but omits a binding that has not been listed again since etcd was restored from a backup.
+func (s *Source) Trusted(k model.Key) (b model.Binding, binds, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r := s.p.tableOf(k).get(k)
+	if r == nil || r.rv>>versionBits != s.p.epoch {
+		return b, false, false
+	}
+	return *r.value, bindingOrReservation(k, r) != nil, true
+}
+
 // notifyStored reports a change of the binding k to Options.Feedback. The arguments "old" and "now" are the
 // binding before and after the change. Each is nil if the object is missing, invalid or incomplete.
 //
