@@ -129,9 +129,13 @@ func TestWhatPassesAnIsolatedPort(t *testing.T) {
 		for _, a := range db.Addresses {
 			v := c.converseByUDP(web, db, a, 5432)
 			testnet.Must(t, say(v.client, v.server, 20000, testnet.Patience), say(v.server, v.client, 20000, testnet.Patience), v.server.Close())
-			if err := say(v.client, v.client, 1, testnet.Patience); !errors.Is(err, syscall.ECONNREFUSED) {
-				t.Errorf("a datagram to a closed port of %s: %v, want an ICMP error", a, err)
-			}
+			// A process that another test has just forked keeps the closed socket open until it calls exec.
+			testnet.Eventually(t, 0, "an ICMP error from a closed port of "+a.String(), func() error {
+				if err := say(v.client, v.client, 1, time.Second); !errors.Is(err, syscall.ECONNREFUSED) {
+					return errors.Join(errors.New("the port did not refuse the datagram"), err)
+				}
+				return nil
+			})
 		}
 
 		for _, n := range c.Nodes() {
