@@ -1564,7 +1564,7 @@ spec:
                 type: integer
               isolation:
                 description: |-
-                  isolation restricts which hosts may send to which, whatever the tenants' policies allow.
+                  isolation restricts which hosts may send to which. No tenant's policy can override it.
                   It keeps no state, and applies to all frames. If it is unset, all hosts may send to each
                   other.
                 properties:

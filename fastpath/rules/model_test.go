@@ -179,8 +179,8 @@ func (d dice) isolation() model.Isolation {
 		return model.IsolationPeer{SameNamespace: d.IntN(3) == 0, Namespaces: d.namespaces(), Pods: d.selector()}
 	}
 	// Rules that match nothing move the others into a second word.
-	nobody := []model.IsolationPeer{{Namespaces: model.NamespaceNamed("none")}}
-	rules := slices.Repeat([]model.IsolationRule{{From: nobody, To: nobody}}, oneOf(d, 0, 62))
+	unmatched := []model.IsolationPeer{{Namespaces: model.NamespaceNamed("none")}}
+	rules := slices.Repeat([]model.IsolationRule{{From: unmatched, To: unmatched}}, oneOf(d, 0, 62))
 	return model.Isolation{DefaultDeny: d.IntN(2) == 0, Rules: append(rules, several(d, 0, 4, func() model.IsolationRule {
 		return model.IsolationRule{From: several(d, 1, 2, peer), To: several(d, 1, 2, peer)}
 	})...)}

@@ -20,11 +20,11 @@ func TestWhichAddressesCountForLabelsAndBlocks(t *testing.T) {
 		{To: prefix("192.168.0.0/16"), Via: []netip.Addr{addr("10.0.0.4")}}, {To: prefix("fe80::a9fe/128"), Via: []netip.Addr{addr("10.0.0.4")}},
 	})
 	member := rules.Member{Namespace: "x", Profile: model.NewProfile(nil, nil)}
-	router, stranger := member, member
-	router.Router, stranger.Namespace = true, "y"
+	router, otherTenant := member, member
+	router.Router, otherTenant.Namespace = true, "y"
 	testnet.Must(t, b.SetNetwork(network), b.SetPort(Port{ID: id, Network: 1, Segment: 1, Member: member}))
 	b.SetRouters(1, []Router{{Address: addr("10.0.0.4"), MAC: testMAC(4)}})
-	for i, m := range []rules.Member{member, member, router, member, stranger} {
+	for i, m := range []rules.Member{member, member, router, member, otherTenant} {
 		n := i + 1
 		testnet.Must(t, b.SetMember(1, "n1", Segment(n), m), b.SetFDB(1, FDBEntry{MAC: testMAC(n), Node: "n1", Segment: Segment(n)}),
 			b.SetNeighbor(1, NeighborEntry{IP: netip.AddrFrom4([4]byte{10, 0, 0, byte(n)}), MAC: testMAC(n)}))

@@ -58,10 +58,10 @@ func TestAFlowOutlastsTheArrivalOfItsPeersNeighbor(t *testing.T) {
 
 func TestNoOtherNamespaceRepliesFromAVirtualAddress(t *testing.T) {
 	withFreeAddress(t, func(x *talk, virtual netip.Addr) {
-		stranger := Member("open")
-		stranger.Namespace = "other"
+		otherTenant := Member("open")
+		otherTenant.Namespace = "other"
 		x.Must(x.SetFDB(Red, table.FDBEntry{MAC: MACVM, Node: "node2", Segment: 8}))
-		x.Must(x.SetMember(Red, "node2", 8, stranger))
+		x.Must(x.SetMember(Red, "node2", 8, otherTenant))
 		x.Must(x.SetNeighbor(Red, table.NeighborEntry{IP: virtual, MAC: MACD, Static: true, Virtual: true}))
 		x.allow(nothing, notIsolated)
 		x.passes("query", x.with(MACD, virtual).out(udp(999, 53)))

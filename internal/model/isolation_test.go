@@ -8,7 +8,7 @@ func TestIsolationRulesAreExceptionsForWhomTheyName(t *testing.T) {
 	member := func(namespace, app string) Party {
 		return Party{Namespace: namespace, Label: NewProfile(map[string]string{"app": app}, nil).Label}
 	}
-	web, db, guest, stranger, outside := member("shop", "web"), member("shop", "db"), member("lab", "web"), member("new", "web"), Party{Outside: true}
+	web, db, guest, otherTenant, outside := member("shop", "web"), member("shop", "db"), member("lab", "web"), member("new", "web"), Party{Outside: true}
 	namespaces := map[string]Namespace{"shop": {Labels: map[string]string{"team": "a"}}, "lab": {}}
 	members, team := IsolationPeer{}, IsolationPeer{Namespaces: Selector{{Key: "team", Values: []string{"a"}}}}
 	ownDB := IsolationPeer{SameNamespace: true, Pods: Selector{{Key: "app", Values: []string{"db"}}}}
@@ -24,7 +24,7 @@ func TestIsolationRulesAreExceptionsForWhomTheyName(t *testing.T) {
 		{IsolationPeer{Outside: true}, team, outside, db, true, false},
 		{IsolationPeer{Outside: true}, ownDB, outside, db, false, true},
 		{team, members, guest, db, false, true},
-		{team, members, stranger, db, false, false}, // the labels of its namespace are unknown
+		{team, members, otherTenant, db, false, false}, // the labels of its namespace are unknown
 	} {
 		rules := []IsolationRule{{From: []IsolationPeer{c.senders}, To: []IsolationPeer{c.receivers}}}
 		deny, allow := Isolation{DefaultDeny: true, Rules: rules}, Isolation{Rules: rules}
