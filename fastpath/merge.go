@@ -10,12 +10,18 @@ import (
 
 	"picot.dev/picot/fastpath/gro"
 	"picot.dev/picot/fastpath/walk"
+	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/xsk"
 )
 
 // AF_XDP cannot send a packet of many segments. An AF_XDP port therefore gets a packet socket for that, when it
 // first needs one. No two ports share such a socket, so a workload that holds on to its packets fills only its
 // own send buffer.
+//
+// The kernel does not keep the order between the two sockets. For example, a veth with rx-udp-gro-forwarding or
+// rx-gro-list queues only the packet socket's frames for NAPI (veth_skb_is_eligible_for_gro in
+// drivers/net/veth.c), and a pod can change that at any time. So each flow uses one socket: once the packet socket
+// is open, it sends all TCP frames of the port, and the tx ring sends all others.
 
 const (
 	// mergeFrom is the minimum number of TCP segments for which merging saves more than its extra system
@@ -54,20 +60,48 @@ func (w *worker) sendWhole(k *sock, pieces [][]byte) (walk.DropReason, bool) {
 	return walk.ReasonNone, false
 }
 
-// sendGSO writes one packet to the packet socket of k, which it opens first if necessary.
-func (w *worker) sendGSO(k *sock, pieces [][]byte) unix.Errno {
-	if k.xs != nil && k.xs.TXQueued() > 0 {
-		return unix.EAGAIN // the packet must not overtake the frames in the tx ring
+// openPacket reports whether k has a packet socket, which it opens first if necessary.
+func (w *worker) openPacket(k *sock) bool {
+	if k.packet != nil {
+		return true
 	}
-	if k.packet == nil {
-		var err error
-		if k.packet, err = k.xs.OpenGSO(); err != nil {
-			if k.sendGSO = nil; !errors.Is(err, xsk.ErrNoGSO) {
-				w.eng.fallBack("TCP segments are not merged for a port", err)
-			}
-			return unix.ENOTSUP
+	if w.reap(k); k.xs.Outstanding() > 0 {
+		return false // TCP frames could overtake those that the workload has not yet received from the tx ring
+	}
+	var err error
+	if k.packet, err = k.xs.OpenGSO(); err != nil {
+		if k.sendGSO = nil; !errors.Is(err, xsk.ErrNoGSO) {
+			w.eng.fallBack("TCP segments are not merged for a port", err)
 		}
 	}
+	return err == nil
+}
+
+// transmit sends k.staged[from:to] in their order, each frame through the socket for its protocol.
+func (w *worker) transmit(k *sock, from, to int) {
+	for from < to {
+		end, viaPacket := to, k.xs == nil
+		if k.xs != nil && k.packet != nil {
+			viaPacket = w.isTCP(k.staged[from])
+			for end = k.skipFrames(from, 1); end < to && w.isTCP(k.staged[end]) == viaPacket; {
+				end = k.skipFrames(end, 1)
+			}
+		}
+		if viaPacket {
+			w.transmitPackets(k, from, end)
+		} else {
+			w.transmitRing(k, from, end)
+		}
+		from = end
+	}
+}
+
+func (w *worker) isTCP(first xsk.Desc) bool {
+	return packet.IsTCP(w.mem.Frame(first.Addr, int(first.Len)))
+}
+
+// sendGSO writes one packet to the packet socket of k.
+func (w *worker) sendGSO(k *sock, pieces [][]byte) unix.Errno {
 	out := &w.packets.writer
 	out.Reset()
 	out.Add(pieces...)
@@ -85,6 +119,9 @@ func (w *worker) sendMerged(k *sock) (done int) {
 		}
 		end := i + w.merge(k.staged[i:])
 		if w.merged.Segments() >= mergeFrom {
+			if !w.openPacket(k) {
+				return done
+			}
 			w.transmit(k, done, i)
 			reason, ok := w.sendWhole(k, w.merged.Finish())
 			switch {

@@ -19,13 +19,49 @@ import (
 	"picot.dev/picot/xsk"
 )
 
+// fakePacketSocket gives an AF_XDP port of the first worker a socket in place of its packet socket. It returns a
+// function that counts the packets sent on it since the last call.
+func (r *rig) fakePacketSocket(port table.PortID) (sent func() int) {
+	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
+	r.Must(err)
+	r.t.Cleanup(func() { _ = unix.Close(fds[1]) })
+	w := r.workers[0]
+	w.do(func() { w.byPort[port.Index()].packet = xsk.PacketFromFD(fds[0]) })
+	return func() (n int) {
+		for ; ; n++ {
+			if got, _ := unix.Read(fds[1], make([]byte, 1)); got <= 0 {
+				return n
+			}
+		}
+	}
+}
+
+// Once a port has a packet socket, its TCP frames use only that, and all other frames only the tx ring.
+func TestEachFlowUsesOneSocket(t *testing.T) {
+	r := newRig(t, Config{Workers: 1})
+	sent := r.fakePacketSocket(r.PortB)
+	tcp4, _ := tcpTo(t, MACB, false, 10)
+	tcp6, _ := tcpTo(t, MACB, true, 10)
+	udp := UDPTo(t, MACB, IPB, 9)
+	r.workers[0].do(func() {
+		for _, frame := range [][]byte{udp, tcp4, tcp6, udp, udp, tcp4} {
+			r.kernels[r.PortA].Deliver(frame)
+		}
+	})
+	r.accounted(r.PortA, 6)
+	ring := r.kernels[r.PortB].Sent()
+	if n := sent(); n != 3 || len(ring) != 3 || slices.ContainsFunc(ring, packet.IsTCP) {
+		t.Errorf("%d frames used the packet socket and %d the tx ring, want the 3 of TCP and the 3 of UDP", n, len(ring))
+	}
+}
+
 // A run of segments leaves as one packet in its place among the other frames, or one by one if the
 // device refuses. Each segment is counted either way.
 func TestSegmentsAreMergedInOrder(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		errno  unix.Errno
-		before []int // frames in the ring at each try
+		before []int // single frames sent before each try
 		merged uint64
 	}{
 		{"taken", 0, []int{1, 3}, 2 * 7},
@@ -35,6 +71,7 @@ func TestSegmentsAreMergedInOrder(t *testing.T) {
 			r := newRig(t, Config{Workers: 1})
 			w := r.workers[0]
 			var before []int
+			sent := r.fakePacketSocket(r.PortB)
 			w.do(func() {
 				k := w.byPort[r.PortB.Index()]
 				k.sendGSO = func(*worker, *sock, [][]byte) unix.Errno {
@@ -57,7 +94,7 @@ func TestSegmentsAreMergedInOrder(t *testing.T) {
 				r.accounted(r.PortA, 10*(i+1))
 				w.do(func() { w.byPort[r.PortB.Index()].mergeAt *= 1 << 20 }) // however slow the machine is
 			}
-			got, single := r.Counters(r.PortB.Index()), len(r.kernels[r.PortB].Sent())
+			got, single := r.Counters(r.PortB.Index()), sent()
 			if !slices.Equal(before, c.before) || got.TX != 20 || got.TXMerged != c.merged || single != 20-int(c.merged)*8/7 || r.Audit().Batch != 0 {
 				t.Errorf("tries after %v frames, %d single ones, %+v, %+v", before, single, got, r.Audit())
 			}
@@ -69,6 +106,7 @@ func TestRefusedPacketOfAnotherPortDoesNotPauseMerging(t *testing.T) {
 	r := newRig(t, Config{Workers: 1})
 	a, w := r.plugTap(r.PortA, 0), r.workers[0]
 	var k *sock
+	r.fakePacketSocket(r.PortB)
 	w.do(func() {
 		k = w.byPort[r.PortB.Index()]
 		k.sendGSO = func(*worker, *sock, [][]byte) unix.Errno { return unix.ENOBUFS }

@@ -148,7 +148,7 @@ func (w *worker) refuse(n int) {
 	w.unflushed++
 }
 
-// transmitPackets sends k.staged[from:to] on an af_packet port, counts the frames, and frees their chunks.
+// transmitPackets sends k.staged[from:to] on a packet socket, counts the frames, and frees their chunks.
 func (w *worker) transmitPackets(k *sock, from, to int) {
 	out := &w.packets.writer
 	out.Reset()
@@ -183,7 +183,7 @@ func (k *sock) skipFrames(at, n int) int {
 	return at
 }
 
-// sendFailed returns the drop reason for a packet that the kernel refused on the af_packet port k.
+// sendFailed returns the drop reason for a packet that the kernel refused on the packet socket of k.
 func (w *worker) sendFailed(k *sock, errno unix.Errno) walk.DropReason {
 	switch errno {
 	case unix.ENETDOWN:

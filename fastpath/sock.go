@@ -200,17 +200,10 @@ func (w *worker) flush(k *sock) {
 	k.staged, k.cells = k.staged[:0], k.cells[:0]
 }
 
-// transmit moves k.staged[from:to] into the tx ring and asks the kernel to send. It drops the frames that do
+// transmitRing moves k.staged[from:to] into the tx ring and asks the kernel to send. It drops the frames that do
 // not fit into the ring.
-func (w *worker) transmit(k *sock, from, to int) {
+func (w *worker) transmitRing(k *sock, from, to int) {
 	descs := k.staged[from:to]
-	if len(descs) == 0 {
-		return
-	}
-	if k.xs == nil {
-		w.transmitPackets(k, from, to)
-		return
-	}
 	if k.xs.TXFree() < len(descs) {
 		w.reap(k)
 		w.kick(k)

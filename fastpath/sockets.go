@@ -143,8 +143,8 @@ func (w *worker) register(k *sock) error {
 	}
 	w.socks[k.slot] = k
 	for _, m := range k.shard.members {
-		// Do not merge TCP segments for a port that has several sockets. A merged packet is not sent through
-		// a tx ring, so it could overtake earlier frames that still wait in one of the port's rings.
+		// Do not merge TCP segments for a port that has several sockets. The kernel may choose a packet
+		// socket's transmit queue by the CPU (XPS), so a worker that changes its CPU could reorder a flow.
 		if m != k && m.port == k.port {
 			m.sendGSO, k.sendGSO = nil, nil
 		}

@@ -63,11 +63,14 @@ func (w *worker) emitWhole(t *sock, p *offload.Packet) bool {
 		return false
 	}
 	header, frame, ok := p.Whole()
-	if !ok {
-		return false
+	if !ok || t.xs != nil && !packet.IsTCP(frame) {
+		return false // the other frames of this flow use the tx ring; see merge.go
 	}
 	if len(t.staged) > 0 {
 		w.flushAll()
+	}
+	if t.sendGSO == nil || !w.openPacket(t) {
+		return false
 	}
 	w.pieces = append(w.pieces[:0], header, frame)
 	reason, ok := w.sendWhole(t, w.pieces)

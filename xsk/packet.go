@@ -42,11 +42,11 @@ func OpenPacket(ifindex int) (*PacketSocket, error) {
 // PacketFromFD takes ownership of a descriptor that [OpenPacket] opened in another process.
 func PacketFromFD(fd int) *PacketSocket { return &PacketSocket{fd: fd} }
 
-// ErrNoGSO reports that a packet socket could not send through the device of an AF_XDP socket in order.
+// ErrNoGSO reports that a packet socket cannot or should not send through the device of an AF_XDP socket.
 var ErrNoGSO = errors.New("the AF_XDP socket uses zero-copy, or its device is in another network namespace")
 
 // OpenGSO opens a socket that only sends, through the device of s. Like AF_XDP it bypasses the queueing
-// discipline, so its packets keep their order with those of an empty TX ring. The kernel refuses a packet of
+// discipline, but the kernel does not keep the order between the two sockets. The kernel refuses a packet of
 // many segments on it if the device has no segmentation offload.
 func (s *Socket) OpenGSO() (*PacketSocket, error) {
 	if s.negotiated.ZeroCopy {
