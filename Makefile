@@ -261,9 +261,9 @@ check-vulnerabilities: build-release
 check-workflows:
 	$(ACTIONLINT) .github/workflows/*.yaml
 
-bench: needs-bench build-release
+bench: needs-bench build-release ovn
 	GOBIN=$(CURDIR)/bin $(GO) install $(WIREGUARD)
-	bin/picot-bench --wireguard-go bin/wireguard
+	bin/picot-bench --wireguard-go bin/wireguard --ovs "$$(test/lab/ovn/release 26.03)"
 
 bench-check:
 	scripts/bench-check $(BASE)

@@ -29,6 +29,11 @@ type Config struct {
 	Binary   string        // the path of the picot program, for the benchmarks that start an agent
 	// WireGuard is the path of the program wireguard-go. If it is empty, the comparison with it is skipped.
 	WireGuard string
+	// OVS is a directory with the programs of Open vSwitch in bin and their schemas in share, for the rows
+	// with user-space TSO. If it is empty, the installed Open vSwitch runs.
+	OVS string
+	// Previous is the path of an older picot program. If it is set, further rows compare Binary with it.
+	Previous string
 	// Progress, if set, is called with a line of text before each benchmark.
 	Progress func(string)
 }
@@ -43,13 +48,14 @@ type Benchmark struct {
 // List returns all benchmarks, in the order in which they run.
 func List() []Benchmark {
 	return []Benchmark{
-		podBenchmark("stream", "one TCP stream between two pods of a node, against a bridge"),
-		podBenchmark("streams", "four TCP streams and the segments sent again, against a bridge and against one stream"),
+		podBenchmark("stream", "one TCP stream between two pods of a node, against a bridge and Open vSwitch"),
+		podBenchmark("streams", "four TCP streams and the segments sent again, against a bridge, Open vSwitch and one stream"),
 		podBenchmark("nodes", "one TCP stream between two nodes by both transports, against a bridge with VXLAN and against wireguard-go"),
 		podBenchmark("datagrams", "64-byte UDP datagrams from a socket, against a bridge"),
 		podBenchmark("policies", "TCP and small datagrams with 1,000 policies among 10,000 pods, against none"),
 		podBenchmark("groups", "datagrams to 1, 16 and 256 members on two nodes, against a snooping bridge with VXLAN"),
 		podBenchmark("ping", "round trips on an idle node with a sleeping and with a polling worker, against a bridge"),
+		podBenchmark("neighbours", "round trips while two pods run four TCP streams, against a bridge, VXLAN and Open vSwitch"),
 		{"overload", "rate at three times the peak load; latency at 10, 50 and 90 % of it, against a bridge", benchOverload},
 		{"veth", "veth to veth on one core: bare AF_XDP, kernel bridge and XDP redirect, asavie/xdp, OVS netdev-afxdp", benchVeth},
 		{"srv6", "SRv6 encapsulation on one core, against the kernel's seg6 l2encap", benchSRv6},
@@ -80,7 +86,7 @@ func Suite(name string) ([]string, error) {
 
 // mainSuite returns the names of the benchmarks with which a report begins.
 func mainSuite() []string {
-	return []string{"stream", "streams", "nodes", "datagrams", "ping", "overload"}
+	return []string{"stream", "streams", "nodes", "datagrams", "ping", "neighbours", "overload"}
 }
 
 // session holds the configuration, the report and the sizes that all benchmarks of one run share.

@@ -68,6 +68,13 @@ func newLiveAgent(s *session, ports int, args ...string) (a *liveAgent, err erro
 	return a, setUpNode(a.host, a.pods, a.dir, ports)
 }
 
+// previousBuild returns a copy of the session whose agents run the older picot.
+func (s *session) previousBuild() *session {
+	older := *s
+	older.Binary = s.Previous
+	return &older
+}
+
 // startLiveAgent creates and starts an agent, and waits until it has attached all ports. After an error the
 // caller has nothing to close.
 func startLiveAgent(ctx context.Context, s *session, ports int, args ...string) (*liveAgent, error) {

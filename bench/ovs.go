@@ -3,6 +3,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,11 +14,15 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/internal/netns"
 )
 
-// ovs is a private Open vSwitch with the userspace datapath and AF_XDP ports. Its polling thread never
+// ovs is a private Open vSwitch with the userspace datapath. With AF_XDP ports its polling thread never
 // sleeps, so the benchmark stops the process while other forwarders run.
 type ovs struct {
+	host    *netns.Namespace
+	release string // see Config.OVS
 	dir     string
 	daemons []*exec.Cmd // the started Open vSwitch daemons: ovsdb-server, then ovs-vswitchd
 	log     *os.File
@@ -26,8 +31,6 @@ type ovs struct {
 // errNoOVS means that Open vSwitch could not be started, so the comparison with it is skipped.
 var errNoOVS = errors.New("OVS netdev-afxdp is not available")
 
-const ovsSchema = "/usr/share/openvswitch/vswitch.ovsschema"
-
 // ovsForwarder starts Open vSwitch as the forwarder between the devices w.in and w.out.
 func ovsForwarder(w wires) (forwarder, error) {
 	for _, tool := range []string{"ovsdb-tool", "ovsdb-server", "ovs-vswitchd", "ovs-vsctl", "ovs-ofctl"} {
@@ -35,8 +38,8 @@ func ovsForwarder(w wires) (forwarder, error) {
 			return nil, fmt.Errorf("%w: %w", errNoOVS, err)
 		}
 	}
-	o := &ovs{}
-	if err := o.start(w); err != nil {
+	o := &ovs{host: w.host}
+	if err := o.connect(w); err != nil {
 		log := ""
 		if o.dir != "" {
 			b, _ := os.ReadFile(filepath.Join(o.dir, "log"))
@@ -58,7 +61,22 @@ func lastWarning(log string) string {
 	return last
 }
 
-func (o *ovs) start(w wires) (err error) {
+// program returns the path of one of Open vSwitch's programs.
+func (o *ovs) program(name string) string {
+	if o.release == "" {
+		return name
+	}
+	return filepath.Join(o.release, "bin", name)
+}
+
+func (o *ovs) vsctl(args ...string) (string, error) {
+	args = append([]string{"--db=unix:" + filepath.Join(o.dir, "db.sock"), "--timeout=60"}, args...)
+	out, err := netns.Output(o.host.Command(context.Background(), o.program("ovs-vsctl"), args...))
+	return strings.TrimSpace(out), err
+}
+
+// start starts the daemons with one setting of other_config.
+func (o *ovs) start(setting string) (err error) {
 	if o.dir, err = os.MkdirTemp("", "picot-bench-ovs-"); err != nil {
 		return err
 	}
@@ -66,40 +84,47 @@ func (o *ovs) start(w wires) (err error) {
 		return err
 	}
 	db, sock := filepath.Join(o.dir, "conf.db"), filepath.Join(o.dir, "db.sock")
-	if err := runIn(w.host, "ovsdb-tool", "create", db, ovsSchema); err != nil {
+	schema := filepath.Join(cmp.Or(o.release, "/usr"), "share/openvswitch/vswitch.ovsschema")
+	if err := runIn(o.host, o.program("ovsdb-tool"), "create", db, schema); err != nil {
 		return err
 	}
-	if err := o.daemon(w, "ovsdb-server", db, "--remote=punix:"+sock, "--unixctl="+filepath.Join(o.dir, "db.ctl"), "--no-chdir"); err != nil {
+	if err := o.daemon("ovsdb-server", db, "--remote=punix:"+sock, "--unixctl="+filepath.Join(o.dir, "db.ctl"), "--no-chdir"); err != nil {
 		return err
 	}
 	if err := waitFor(patience, func() bool { _, err := os.Stat(sock); return err == nil }); err != nil {
 		return fmt.Errorf("ovsdb-server: %w", err)
 	}
-	vsctl := func(args ...string) error {
-		return runIn(w.host, "ovs-vsctl", append([]string{"--db=unix:" + sock, "--timeout=10"}, args...)...)
-	}
-	if err := vsctl("--no-wait", "init", "--", "set", "Open_vSwitch", ".", fmt.Sprintf("other_config:pmd-cpu-mask=%#x", 1<<forwardCPU)); err != nil {
+	if _, err := o.vsctl("--no-wait", "init", "--", "set", "Open_vSwitch", ".", "other_config:"+setting); err != nil {
 		return err
 	}
-	if err := o.daemon(w, "ovs-vswitchd", "unix:"+sock, "--unixctl="+filepath.Join(o.dir, "vs.ctl"), "--no-chdir", "-vconsole:info"); err != nil {
+	return o.daemon("ovs-vswitchd", "unix:"+sock, "--unixctl="+filepath.Join(o.dir, "vs.ctl"), "--no-chdir", "-vconsole:info")
+}
+
+// addPort adds a device to a bridge as the OpenFlow port with the given number.
+func (o *ovs) addPort(br, name string, number int, settings ...string) error {
+	_, err := o.vsctl(append([]string{"add-port", br, name, "--", "set", "interface", name, fmt.Sprint("ofport_request=", number)}, settings...)...)
+	if err != nil {
+		return err
+	}
+	out, err := o.vsctl("get", "interface", name, "error", "ofport")
+	if err == nil && out != fmt.Sprint("[]\n", number) {
+		return fmt.Errorf("interface %s: %s", name, out)
+	}
+	return err
+}
+
+// connect starts Open vSwitch, and makes it forward between the devices w.in and w.out by AF_XDP.
+func (o *ovs) connect(w wires) (err error) {
+	if err := o.start(fmt.Sprintf("pmd-cpu-mask=%#x", 1<<forwardCPU)); err != nil {
 		return err
 	}
 	br := uniqueName(w.number, "ob")
-	if err := vsctl("add-br", br, "--", "set", "bridge", br, "datapath_type=netdev", "fail_mode=secure"); err != nil {
+	if _, err := o.vsctl("add-br", br, "--", "set", "bridge", br, "datapath_type=netdev", "fail_mode=secure"); err != nil {
 		return err
 	}
 	for i, name := range []string{w.in, w.out} {
-		err := vsctl("add-port", br, name, "--", "set", "interface", name, "type=afxdp", "options:n_rxq=1", "options:xdp-mode=native",
-			fmt.Sprintf("ofport_request=%d", i+1))
-		if err != nil {
+		if err := o.addPort(br, name, i+1, "type=afxdp", "options:n_rxq=1", "options:xdp-mode=native"); err != nil {
 			return err
-		}
-		out, err := exec.Command("ovs-vsctl", "--db=unix:"+sock, "--timeout=10", "get", "interface", name, "error", "ofport").CombinedOutput()
-		if err != nil {
-			return fmt.Errorf("read interface %s: %w: %s", name, err, out)
-		}
-		if f := strings.Fields(string(out)); len(f) != 2 || f[0] != "[]" || f[1] != fmt.Sprint(i+1) {
-			return fmt.Errorf("interface %s: %s", name, strings.TrimSpace(string(out)))
 		}
 	}
 	for _, flow := range []string{"in_port=1,actions=output:2", "in_port=2,actions=output:1"} {
@@ -108,12 +133,51 @@ func (o *ovs) start(w wires) (err error) {
 	return err
 }
 
-// daemon starts an Open vSwitch daemon in the forwarder's namespace. Close kills the daemon.
-func (o *ovs) daemon(w wires, name string, args ...string) error {
-	cmd := exec.CommandContext(context.Background(), name, args...)
+// startOVS connects the pods by Open vSwitch with user-space TSO. The ports are packet sockets, because its
+// AF_XDP ports do not support TSO.
+func (p *podPair) startOVS(s *session) error {
+	o := &ovs{host: p.nodes[0].host, release: s.OVS}
+	p.ovs = o
+	if err := o.start("userspace-tso-enable=true"); err != nil {
+		return err
+	}
+	if dir := p.cgroups["node1"]; dir != "" {
+		if err := os.WriteFile(filepath.Join(dir, "cgroup.procs"), fmt.Append(nil, o.daemons[1].Process.Pid), 0); err != nil {
+			return fmt.Errorf("move ovs-vswitchd into its cgroup: %w", err)
+		}
+	}
+	if _, err := o.vsctl("add-br", "br0", "--", "set", "bridge", "br0", "datapath_type=netdev"); err != nil {
+		return err
+	}
+	for i := range p.pods {
+		if err := o.addPort("br0", portName(i), i+1); err != nil {
+			return err
+		}
+	}
+	version, err := netns.Output(exec.Command(o.program("ovs-vswitchd"), "--version"))
+	version, _, _ = strings.Cut(version, "\n")
+	s.setup("%s: %s, user-space datapath with userspace-tso-enable, packet sockets as ports, the action NORMAL", ovsTSO, version)
+	return err
+}
+
+// verifyTSO checks that Open vSwitch has passed the first pod's TCP packets to the second without cutting them.
+func (p *podPair) verifyTSO() error {
+	port, err := p.pods[1].Netlink().LinkByName(portName(1))
+	if err != nil {
+		return err
+	}
+	if c := port.Attrs().Statistics; c.RxBytes <= c.RxPackets*uplinkMTU {
+		return fmt.Errorf("%w: Open vSwitch delivered %d bytes in %d packets, so it uses no TSO", errWrongPath, c.RxBytes, c.RxPackets)
+	}
+	return nil
+}
+
+// daemon starts an Open vSwitch daemon in o.host. Close kills the daemon.
+func (o *ovs) daemon(name string, args ...string) error {
+	cmd := exec.CommandContext(context.Background(), o.program(name), args...)
 	cmd.Env = append(os.Environ(), "OVS_RUNDIR="+o.dir, "OVS_LOGDIR="+o.dir, "OVS_DBDIR="+o.dir)
 	cmd.Stdout, cmd.Stderr = o.log, o.log
-	if err := w.host.Do(cmd.Start); err != nil {
+	if err := o.host.Do(cmd.Start); err != nil {
 		return fmt.Errorf("start %s: %w", name, err)
 	}
 	o.daemons = append(o.daemons, cmd)

@@ -26,6 +26,7 @@ const (
 const (
 	afXDP, afPacket, bridge, routed       = "af_xdp", "af_packet", "bridge", "routed"
 	byUDP, byNative, byVXLAN, byWireGuard = "udp", "native", "vxlan", "wireguard-go"
+	ovsTSO                                = "ovs+tso"
 )
 
 // connection describes how two pods are connected.
@@ -35,10 +36,15 @@ type connection struct {
 	polling   bool   // true if the agent runs with --polling
 	policies  bool   // true if the pods are two of 10,000, and 1,000 policies select them
 	members   int    // the number of further pods, which are the members of a group
+	// neighbours is true if there is a second pair of pods, and each process has a CPU cgroup of its own.
+	neighbours bool
+	previous   bool // true if the agents run Config.Previous
 }
 
 func (c connection) String() string {
 	switch {
+	case c.previous:
+		return "previous build"
 	case c.policies:
 		c.policies = false
 		return c.String() + "+policies"
@@ -53,8 +59,10 @@ func (c connection) String() string {
 // podPair is two connected pods, each in its own network namespace.
 type podPair struct {
 	connection
-	nodes   []*liveAgent // one or two nodes, whose agents are started only if picot connects the pods
-	pods    [2]*netns.Namespace
+	nodes   []*liveAgent       // one or two nodes, whose agents are started only if picot connects the pods
+	pods    []*netns.Namespace // the pair, and then its neighbours
+	cgroups map[string]string  // the directory of each process's cgroup, if it has one
+	ovs     *ovs
 	tunnels []*exec.Cmd // the processes of wireguard-go
 	sockets []int       // the sockets by which the members have joined
 }
@@ -62,6 +70,12 @@ type podPair struct {
 // connect creates the nodes and the pods, and waits until the pods reach each other. The caller must call
 // close, also after an error.
 func (p *podPair) connect(ctx context.Context, s *session) error {
+	if p.previous {
+		s = s.previousBuild()
+	}
+	if p.neighbours {
+		p.createCgroups(s)
+	}
 	if err := p.wire(s); err != nil {
 		return err
 	}
@@ -72,17 +86,21 @@ func (p *podPair) connect(ctx context.Context, s *session) error {
 	switch p.driver {
 	case bridge:
 		start = p.createBridges
+	case ovsTSO:
+		start = func(context.Context) error { return p.startOVS(s) }
 	case routed:
 		start = func(ctx context.Context) error { return p.startWireGuard(ctx, s.WireGuard) }
 	}
 	if err := start(ctx); err != nil {
 		return err
 	}
-	err := waitFor(patience, func() bool {
-		return ctx.Err() != nil || script(p.pods[0], "ping -c 1 -W 1 %s", portAddr(1).Addr()) == nil
-	})
-	if err != nil {
-		return fmt.Errorf("wait for an answer to ping: %w", err)
+	for i := 0; i < len(p.pods); i += 2 {
+		err := waitFor(patience, func() bool {
+			return ctx.Err() != nil || script(p.pods[i], "ping -c 1 -W 1 %s", portAddr(i+1).Addr()) == nil
+		})
+		if err != nil {
+			return fmt.Errorf("wait for an answer to ping: %w", err)
+		}
 	}
 	return errors.Join(ctx.Err(), p.joinGroup(ctx), p.pause(true))
 }
@@ -124,8 +142,14 @@ func (p *podPair) close() error {
 	for _, a := range p.nodes {
 		err = errors.Join(err, a.close())
 	}
-	if p.pods[1] != nil {
-		err = errors.Join(err, p.pods[1].Close())
+	if p.ovs != nil {
+		err = errors.Join(err, p.ovs.Close())
+	}
+	for i := 1; i < len(p.pods); i++ { // The first pod's namespace belongs to its node.
+		err = errors.Join(err, p.pods[i].Close())
+	}
+	for _, dir := range p.cgroups {
+		err = errors.Join(err, os.Remove(dir))
 	}
 	return err
 }
@@ -134,7 +158,7 @@ func (p *podPair) close() error {
 func (p *podPair) nodeOf(i int) *liveAgent { return p.nodes[p.nodeNumber(i)] }
 
 // wire creates the nodes and the pods. With two nodes, one veth pair connects their uplinks.
-func (p *podPair) wire(s *session) error {
+func (p *podPair) wire(s *session) (err error) {
 	var args []string
 	if p.transport == byUDP {
 		args = append(args, "--transport=udp")
@@ -145,25 +169,37 @@ func (p *podPair) wire(s *session) error {
 	if p.polling {
 		args = append(args, "--polling")
 	}
+	pods := 2
+	if p.neighbours {
+		pods = 4
+	}
 	for _, name := range []string{"node1", "node2"} {
-		a, err := newLiveAgent(s, 2, append(args, "--node-name", name)...)
+		a, err := newLiveAgent(s, pods, append(args, "--node-name", name)...)
 		if err != nil {
 			return err
 		}
+		a.SetCgroup(p.cgroups[name])
 		if p.nodes = append(p.nodes, a); p.transport == "" {
 			break
 		}
 	}
-	first, last := p.nodeOf(0), p.nodeOf(1)
-	l, err := last.pods.Netlink().LinkByName(portName(1))
-	if err != nil {
-		return err
+	first, last := p.nodes[0], p.nodes[len(p.nodes)-1]
+	p.pods = append(p.pods, first.pods)
+	for i := 1; i < pods; i++ {
+		pod, err := newNamespace()
+		if err != nil {
+			return err
+		}
+		p.pods = append(p.pods, pod)
+		from := p.nodeOf(i).pods.Netlink()
+		l, err := from.LinkByName(portName(i))
+		if err == nil {
+			err = from.LinkSetNsFd(l, pod.FD())
+		}
+		if err != nil {
+			return fmt.Errorf("move %s into its pod: %w", portName(i), err)
+		}
 	}
-	p.pods[0] = first.pods
-	if p.pods[1], err = newNamespace(); err != nil {
-		return err
-	}
-	err = last.pods.Netlink().LinkSetNsFd(l, p.pods[1].FD())
 	for i, pod := range p.pods {
 		err = errors.Join(err, script(p.nodeOf(i).host, "ip link set v%d mtu %d", i, podMTU),
 			script(pod, "ip link set v%d address %s mtu %d up; ip addr add %s/16 dev v%[1]d", i, portMAC(i), podMTU, portAddr(i).Addr()))
@@ -284,6 +320,9 @@ func (p *podPair) verify(ctx context.Context) error {
 				return fmt.Errorf("%w: the transport to %s is %q: %s", errWrongPath, n.Node, n.Transport, n.TransportReason)
 			}
 		}
+	}
+	if p.ovs != nil {
+		return p.verifyTSO()
 	}
 	uplink, err := p.nodes[0].host.Netlink().LinkByName("up0")
 	if err != nil {

@@ -20,6 +20,14 @@ type trial struct {
 	connection
 }
 
+// run returns the trial whose run has the result of t. The pings of both pairs of pods come from one run.
+func (t trial) run() trial {
+	if t.traffic == busyPods {
+		t.traffic = otherPods
+	}
+	return t
+}
+
 // comparison describes one row of the report, which is the ratio of the results of two trials.
 type comparison struct {
 	ours, peer trial
@@ -31,12 +39,27 @@ type comparison struct {
 
 // against returns the comparison of picot with the kernel's bridge, and across nodes with VXLAN.
 func against(t traffic, ours connection, g Goal) comparison {
-	peer := connection{driver: bridge}
+	peer := connection{driver: bridge, neighbours: ours.neighbours}
 	if ours.transport != "" {
 		peer.transport = byVXLAN
 	}
 	return comparison{ours: trial{t, ours}, peer: trial{t, peer}, goal: g}
 }
+
+// againstOVS returns the comparison of picot on one node with Open vSwitch.
+func againstOVS(t traffic, ours connection, g Goal) comparison {
+	return comparison{ours: trial{t, ours}, peer: trial{t, connection{driver: ovsTSO, neighbours: ours.neighbours}}, goal: g}
+}
+
+// againstPrevious returns the comparison of picot with its previous build.
+func againstPrevious(t traffic, ours connection, g Goal) comparison {
+	peer := ours
+	peer.previous = true
+	return comparison{ours: trial{t, ours}, peer: trial{t, peer}, goal: g}
+}
+
+// keptRate is the share of the previous build's rate that a build must reach.
+const keptRate = 0.95
 
 // filtered returns the comparison of a connection with policies and without.
 func filtered(t traffic, without connection) comparison {
@@ -49,24 +72,34 @@ func filtered(t traffic, without connection) comparison {
 func podComparisons(benchmark string) []comparison {
 	packet, xdp := connection{driver: afPacket}, connection{driver: afXDP}
 	sealed := connection{driver: afPacket, transport: byUDP}
+	sealedXDP := connection{driver: afXDP, transport: byUDP}
+	kept := func(t traffic, c connection) comparison { return againstPrevious(t, c, atLeast(keptRate)) }
 	four := against(fourStreams, packet, atLeast(0.45))
 	four.retransmits = atMost(5)
 	return map[string][]comparison{
-		"stream": {against(oneStream, packet, atLeast(0.45)), against(oneStream, xdp, Goal{})},
+		"stream": {
+			against(oneStream, packet, atLeast(0.45)), against(oneStream, xdp, Goal{}),
+			againstOVS(oneStream, packet, Goal{}), againstOVS(oneStream, xdp, Goal{}),
+			kept(oneStream, packet), kept(oneStream, xdp),
+		},
 		"streams": {
 			four, against(fourStreams, xdp, Goal{}),
 			{ours: trial{fourStreams, xdp}, peer: trial{oneStream, xdp}, goal: atLeast(0.9)},
+			againstOVS(fourStreams, packet, Goal{}), againstOVS(fourStreams, xdp, Goal{}),
+			kept(fourStreams, packet), kept(fourStreams, xdp),
 		},
 		"nodes": {
 			against(oneStream, sealed, atLeast(0.55)),
 			{ours: trial{oneStream, sealed}, peer: trial{oneStream, connection{driver: routed, transport: byWireGuard}}, goal: atLeast(1.5)},
 			against(oneStream, connection{driver: afPacket, transport: byNative}, Goal{}),
-			against(oneStream, connection{driver: afXDP, transport: byUDP}, Goal{}),
+			against(oneStream, sealedXDP, Goal{}),
 			against(oneStream, connection{driver: afXDP, transport: byNative}, Goal{}),
+			kept(oneStream, sealed), kept(oneStream, sealedXDP), kept(fourStreams, sealed), kept(fourStreams, sealedXDP),
 		},
-		"datagrams": {against(datagrams, xdp, atLeast(0.6)), against(datagrams, packet, Goal{})},
-		"policies":  {filtered(oneStream, packet), filtered(oneStream, xdp), filtered(datagrams, xdp), filtered(oneStream, sealed)},
-		"groups":    groupComparisons(),
+		"datagrams":  {against(datagrams, xdp, atLeast(0.6)), against(datagrams, packet, Goal{}), kept(datagrams, xdp), kept(datagrams, packet)},
+		"policies":   {filtered(oneStream, packet), filtered(oneStream, xdp), filtered(datagrams, xdp), filtered(oneStream, sealed)},
+		"groups":     groupComparisons(),
+		"neighbours": neighbourComparisons(),
 		"ping": {
 			against(pings, xdp, Goal{}), against(pings, packet, Goal{}),
 			against(pings, connection{driver: afXDP, polling: true}, atMost(1.5)),
@@ -93,7 +126,9 @@ func (c comparison) name() string {
 // podBenchmark returns a benchmark that measures the rows of podComparisons.
 func podBenchmark(name, about string) Benchmark {
 	return Benchmark{name, about, func(ctx context.Context, s *session) error {
-		rows := slices.DeleteFunc(podComparisons(name), func(c comparison) bool { return !strings.Contains(c.name(), s.filter) })
+		rows := slices.DeleteFunc(podComparisons(name), func(c comparison) bool {
+			return !strings.Contains(c.name(), s.filter) || c.peer.previous && s.Previous == ""
+		})
 		if len(rows) == 0 {
 			return fmt.Errorf("%w: no row has %q in its name", ErrUnknown, s.filter)
 		}
@@ -115,7 +150,7 @@ func podBenchmark(name, about string) Benchmark {
 			return err
 		}
 		for _, c := range rows {
-			s.addComparison(name, c, results[c.ours], results[c.peer])
+			s.addComparison(name, c, results[c.ours.run()], results[c.peer.run()])
 		}
 		return nil
 	}}
@@ -126,7 +161,11 @@ func (s *session) missingProgram(c comparison) string {
 	if c.peer.transport == byWireGuard && s.WireGuard == "" {
 		return "--wireguard-go is not set"
 	}
-	for _, program := range []string{"iperf3", "ping", "ethtool"} {
+	programs := []string{"iperf3", "ping", "ethtool"}
+	if c.peer.driver == ovsTSO && s.OVS == "" {
+		programs = append(programs, "ovs-vswitchd")
+	}
+	for _, program := range programs {
 		if _, err := exec.LookPath(program); err != nil {
 			return program + " is not installed"
 		}
@@ -139,7 +178,7 @@ func (s *session) missingProgram(c comparison) string {
 func (s *session) runTrials(ctx context.Context, rows []comparison) (results map[trial][]result, err error) {
 	var trials []trial
 	for _, c := range rows {
-		for _, t := range []trial{c.ours, c.peer} {
+		for _, t := range []trial{c.ours.run(), c.peer.run()} {
 			if !slices.Contains(trials, t) {
 				trials = append(trials, t)
 			}
@@ -173,6 +212,10 @@ func (s *session) runTrials(ctx context.Context, rows []comparison) (results map
 
 // addComparison adds the rows of one comparison to the report.
 func (s *session) addComparison(benchmark string, c comparison, ours, peer []result) {
+	if c.ours.neighbours {
+		s.add(neighbourRow(benchmark, c, ours, peer))
+		return
+	}
 	value := func(r result) float64 { return r.value }
 	cpu := func(r result) float64 { return r.cpu }
 	retransmits := func(r result) float64 { return r.retransmits }

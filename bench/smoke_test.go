@@ -73,14 +73,15 @@ func TestAgent(t *testing.T) {
 	smoke(t, "manyports", binary, 1)
 	smoke(t, "burst", binary, 3)
 	testnet.RequireTool(t, "iperf3")
-	smoke(t, "stream", binary, 2)
-	smoke(t, "streams", binary, 4)
+	smoke(t, "stream/bridge", binary, 2)
+	smoke(t, "streams", binary, 6)
 	smoke(t, "nodes", binary, 5)
 	smoke(t, "datagrams", binary, 2)
 	smoke(t, "policies/UDP", binary, 1)
 	smoke(t, "groups/of 16", binary, 2)
 	smoke(t, "ping", binary, 3)
-	smoke(t, "ping/af_packet", binary, 1)
+	smoke(t, "neighbours/af_xdp / ovs", binary, 2)
+	smoke(t, "neighbours/af_packet+udp", binary, 2)
 }
 
 func TestTrafficOnAnotherPathThanTheRowNamesIsAnError(t *testing.T) {

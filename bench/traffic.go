@@ -22,6 +22,8 @@ const (
 	fourStreams traffic = "four TCP streams"
 	datagrams   traffic = "64-byte UDP"
 	pings       traffic = "ping"
+	otherPods   traffic = "ping of other pods"
+	busyPods    traffic = "ping of the busy pods"
 	groupCost   traffic = "25,000 copies/s"
 	groupPeak   traffic = "highest rate"
 )
@@ -41,7 +43,7 @@ func (t traffic) unit() string {
 	switch t {
 	case datagrams:
 		return "datagrams/s"
-	case pings:
+	case pings, otherPods, busyPods:
 		return "us"
 	case groupCost:
 		return "CPU us/copy"
@@ -57,6 +59,8 @@ type result struct {
 	value       float64 // the rate at the receiver, the median round-trip time, or the CPU time of a copy
 	cpu         float64 // the CPU seconds of the whole machine per GB of received payload; 0 for ping
 	retransmits float64 // the number of TCP segments that were sent again, of 10,000
+	// pings holds the round-trip times of otherPods and busyPods in microseconds. The value is then the bulk rate.
+	pings map[traffic][]float64
 }
 
 // send sends traffic from the first pod to the second for d, but for at least a second, which is the shortest
@@ -68,6 +72,8 @@ func (p *podPair) send(ctx context.Context, t traffic, d time.Duration) (result,
 	switch t {
 	case pings:
 		return p.ping(ctx, d)
+	case otherPods:
+		return p.pingBesideStreams(ctx, d)
 	case groupCost, groupPeak:
 		return p.sendToGroup(ctx, t, d)
 	case datagrams:
@@ -83,7 +89,7 @@ func (p *podPair) send(ctx context.Context, t traffic, d time.Duration) (result,
 
 // iperf runs iperf3 with the additional client arguments args. The result's value is in Gbit/s.
 func (p *podPair) iperf(ctx context.Context, d time.Duration, args ...string) (result, error) {
-	server := p.pods[1].Command(ctx, "iperf3", "--server", "--one-off", "--forceflush")
+	server := p.command(ctx, 1, "iperf3", "--server", "--one-off", "--forceflush")
 	banner, err := server.StdoutPipe()
 	if err == nil {
 		err = server.Start()
@@ -99,7 +105,7 @@ func (p *podPair) iperf(ctx context.Context, d time.Duration, args ...string) (r
 	}
 	args = append(args, "--client", portAddr(1).Addr().String(), "--json", "--time", strconv.Itoa(int(d.Seconds())))
 	before := busyTime()
-	out, err := p.pods[0].Command(ctx, "iperf3", args...).Output()
+	out, err := p.command(ctx, 0, "iperf3", args...).Output()
 	cpu := busyTime() - before
 	var report struct {
 		Error string

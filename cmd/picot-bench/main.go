@@ -62,6 +62,8 @@ explains each benchmark.`,
 	f := cmd.Flags()
 	f.StringVar(&c.Binary, "picot", "", "the picot `PROGRAM` whose agents are measured (default: the one next to this program, else in PATH)")
 	f.StringVar(&c.WireGuard, "wireguard-go", "", "the wireguard-go `PROGRAM` to compare with, which make bench builds (default: skip that row)")
+	f.StringVar(&c.OVS, "ovs", "", "the `DIR` that test/lab/ovn/release prints, whose Open vSwitch is the peer with TSO (default: the installed one)")
+	f.StringVar(&c.Previous, "previous", "", "an older picot `PROGRAM`; adds rows that compare with it")
 	f.StringSliceVar(&c.Only, "only", nil, "benchmarks to run, `NAME[,NAME]` (default: all); stream/af_xdp runs only the rows with af_xdp in their name")
 	f.StringVar(&o.suite, "suite", "full", "a set of benchmarks: main, scale or full")
 	cmd.MarkFlagsMutuallyExclusive("only", "suite")
