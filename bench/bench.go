@@ -21,8 +21,8 @@ import (
 
 // Config selects the benchmarks to run, and how long they run.
 type Config struct {
-	// Only holds the names of the benchmarks to run; if it is empty, all run. For a benchmark with iperf3 or
-	// ping, NAME/TEXT selects the rows that have TEXT in their name.
+	// Only holds the names of the benchmarks to run; if it is empty, all run. For a benchmark with iperf3,
+	// ping or Redis, NAME/TEXT selects the rows that have TEXT in their name.
 	Only     []string
 	Pairs    int           // how many times a comparison runs each of its two forwarders
 	Duration time.Duration // the duration of one run of one forwarder
@@ -56,8 +56,10 @@ func List() []Benchmark {
 		podBenchmark("groups", "datagrams to 1, 16 and 256 members on two nodes, against a snooping bridge with VXLAN"),
 		podBenchmark("ping", "round trips on an idle node with a sleeping and with a polling worker, against a bridge"),
 		podBenchmark("neighbours", "round trips while two pods run four TCP streams, against a bridge, VXLAN and Open vSwitch"),
+		podBenchmark("requests", "Redis with one client, 50 clients, and a connection for each request, against a bridge and VXLAN"),
 		{"overload", "rate at three times the peak load; latency at 10, 50 and 90 % of it, against a bridge", benchOverload},
 		{"veth", "veth to veth on one core: bare AF_XDP, kernel bridge and XDP redirect, asavie/xdp, OVS netdev-afxdp", benchVeth},
+		{"pinned", "only with --previous: 64-byte frames through an agent on one core, against the previous build", benchPinned},
 		{"srv6", "SRv6 encapsulation on one core, against the kernel's seg6 l2encap", benchSRv6},
 		{"arp", "ARP answers: rate and latency", benchAnswers},
 		{"cost", "CPU time of all cores per delivered frame, against a bare AF_XDP forwarder", benchCost},
@@ -86,7 +88,7 @@ func Suite(name string) ([]string, error) {
 
 // mainSuite returns the names of the benchmarks with which a report begins.
 func mainSuite() []string {
-	return []string{"stream", "streams", "nodes", "datagrams", "ping", "neighbours", "overload"}
+	return []string{"stream", "streams", "nodes", "datagrams", "ping", "neighbours", "requests", "overload"}
 }
 
 // session holds the configuration, the report and the sizes that all benchmarks of one run share.

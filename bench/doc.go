@@ -8,8 +8,8 @@
 // of the ratios of these pairs. Absolute rates are only informative, because they depend on the machine as
 // much as on picot.
 //
-// The benchmarks in pods.go measure as a user does: with real agents, iperf3 and ping, default settings, and
-// no process bound to a CPU.
+// The benchmarks in pods.go measure as a user does: with real agents, iperf3, ping and Redis, default
+// settings, and no process bound to a CPU.
 //
 // The benchmarks of packet rates use lanes. A lane is a frame source, one forwarder and a sink. The source,
 // from package [picot.dev/picot/bench/gen], runs on one CPU, and the forwarder runs on another. The report

@@ -134,7 +134,7 @@ func (p *podPair) measure(ctx context.Context, t traffic, d time.Duration) (r re
 func (p *podPair) close() error {
 	err := p.pause(false)
 	for _, cmd := range p.tunnels {
-		_, _ = cmd.Process.Kill(), cmd.Wait()
+		kill(cmd)
 	}
 	for _, fd := range p.sockets {
 		err = errors.Join(err, unix.Close(fd))

@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// This file has the benchmarks that measure picot as a user does: with real agents, iperf3 and ping, default
-// settings for picot and for the kernel, and no process bound to a CPU.
+// This file has the benchmarks that measure picot as a user does: with real agents, iperf3, ping and
+// Redis, default settings for picot and for the kernel, and no process bound to a CPU.
 
 // trial is one kind of traffic over one connection.
 type trial struct {
@@ -100,6 +100,7 @@ func podComparisons(benchmark string) []comparison {
 		"policies":   {filtered(oneStream, packet), filtered(oneStream, xdp), filtered(datagrams, xdp), filtered(oneStream, sealed)},
 		"groups":     groupComparisons(),
 		"neighbours": neighbourComparisons(),
+		"requests":   requestComparisons(),
 		"ping": {
 			against(pings, xdp, Goal{}), against(pings, packet, Goal{}),
 			against(pings, connection{driver: afXDP, polling: true}, atMost(1.5)),
@@ -142,7 +143,7 @@ func podBenchmark(name, about string) Benchmark {
 		if len(rows) == 0 {
 			return nil
 		}
-		s.setup("iperf3 and ping: MTU %d, TCP congestion control %s, default offloads in the pods, no process bound to a CPU; "+
+		s.setup("iperf3, ping and Redis: MTU %d, TCP congestion control %s, default offloads in the pods, no process bound to a CPU; "+
 			"two nodes share a veth pair with IPv6, with GRO and without segmentation offloads",
 			podMTU, firstLine("/proc/sys/net/ipv4/tcp_congestion_control"))
 		results, err := s.runTrials(ctx, rows)
@@ -164,6 +165,9 @@ func (s *session) missingProgram(c comparison) string {
 	programs := []string{"iperf3", "ping", "ethtool"}
 	if c.peer.driver == ovsTSO && s.OVS == "" {
 		programs = append(programs, "ovs-vswitchd")
+	}
+	if c.ours.usesRedis() {
+		programs = append(programs, "redis-server", "redis-benchmark")
 	}
 	for _, program := range programs {
 		if _, err := exec.LookPath(program); err != nil {

@@ -18,7 +18,7 @@ func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 // smoke runs one benchmark as shortly as it goes. It holds that it runs, that
 // frames arrive and that all rows are there; never a figure. The row of wireguard-go runs
 // only if PICOT_WIREGUARD_GO names that program.
-func smoke(t *testing.T, name, binary string, rows int) *Report {
+func smoke(t *testing.T, name, binary string, rows int, options ...func(*Config)) *Report {
 	t.Helper()
 	testnet.RequireRoot(t)
 	testnet.SkipInCore(t, "the benchmarks' peers, such as Open vSwitch")
@@ -31,6 +31,9 @@ func smoke(t *testing.T, name, binary string, rows int) *Report {
 		Config: Config{Pairs: 1, Duration: 50 * time.Millisecond, Binary: binary, WireGuard: os.Getenv("PICOT_WIREGUARD_GO")},
 		report: &Report{}, pins: testnet.BPFFS(t), idlePorts: 20, livePorts: 8, upgrades: 2, upgradeRate: 10_000,
 		agentArgs: []string{"--max-ports=32"}, // an agent with less memory starts faster
+	}
+	for _, set := range options {
+		set(&s.Config)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
@@ -81,7 +84,25 @@ func TestAgent(t *testing.T) {
 	smoke(t, "groups/of 16", binary, 2)
 	smoke(t, "ping", binary, 3)
 	smoke(t, "neighbours/af_xdp / ovs", binary, 2)
-	smoke(t, "neighbours/af_packet+udp", binary, 2)
+	previous := func(c *Config) { c.Previous = binary }
+	smoke(t, "neighbours/af_packet+udp / previous", binary, 2, previous)
+	smoke(t, "pinned", binary, 0)
+	smoke(t, "pinned", binary, 1, previous)
+	testnet.RequireTool(t, "redis-server")
+	smoke(t, "requests/af_xdp / bridge", binary, 3)
+}
+
+func TestOpenVSwitchWithoutTSOIsAnError(t *testing.T) {
+	testnet.RequireRoot(t)
+	testnet.SkipInCore(t, "Open vSwitch")
+	testnet.RequireTool(t, "ip", "ethtool", "ping", "iperf3", "ovs-vswitchd")
+	p := &podPair{connection: connection{driver: ovsTSO}}
+	defer func() { testnet.Must(t, p.close()) }()
+	testnet.Must(t, p.connect(t.Context(), &session{pins: t.TempDir(), report: &Report{}}))
+	testnet.Must(t, script(p.pods[0], "ethtool -K v0 tso off"))
+	if _, err := p.measure(t.Context(), oneStream, time.Second); !errors.Is(err, errWrongPath) {
+		t.Errorf("single segments passed as TSO: %v", err)
+	}
 }
 
 func TestTrafficOnAnotherPathThanTheRowNamesIsAnError(t *testing.T) {

@@ -18,14 +18,17 @@ import (
 type traffic string
 
 const (
-	oneStream   traffic = "one TCP stream"
-	fourStreams traffic = "four TCP streams"
-	datagrams   traffic = "64-byte UDP"
-	pings       traffic = "ping"
-	otherPods   traffic = "ping of other pods"
-	busyPods    traffic = "ping of the busy pods"
-	groupCost   traffic = "25,000 copies/s"
-	groupPeak   traffic = "highest rate"
+	oneStream      traffic = "one TCP stream"
+	fourStreams    traffic = "four TCP streams"
+	datagrams      traffic = "64-byte UDP"
+	pings          traffic = "ping"
+	otherPods      traffic = "ping of other pods"
+	busyPods       traffic = "ping of the busy pods"
+	oneClient      traffic = "one Redis client"
+	manyClients    traffic = "50 Redis clients"
+	newConnections traffic = "a connection for each request"
+	groupCost      traffic = "25,000 copies/s"
+	groupPeak      traffic = "highest rate"
 )
 
 const (
@@ -45,6 +48,8 @@ func (t traffic) unit() string {
 		return "datagrams/s"
 	case pings, otherPods, busyPods:
 		return "us"
+	case oneClient, manyClients, newConnections:
+		return "requests/s"
 	case groupCost:
 		return "CPU us/copy"
 	case groupPeak:
@@ -53,6 +58,8 @@ func (t traffic) unit() string {
 		return "Gbit/s"
 	}
 }
+
+func (t traffic) usesRedis() bool { return t == oneClient || t == manyClients || t == newConnections }
 
 // result holds the measurements of one run of iperf3 or ping.
 type result struct {
@@ -63,10 +70,12 @@ type result struct {
 	pings map[traffic][]float64
 }
 
-// send sends traffic from the first pod to the second for d, but for at least a second, which is the shortest
-// run of iperf3.
+// send sends traffic from the first pod to the second for d. All but Redis run for whole seconds, because
+// iperf3 does.
 func (p *podPair) send(ctx context.Context, t traffic, d time.Duration) (result, error) {
-	d = max(d.Round(time.Second), time.Second)
+	if !t.usesRedis() {
+		d = max(d.Round(time.Second), time.Second)
+	}
 	ctx, cancel := context.WithTimeout(ctx, d+2*time.Minute)
 	defer cancel()
 	switch t {
@@ -74,6 +83,12 @@ func (p *podPair) send(ctx context.Context, t traffic, d time.Duration) (result,
 		return p.ping(ctx, d)
 	case otherPods:
 		return p.pingBesideStreams(ctx, d)
+	case oneClient:
+		return p.request(ctx, d, "-c", "1")
+	case manyClients:
+		return p.request(ctx, d, "-c", "50")
+	case newConnections:
+		return p.request(ctx, d, "-c", "1", "-k", "0")
 	case groupCost, groupPeak:
 		return p.sendToGroup(ctx, t, d)
 	case datagrams:
@@ -98,7 +113,7 @@ func (p *podPair) iperf(ctx context.Context, d time.Duration, args ...string) (r
 		return result{}, fmt.Errorf("start the iperf3 server: %w", err)
 	}
 	// The server's exit status is ignored, because the client reports every failure.
-	defer func() { _, _ = server.Process.Kill(), server.Wait() }()
+	defer kill(server)
 	// The server prints its first line once it listens.
 	if _, err := banner.Read(make([]byte, 1)); err != nil {
 		return result{}, fmt.Errorf("wait for the iperf3 server: %w", err)
@@ -130,7 +145,7 @@ var pingTime = regexp.MustCompile(`time=([0-9.]+) ms`)
 
 // ping runs ping. The result's value is the median round-trip time in microseconds.
 func (p *podPair) ping(ctx context.Context, d time.Duration) (result, error) {
-	out, err := netns.Output(p.pods[0].Command(ctx, "env", "LC_ALL=C", "ping", "-n", "-i", fmt.Sprint(pingInterval.Seconds()),
+	out, err := netns.Output(p.command(ctx, 0, "ping", "-n", "-i", fmt.Sprint(pingInterval.Seconds()),
 		"-c", strconv.Itoa(int(d/pingInterval)), portAddr(1).Addr().String()))
 	var times []float64
 	for _, match := range pingTime.FindAllStringSubmatch(out, -1) {

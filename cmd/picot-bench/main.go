@@ -67,7 +67,7 @@ explains each benchmark.`,
 	f.StringSliceVar(&c.Only, "only", nil, "benchmarks to run, `NAME[,NAME]` (default: all); stream/af_xdp runs only the rows with af_xdp in their name")
 	f.StringVar(&o.suite, "suite", "full", "a set of benchmarks: main, scale or full")
 	cmd.MarkFlagsMutuallyExclusive("only", "suite")
-	f.IntVar(&c.Pairs, "pairs", 9, "pairs of runs for each comparison")
+	f.IntVar(&c.Pairs, "pairs", 7, "pairs of runs for each comparison")
 	f.DurationVar(&c.Duration, "duration", 500*time.Millisecond, "duration of one run")
 	f.BoolVar(&o.json, "json", false, "print the report as JSON")
 	f.BoolVar(&o.benchstat, "benchstat", false, "print the report in Go's benchmark format, which benchstat compares")
