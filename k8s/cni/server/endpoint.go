@@ -3,7 +3,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -212,9 +211,12 @@ func (s *Server) allocate(ctx context.Context, r *cniapi.Request, o *podObjects,
 		return err
 	}
 	res, err := s.readReservation(ctx, r, o, a)
+	if err == nil && a.MAC != spareMAC(r, a) {
+		err = s.checkMACRights(ctx, o.pod, &network, res, a)
+	}
 	if err == nil {
 		// A tenant can configure the IPAM plugin and write the IPAMClaim, so their addresses count as its choice.
-		err = cmp.Or(s.checkMACRights(ctx, o.pod, &network, res, a), checkChosenAddresses(o.pod, &network, res, append(addrs(a.Addresses), res.claimed()...)))
+		err = checkChosenAddresses(o.pod, &network, res, append(addrs(a.Addresses), res.claimed()...))
 	}
 	switch {
 	case err != nil:

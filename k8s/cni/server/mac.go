@@ -33,6 +33,26 @@ func (s *Server) readFDBEntry(ctx context.Context, a *cniapi.Attachment) (*v1alp
 	return f, nil
 }
 
+// avoidTakenMAC replaces the MAC that picot has derived from a name if another namespace has it. Anyone can compute
+// that MAC and ask for it while the pod is absent, and the pod could then never start.
+func (s *Server) avoidTakenMAC(ctx context.Context, r *cniapi.Request, a *cniapi.Attachment) error {
+	mac, _ := packet.ParseMAC(a.MAC)
+	// Most pods need no request. If the cache is behind, this ADD fails and the next one finds the FDBEntry.
+	if _, _, cached := s.o.Source.Stored(model.MACKey(a.Network, mac)); !cached && s.o.Source.Hosted(a.Network) {
+		return nil
+	}
+	f, err := s.readFDBEntry(ctx, a)
+	if f != nil && f.Status != nil && f.Status.Endpoint != nil && f.Status.Endpoint.Namespace != r.Pod.Namespace {
+		a.MAC = spareMAC(r, a)
+	}
+	return err
+}
+
+// spareMAC derives a MAC from the ID of a pod's sandbox, which no tenant can choose or predict.
+func spareMAC(r *cniapi.Request, a *cniapi.Attachment) string {
+	return macOf(a.Network, r.Pod.Namespace, r.ID+"/"+a.Interface).String()
+}
+
 // refuseOutsideMAC returns an error if a host behind the network's external port has the attachment's MAC. A pod
 // with that MAC would get the host's traffic, also from the switch.
 func (s *Server) refuseOutsideMAC(ctx context.Context, a *cniapi.Attachment) error {

@@ -113,7 +113,7 @@ func (s *Server) plan(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachme
 				all[i].Addresses = nil
 			}
 		}
-		if err := s.planMAC(ctx, res, &all[i], w.MAC); err != nil {
+		if err := s.planMAC(ctx, r, res, &all[i], w.MAC); err != nil {
 			return nil, err
 		}
 		mayShare = mayShare || res != nil && res.iface != ""

@@ -181,11 +181,14 @@ func currentUser(list []v1alpha1.NetworkEndpoint) (user *v1alpha1.NetworkEndpoin
 	return user
 }
 
-// planMAC gives an attachment the MAC of its reservation, unless it has no reservation or the pod asked for
-// a MAC. It writes nothing.
-func (s *Server) planMAC(ctx context.Context, res *reservation, a *cniapi.Attachment, asked string) error {
-	if res == nil || asked != "" {
+// planMAC chooses an attachment's MAC, unless the pod asked for one. It prefers that of the reservation, which may
+// be nil. It writes nothing.
+func (s *Server) planMAC(ctx context.Context, r *cniapi.Request, res *reservation, a *cniapi.Attachment, asked string) error {
+	if asked != "" {
 		return nil
+	}
+	if res == nil {
+		return s.avoidTakenMAC(ctx, r, a)
 	}
 	if mac := res.inheritedMAC(); mac != "" {
 		a.MAC = mac
@@ -201,7 +204,7 @@ func (s *Server) planMAC(ctx context.Context, res *reservation, a *cniapi.Attach
 		}
 	}
 	a.MAC = macOf(a.Network, res.key.Namespace, res.seed).String()
-	return nil
+	return s.avoidTakenMAC(ctx, r, a)
 }
 
 // reserve chooses the addresses of an attachment that has a reservation, and stores them together with its

@@ -1,0 +1,58 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"testing"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/apisim"
+	cniapi "picot.dev/picot/k8s/cni/api"
+)
+
+func TestAnotherTenantCannotBlockAPodByTakingItsMAC(t *testing.T) {
+	usual := macOf("red", "default", "pod.net1")
+	for _, c := range []struct {
+		name, holder, asked string
+		keeps               bool
+	}{
+		{"another namespace has it", "other", "", false},
+		{"an earlier pod of the namespace has it", "default", "", true},
+		{"the pod asks for it", "other", usual.String(), true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			apisim.Test(t, func(t *testing.T) {
+				api := apisim.New()
+				s, _ := serverOn(t, api)
+				red := apisim.All[*v1alpha1.Network](api)[0].DeepCopy()
+				red.Spec.Grants = []v1alpha1.Grant{{Namespaces: []string{"default"}, ChooseMAC: new(false)}}
+				api.Put(red, &v1alpha1.FDBEntry{
+					ObjectMeta: metav1.ObjectMeta{Name: model.FDBName("red", usual)},
+					Spec:       v1alpha1.FDBEntrySpec{Network: "red", MAC: v1alpha1.MACAddress(usual.String()), Source: v1alpha1.SourceStatic},
+					Status:     &v1alpha1.FDBEntryStatus{Endpoint: &v1alpha1.EndpointReference{Namespace: c.holder, Name: "x.net1"}},
+				})
+				time.Sleep(time.Second)
+				macs := map[string]bool{}
+				for _, sandbox := range []string{"first", "second"} {
+					r := &cniapi.Request{ID: sandbox, Pod: cniapi.Pod{Namespace: "default", Name: "pod"}, Network: "red", Interface: "net1", MAC: c.asked}
+					planned, err := s.plan(t.Context(), r)
+					testnet.Must(t, err)
+					a, o := &planned[0], &podObjects{pod: &podWithUID("first").ObjectMeta}
+					// The other tenant could also take a replacement that it has seen before.
+					if (a.MAC == usual.String()) != c.keeps || !c.keeps && macs[a.MAC] {
+						t.Errorf("sandbox %s gets %s; the usual MAC is %s, and earlier sandboxes had %v", sandbox, a.MAC, usual, macs)
+					}
+					macs[a.MAC] = true
+					if err := s.allocate(t.Context(), r, o, a, endpointOf(r, a, o.pod, "node")); err != nil {
+						t.Errorf("a MAC that picot has chosen needs no grant: %v", err)
+					}
+				}
+			})
+		})
+	}
+}
