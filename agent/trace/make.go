@@ -3,6 +3,7 @@
 package trace
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
@@ -66,6 +67,11 @@ func frameOf(w *frameSpec, st *host, s *table.Snapshot) ([]byte, error) {
 	}
 	switch dst, known := w.destinationMAC(st, s); {
 	case known:
+		// A port without a protocol means TCP, as in a NetworkPolicy. But TCP has no groups.
+		if w.proto == "" && dst.IsGroup() {
+			w.proto = "udp"
+		}
+		w.proto = cmp.Or(w.proto, "tcp")
 		return ipPacket(w, ether(dst, st.mac, 0), src)
 	case w.fromNode != "":
 		return nil, fmt.Errorf("%w: --dst %s: the network has no binding for it: give --dst-mac", ErrRequest, w.dst)

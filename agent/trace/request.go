@@ -61,7 +61,7 @@ func (r *Request) Fields() []Field {
 		{"nd-for", "trace a Neighbor Solicitation for this IPv6 `address`; with --src :: duplicate address detection", &r.NDFor},
 		{"src", "source `address` (default: the port's own)", &r.Src},
 		{"dst", "destination `address` of an IP packet, or the endpoint (NAMESPACE/NAME) that has it", &r.Dst},
-		{"proto", "udp, tcp, sctp or icmp (default: icmp, or udp if a port is given)", &r.Proto},
+		{"proto", "udp, tcp, sctp or icmp (default: icmp; with a port tcp, or udp for multicast and broadcast)", &r.Proto},
 		{"sport", "source `port` (default 49152)", &r.Sport},
 		{"dport", "destination `port` (default 9)", &r.Dport},
 		{"size", "length of the IP packet in `bytes`, headers included", &r.Size},
@@ -110,7 +110,7 @@ type frameSpec struct {
 	dstMAC, srcMAC *packet.MAC
 	arpFor, ndFor  netip.Addr
 	src, dst       netip.Addr
-	proto          string
+	proto          string // empty if it depends on the destination MAC
 	sport, dport   uint16
 	reply          bool
 	size           int // the length in bytes of the IP packet to build; 0 means the shortest possible
@@ -157,7 +157,7 @@ func (r *Request) parse() (w frameSpec, err error) {
 	return w, p.err
 }
 
-// checkCombination returns an error for flags that contradict each other, and sets the default protocol.
+// checkCombination returns an error for flags that contradict each other, and makes a packet without ports ICMP.
 func (r *Request) checkCombination(w *frameSpec) error {
 	bad := func(format string, a ...any) error {
 		return fmt.Errorf("%w: %s", ErrRequest, fmt.Sprintf(format, a...))
@@ -197,13 +197,10 @@ func (r *Request) checkCombination(w *frameSpec) error {
 	case r.FromNode == "" && given("network", "segment") != "":
 		return bad("%s without --from-node: leave it out, a port has its own", given("network", "segment"))
 	}
-	if w.proto == "" {
+	if w.proto == "" && given("sport", "dport") == "" {
 		w.proto = "icmp"
-		if given("sport", "dport") != "" {
-			w.proto = "udp"
-		}
 	}
-	if !slices.Contains([]string{"icmp", "udp", "tcp", "sctp"}, w.proto) {
+	if !slices.Contains([]string{"", "icmp", "udp", "tcp", "sctp"}, w.proto) {
 		return bad("--proto %q: give udp, tcp, sctp or icmp", r.Proto)
 	}
 	if w.proto == "icmp" && given("sport", "dport") != "" {

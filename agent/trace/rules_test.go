@@ -52,7 +52,7 @@ func TestTraceNamesThePolicyAndTheRule(t *testing.T) {
 		{"egress", Request{In: "va", Dst: "10.0.0.13", Proto: "tcp", Dport: "22"},
 			`^VERDICT dropped policy_egress.* egress the egress of default/a is isolated by policy default/out, and no rule allows it; the peer is a member of namespace default`},
 		{"isolation comes first", Request{In: "va", Dst: "10.0.0.14", Proto: "tcp", Dport: "5432"}, ` isolation spec.isolation.rules\[0\] of Network red denies frames from a member .*\) check`},
-		{"ingress", remote(Request{Src: "fd00:10::d", Dst: "fd00:10::b", Dport: "5432"}),
+		{"ingress", remote(Request{Src: "fd00:10::d", Dst: "fd00:10::b", Proto: "udp", Dport: "5432"}),
 			`^VERDICT dropped policy_ingress.* the ingress of default/b is isolated by policy default/broken \(invalid\), default/db, and no rule allows it`},
 		{"ipBlock", remote(Request{Src: "10.0.0.13", Dst: "10.0.0.11", Proto: "sctp"}), `spec.ingress\[0\] of policy default/db allows it frame .*SCTP`},
 		{"another's address", remote(Request{SrcMAC: "02:00:00:00:00:0e", Src: "10.0.0.13", Dst: "10.0.0.11"}), `an ipBlock does not count, because 10.0.0.13 is not its address`},

@@ -30,7 +30,7 @@ func cases() []traceCase {
 		{"local", Request{In: "va", Dst: "10.0.0.11"}, "local", ""},
 		{"local6", Request{In: "va", Dst: "fd00:10::b"}, "local", ""},
 		{"remote", Request{In: "default/a", Dst: "10.0.0.13", Dport: "443", Proto: "tcp"}, "remote", ""},
-		{"remote6", Request{In: "va", Dst: "fd00:10::d", Sport: "5"}, "remote", ""},
+		{"remote6", Request{In: "va", Dst: "fd00:10::d", Proto: "udp", Sport: "5"}, "remote", ""},
 		{"unknown", Request{In: "va", Dst: "10.0.0.99", DstMAC: "02:00:00:00:00:99"}, "dropped", "unknown_unicast"},
 		{"unknown6", Request{In: "va", Dst: "fd00:10::99", DstMAC: "02:00:00:00:00:99"}, "dropped", "unknown_unicast"},
 		{"mac-only", Request{In: "va", DstMAC: "02:00:00:00:00:0b"}, "local", ""},
@@ -360,6 +360,21 @@ func TestTraceShowsRateLimits(t *testing.T) {
 	for _, want := range []string{"va (default/a) has an egress limit of 2.5M bit/s", "vb (default/b) has an ingress limit of 10M bit/s"} {
 		if !strings.Contains(text.String(), want) {
 			t.Errorf("want %q in:\n%s", want, &text)
+		}
+	}
+}
+
+func TestAPortWithoutAProtocolMeansTCPExceptForAGroup(t *testing.T) {
+	n := testNode(t)
+	for dst, want := range map[string]string{
+		"10.0.0.11": "TCP", "fd00:10::b": "TCP", "192.168.1.1": "TCP",
+		"239.1.1.1": "UDP", "ff02::fb": "UDP", "255.255.255.255": "UDP", "10.0.0.255": "UDP",
+	} {
+		r, err := Run(n, Request{In: "va", Dst: dst, Dport: "5432"})
+		testnet.Must(t, err)
+		var out strings.Builder
+		if testnet.Must(t, Print(&out, r, false)); !strings.Contains(out.String(), want+" 49152 > 5432") {
+			t.Errorf("to %s: no %s in\n%s", dst, want, &out)
 		}
 	}
 }
