@@ -59,8 +59,11 @@ code and current tables. Nothing is sent, learned or counted.`,
 				return err
 			}
 			body, err := control.Get(cmd.Context(), runDir, "/trace?"+r.Query())
+			if err != nil && body != nil { // a second request to a silent agent would double the wait
+				err = fmt.Errorf("%w%s", err, suggestName(cmd.Context(), runDir, r.In, portNames))
+			}
 			if err != nil {
-				return fmt.Errorf("%w%s", err, suggestName(cmd.Context(), runDir, r.In, portNames))
+				return err
 			}
 			var result trace.Result
 			if err := json.Unmarshal(body, &result); err != nil {

@@ -4,10 +4,14 @@ package main
 
 import (
 	"bytes"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
+
+	"picot.dev/picot/internal/control"
 )
 
 // TestTraceWrongArguments: what is wrong with a frame is said before any agent is
@@ -41,5 +45,27 @@ func TestTraceWrongArguments(t *testing.T) {
 				t.Errorf("said %v, want %q", err, c.say)
 			}
 		})
+	}
+}
+
+// Each request to a stopped agent lasts until its timeout.
+func TestTraceAsksAnAgentThatDoesNotAnswerOnlyOnce(t *testing.T) {
+	runDir := t.TempDir()
+	l, err := net.Listen("unix", control.Socket(runDir))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	var requests atomic.Int32
+	go func() {
+		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
+			requests.Add(1)
+			_ = c.Close()
+		}
+	}()
+	cmd := root()
+	cmd.SetArgs([]string{"trace", "--in", "va", "--dst", "10.0.0.1", "--run-dir", runDir})
+	if err := cmd.ExecuteContext(t.Context()); err == nil || requests.Load() != 1 {
+		t.Errorf("%d requests, and the error %v; want one of each", requests.Load(), err)
 	}
 }
