@@ -16,8 +16,8 @@ import (
 	"picot.dev/picot/k8s/names"
 )
 
-// checkNames reports the Services that name a Network while picot-names does not run. Nothing else can, because
-// picot-names is the only program that watches Services.
+// checkNames reports the Services that name a Network while picot-names does not run. No other program
+// watches Services.
 func (c *cluster) checkNames(ctx context.Context) (finding.List, error) {
 	pods, err := c.core.Pods(c.system).List(ctx, metav1.ListOptions{LabelSelector: "app.kubernetes.io/name=" + names.Name})
 	if err != nil {
