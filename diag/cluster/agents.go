@@ -188,7 +188,7 @@ func (c *cluster) stream(ctx context.Context, a agent, out, notes io.Writer, arg
 
 // run runs a picot command in an agent's pod and returns its standard output.
 func (c *cluster) run(ctx context.Context, a agent, args ...string) ([]byte, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, c.timeout, fmt.Errorf("no answer within %v", c.timeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, c.timeout, fmt.Errorf("no answer within %v: check the node with kubectl picot status", c.timeout))
 	defer cancel()
 	var out bytes.Buffer
 	err := c.stream(ctx, a, &out, io.Discard, args...)

@@ -3,11 +3,19 @@
 package cluster
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/rest"
+
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/k8s/client"
 )
 
 func pod(name, node string, phase corev1.PodPhase, waits string) corev1.Pod {
@@ -38,5 +46,20 @@ func TestNodeIsServedByItsRunningAgent(t *testing.T) {
 	}
 	if got := agentsOf([]corev1.Pod{crashing}); len(got) != 1 || !strings.Contains(got[0].problem, "CrashLoopBackOff") {
 		t.Errorf("only a crashing pod: %+v", got)
+	}
+}
+
+func TestTraceOfASilentNodeEndsWithOneError(t *testing.T) {
+	silent := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-t.Context().Done() }))
+	t.Cleanup(silent.Close)
+	config := &rest.Config{Host: silent.URL}
+	api, err := client.New(config)
+	testnet.Must(t, err)
+	c := &cluster{config: config, core: api.Core(), agents: agentsOf([]corev1.Pod{readyAgent("a", "node1")}), timeout: 50 * time.Millisecond}
+	cmd := &cobra.Command{}
+	cmd.SetContext(t.Context())
+	const want = "node node1: no answer within 50ms: check the node with kubectl picot status"
+	if err := c.trace(cmd, webEndpoint("node1"), "10.0.0.1", nil, false); err == nil || err.Error() != want {
+		t.Errorf("got %v, want %q", err, want)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/cni/multus"
 )
 
 // ownerOf describes an endpoint for messages, using the name of its pod if a pod owns it.
@@ -39,9 +40,17 @@ func waitingPod(p *corev1.Pod, failure string) finding.List {
 	} else if networks == "" {
 		return nil
 	}
+	// picot's annotation has the syntax of Multus, and may be JSON.
+	var names []string
+	for _, n := range multus.Definitions(p.Namespace, networks) {
+		names = append(names, strings.TrimPrefix(n.String(), p.Namespace+"/"))
+	}
+	if networks = "its networks"; len(names) > 0 {
+		networks = fmt.Sprintf("%.200q", strings.Join(names, ", "))
+	}
 	return finding.List{{
 		Code: finding.PodNotAttached, Object: podRef(p), Severity: finding.Workload,
-		Cause:  strings.TrimSuffix(fmt.Sprintf("it is not attached to %.200q yet: %.2000s", networks, cli.OneLine(failure)), ": "),
+		Cause:  strings.TrimSuffix(fmt.Sprintf("it is not attached to %s yet: %.2000s", networks, cli.OneLine(failure)), ": "),
 		Remedy: fmt.Sprintf("remove the cause that kubectl -n %s describe pod %s shows", p.Namespace, p.Name),
 	}}
 }

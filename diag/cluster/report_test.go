@@ -106,6 +106,14 @@ func TestStatusNamesTheCause(t *testing.T) {
 		}, false, "the rollout waits.*pod new cannot be scheduled: Insufficient cpu"},
 		{"version skew", func(f *facts, _ *status.Status) { f.agentPods[1].Spec.Containers[0].Image = "picot:v2" }, true, `versions differ \(picot:v1 on node1; picot:v2 on node2\)`},
 		{"pod without a sandbox", stuck("picot.dev/networks"), true, `Pod shop/db: it is not attached to .*wset.* yet: plugin type=.*no Network wset`},
+		{"pod with a list in JSON", func(f *facts, s *status.Status) {
+			stuck("picot.dev/networks")(f, s)
+			f.pending[0].Annotations["picot.dev/networks"] = `[{"name": "red", "ips": ["10.0.0.5"]},` + "\n" + `{"name": "wset"}]`
+		}, true, `it is not attached to .?"red, wset.?" yet: plugin`},
+		{"pod with a broken list", func(f *facts, s *status.Status) {
+			stuck("picot.dev/networks")(f, s)
+			f.pending[0].Annotations["picot.dev/networks"] = `[{"name": "red"`
+		}, true, `it is not attached to its networks yet: plugin`},
 		{"a tenant writes the Event", func(f *facts, s *status.Status) {
 			stuck("picot.dev/networks")(f, s)
 			f.failures["7"] = "\x1b[2J\r\u009bproblems" + strings.Repeat("x", 1<<20)

@@ -80,3 +80,18 @@ func TestATraceBeginsWithItsAnswerAndFitsAScreen(t *testing.T) {
 		}
 	}
 }
+
+func TestTraceOfAGroupSaysThatItFollowsOneCopy(t *testing.T) {
+	for _, x := range []struct {
+		name            string
+		sender, another int // the number of copies that each node makes
+		says            bool
+	}{{"unicast", 0, 0, false}, {"one member", 1, 1, false}, {"two nodes", 2, 1, true}, {"two members on one node", 1, 2, true}} {
+		var out strings.Builder
+		testnet.Must(t, printTrace(&out, []string{"picot would deliver it"},
+			[]trace.Result{{Copies: make([]trace.Copy, x.sender)}, {Copies: make([]trace.Copy, x.another)}}, false))
+		if strings.Contains(out.String(), "only one copy") != x.says {
+			t.Errorf("%s:\n%s", x.name, &out)
+		}
+	}
+}

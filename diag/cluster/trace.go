@@ -151,6 +151,9 @@ func printTrace(w io.Writer, answer []string, results []trace.Result, verbose bo
 		rows.Add(label, "%s", line)
 		label = ""
 	}
+	if slices.ContainsFunc(results, func(r trace.Result) bool { return len(r.Copies) > 1 }) {
+		rows.Add("note:", "the trace follows only one copy; members on other nodes may still refuse theirs")
+	}
 	rows.Add("frame:", "%s", results[0].Frame.Text)
 	label = "path:"
 	for _, r := range results {
