@@ -412,7 +412,11 @@ func (r *labRig) writes() (n uint64) {
 func TestLabRestarts(t *testing.T) {
 	t.Parallel()
 	const n = 3
-	r := newLab(t, ovn.Options{UDNs: n}, "rest", func(c *Config) { c.Static, c.CTMark, c.Audit = StaticAlways, labMark, 2*time.Second })
+	// No binding may become due for a refresh, or expire, however long the test takes: that would be a write too.
+	const age = 10 * time.Hour
+	r := newLab(t, ovn.Options{UDNs: n, Age: int(age.Seconds())}, "rest", func(c *Config) {
+		c.Static, c.CTMark, c.Audit, c.Cooldown, c.AgeThreshold = StaticAlways, labMark, 2*time.Second, age/2, age
+	})
 	in := Inputs{Synced: true, Nodes: []static.Node{annotated("node1", ovn.NodeMAC, ovn.NodeIP4+"/16"), annotated("node2", macA, "172.18.0.77/16")}}
 	r.start(in)
 	udns := numbers(n, "")
@@ -427,6 +431,7 @@ func TestLabRestarts(t *testing.T) {
 		return nil
 	}
 	r.until("static rows", statics)
+	testnet.Until(t, "the controller to count a static and a copied row for each network", func() bool { return r.writes() >= 2*n })
 	writes := r.writes()
 
 	r.Script("restart", "ovsdb-nb")
