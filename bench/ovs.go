@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"time"
 
@@ -154,9 +155,48 @@ func (p *podPair) startOVS(s *session) error {
 			return err
 		}
 	}
+	// The default buffer holds three TSO packets. That gives the shortest round trips, but loses a tenth of
+	// the segments, so each benchmark gets the size with which Open vSwitch does best.
+	if !p.neighbours {
+		if err := o.enlargeBuffers(); err != nil {
+			return fmt.Errorf("enlarge the receive buffers of ovs-vswitchd: %w", err)
+		}
+	}
 	version, err := netns.Output(exec.Command(o.program("ovs-vswitchd"), "--version"))
 	version, _, _ = strings.Cut(version, "\n")
-	s.setup("%s: %s, user-space datapath with userspace-tso-enable, packet sockets as ports, the action NORMAL", ovsTSO, version)
+	s.setup("%s: %s, user-space datapath with userspace-tso-enable, packet sockets as ports, the action NORMAL; "+
+		"receive buffers of %d MiB, but in neighbours of the default size", ovsTSO, version, ovsBuffer>>20)
+	return err
+}
+
+// ovsBuffer is the size in bytes of a receive buffer with which Open vSwitch loses no segment of one stream.
+const ovsBuffer = 4 << 20
+
+// enlargeBuffers sets the receive buffer of each packet socket of ovs-vswitchd, which has no setting for that. A
+// user would raise net.core.rmem_default, but that changes the whole machine.
+func (o *ovs) enlargeBuffers() error {
+	pid := o.daemons[1].Process.Pid
+	process, err := unix.PidfdOpen(pid, 0)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(process)
+	files, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
+	for _, file := range files {
+		number, _ := strconv.Atoi(file.Name()) // All names are numbers.
+		fd, getErr := unix.PidfdGetfd(process, number, 0)
+		if errors.Is(getErr, unix.EBADF) { // The file has been closed since.
+			continue
+		}
+		if getErr != nil {
+			return getErr
+		}
+		if domain, _ := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DOMAIN); domain == unix.AF_PACKET {
+			// The kernel doubles the value.
+			err = errors.Join(err, unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, ovsBuffer/2))
+		}
+		err = errors.Join(err, unix.Close(fd))
+	}
 	return err
 }
 
