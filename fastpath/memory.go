@@ -29,14 +29,23 @@ const (
 	// engineMemory is the cost of an engine's own structures.
 	engineMemory = 16 << 20
 	// processReserve stays free for the program's code and for the growth of its heap between two collections.
-	processReserve = 16 << 20
+	processReserve = 12 << 20
 	// workerReserve stays free for each worker's buffers and its UDP shard, which get their pages under traffic.
-	workerReserve = 8 << 20
+	workerReserve = 12 << 20
+	// handoffEntry and returnEntry are the sizes of an entry in the two rings between a pair of workers.
+	handoffEntry, returnEntry = 48, 8
 )
 
 // memoryReserve returns the number of bytes that must stay free, so that traffic cannot exhaust the memory.
 func (c *Config) memoryReserve() int {
-	return processReserve + c.Workers*workerReserve + udp.MaxQueued(c.Workers)
+	return processReserve + c.Workers*workerReserve + c.ringMemory() + udp.MaxQueued(c.Workers)
+}
+
+// ringMemory returns an upper estimate of the rings that [Engine.connect] creates, which get their pages under traffic.
+// Every chunk has an entry at each worker but its owner, and a ring's size is rounded up to a power of two.
+func (c *Config) ringMemory() int {
+	chunks := (c.workloadShards() + c.uplinkShards()) * c.ChunksPerShard
+	return (c.Workers - 1) * (c.Workers*handoffRing*handoffEntry + 2*chunks*returnEntry)
 }
 
 // checkLimit returns the error of the MemoryLimit unless the given number of bytes are free.

@@ -4,8 +4,10 @@ package fastpath
 
 import (
 	"errors"
+	"runtime"
 	"testing"
 
+	"picot.dev/picot/fastpath/udp"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/optiontest"
 	"picot.dev/picot/xsk"
@@ -29,6 +31,32 @@ func openPort(t *testing.T, e *Engine, port int) error {
 	}
 	xs, _ := xsktest.New(t, e.Memory(), e.Memory().Shard(at.Shard), xsk.Options{})
 	return e.AddPort(port, 0, at, xs)
+}
+
+// The kernel registers and releases only whole pages, which have up to 64 KiB on arm64.
+func TestShardsAreWholePagesOfEverySize(t *testing.T) {
+	if size := DefaultConfig().ChunksPerShard * xsk.ChunkSize; size%(64<<10) != 0 {
+		t.Errorf("a shard has %d bytes, want a multiple of 64 KiB", size)
+	}
+}
+
+// The workers' buffers, rings and UDP shards get their pages only under traffic, long after the limit was checked.
+func TestReserveCoversTheMemoryOfTheWorkers(t *testing.T) {
+	for _, workers := range []int{1, 8, 32, 64} {
+		c := optiontest.Override(DefaultConfig(), Config{Workers: workers, UplinkQueues: []int{workers}})
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		e, err := New(c)
+		testnet.Must(t, err)
+		runtime.ReadMemStats(&after)
+		testnet.Must(t, e.Stop())
+		heap := int(after.TotalAlloc - before.TotalAlloc)
+		need, reserve := heap+workers*shardBytes+udp.MaxQueued(workers), c.memoryReserve()
+		t.Logf("%d workers: %d MiB of heap, %d MiB in all, a reserve of %d MiB", workers, heap>>20, need>>20, reserve>>20)
+		if need > reserve {
+			t.Errorf("%d workers can take %d MiB, but only %d MiB stay free", workers, need>>20, reserve>>20)
+		}
+	}
 }
 
 func TestOnlyShardsInUseHavePages(t *testing.T) {
