@@ -14,19 +14,24 @@ import (
 // This file has the checks for a node with dedicated cores: huge pages, the workers' CPUs, and whether an
 // uplink spreads its packets over the workers.
 
+// hugePagesDir has the counters of the 2 MiB pages, which the agent uses. The sysctl vm.nr_hugepages reserves pages of
+// the kernel's default size instead, which on arm64 can be 32 MiB or 512 MiB.
+const hugePagesDir = "/sys/kernel/mm/hugepages/hugepages-2048kB"
+
 func hugePagesCheck(a subject, c *Config, f *Facts) Check {
 	const name = "huge pages"
 	h := &f.Host
+	reserve := fmt.Sprintf("echo %d >%s/nr_hugepages", h.NeedHuge, hugePagesDir)
 	switch {
 	case !c.HugePages:
 		return a.none(name, "not used: --huge-pages is not given")
 	case c.OnNormalPages:
-		return a.note(finding.HugePagesMissing, fmt.Sprintf("reserve %d (sysctl vm.nr_hugepages), give the pod hugepages-2Mi: %dMi, and then stop the agent or delete its pod, because an upgrade keeps the old memory", h.NeedHuge, 2*h.NeedHuge),
+		return a.note(finding.HugePagesMissing, fmt.Sprintf("%s, give the pod hugepages-2Mi: %dMi, and then stop the agent or delete its pod, because an upgrade keeps the old memory", reserve, 2*h.NeedHuge),
 			"the running agent uses normal pages, although --huge-pages is given")
 	case f.Agent.Runs:
 		return a.none(name, "an agent is running and has already allocated its memory")
 	case h.HugePages < h.NeedHuge:
-		return a.note(finding.HugePagesMissing, fmt.Sprintf("sysctl -w vm.nr_hugepages=%d, or start the agent without --huge-pages", h.NeedHuge),
+		return a.note(finding.HugePagesMissing, reserve+", or start the agent without --huge-pages",
 			"%d huge pages are free, %d needed: the agent uses normal pages instead", h.HugePages, h.NeedHuge)
 	}
 	return a.ok(name, "%d free, %d needed", h.HugePages, h.NeedHuge)

@@ -135,7 +135,7 @@ func release() string {
 func memory() (available, huge uint64) {
 	info, _ := os.ReadFile("/proc/meminfo")
 	_, _ = fmt.Sscan(lineOf(string(info), "MemAvailable:"), &available)
-	free, _ := os.ReadFile("/sys/kernel/mm/hugepages/hugepages-2048kB/free_hugepages")
+	free, _ := os.ReadFile(hugePagesDir + "/free_hugepages")
 	_, _ = fmt.Sscan(string(free), &huge)
 	return available << 10, huge
 }

@@ -119,7 +119,7 @@ func TestEachFaultOfTheHostGivesOneFinding(t *testing.T) {
 		{"open files", func(_ *Config, f *Facts) { f.Host.Process.Files = 256 }, problem, finding.FileLimitTooLow, "node1", "256 (of the agent, process 1)", "LimitNOFILE=300"},
 		{"open files of this shell", func(_ *Config, f *Facts) { f.Host.Process = Process{LockAny: true, Files: 256} }, problem, finding.FileLimitTooLow, "node1", "256 (of this shell", "LimitNOFILE=300"},
 		{"memory", func(c *Config, f *Facts) { alone(f); c.HugePages, f.Host.Available = false, 1<<20 }, problem, finding.MemoryTooLow, "node1", "1 MiB of memory", "--max-ports"},
-		{"huge pages", func(_ *Config, f *Facts) { alone(f); f.Host.HugePages = 3 }, note, finding.HugePagesMissing, "node1", "3 huge pages are free, 20 needed", "vm.nr_hugepages=20"},
+		{"huge pages", func(_ *Config, f *Facts) { alone(f); f.Host.HugePages = 3 }, note, finding.HugePagesMissing, "node1", "3 huge pages are free, 20 needed", "echo 20 >/sys/kernel/mm/hugepages/hugepages-2048kB/nr_hugepages"},
 		{"a CPU that is not there", func(_ *Config, f *Facts) { f.Host.CPUs = errors.New("pin a thread to CPU 900") }, problem, finding.CPUUnavailable, "node1", "900", "--cpus"},
 		{"no bpffs", func(_ *Config, f *Facts) { f.Host.BPFFS.Mounted = false }, note, finding.BPFFSNotMounted, "/sys/fs/bpf/picot", "no bpffs", "mount -t bpf bpf /sys/fs/bpf"},
 		{"a bpffs that would end", func(_ *Config, f *Facts) { f.Host.BPFFS = BPFFS{Err: xdp.ErrMountNamespace} }, problem, finding.BPFFSUnusable, "/sys/fs/bpf/picot", "mount namespace", "process 1"},
