@@ -123,7 +123,7 @@ func (l Limit) Check(n *model.Network, workloads ...Workload) (f finding.Finding
 		return finding.Finding{}, false
 	}
 	if n.MTU != 0 && l.Fits(n.MTU) {
-		f.Remedy = fmt.Sprintf("recreate those pods with the Network's MTU of %d, or %s", n.MTU, l.raise(largest))
+		f.Remedy = fmt.Sprintf("recreate those pods with the Network's MTU of %d (on a tap or representor, set it with ip link), or %s", n.MTU, l.raise(largest))
 	}
 	f.Cause += fmt.Sprintf(", but %s carries packets of at most %d bytes (MTU %d less %d bytes of headers)",
 		l.Where, l.MaxPacket(), l.MTU, l.Overhead)
