@@ -10,7 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// DefaultChunksPerShard is the size of a shard if MemoryOptions.ChunksPerShard is 0.
+// DefaultChunksPerShard is the size of a shard if MemoryOptions.ChunksPerShard is 0. The kernel registers a shard
+// only if it begins at a page, so this is a multiple of 64 KiB, the largest page of arm64.
 const DefaultChunksPerShard = 2432
 
 // maxMemory is the largest mapping in bytes. Its length must fit an int, and its chunks the kernel's 32-bit

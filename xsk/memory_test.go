@@ -99,7 +99,7 @@ func TestMemoryRefusesGeometry(t *testing.T) {
 func TestHugePagesOrReason(t *testing.T) {
 	inNetns(t)
 	a, b := veth(t, "v", 1, 1500)
-	m, err := xsk.NewMemory(xsk.MemoryOptions{Shards: 2, ChunksPerShard: 300, HugePages: true, NUMANodes: []int{0, 0}})
+	m, err := xsk.NewMemory(xsk.MemoryOptions{Shards: 2, ChunksPerShard: 320, HugePages: true, NUMANodes: []int{0, 0}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,12 +108,12 @@ func TestHugePagesOrReason(t *testing.T) {
 	if m.HugePages() == (m.HugePagesError() != nil) {
 		t.Errorf("huge pages %v with reason %v", m.HugePages(), m.HugePagesError())
 	}
-	if m.Len() != 600*xsk.ChunkSize {
+	if m.Len() != 640*xsk.ChunkSize {
 		t.Errorf("%d bytes", m.Len())
 	}
 	s := open(t, m, m.Shard(1), a, xsk.Options{})
 	app := openPacket(t, b)
-	s.Transmit([]xsk.Desc{write(m, m.ShardBase(1)+599/2*xsk.ChunkSize, frame(1, 64))})
+	s.Transmit([]xsk.Desc{write(m, m.ShardBase(1)+319*xsk.ChunkSize, frame(1, 64))})
 	drain(t, s, 1)
 	app.receive(t)
 }
@@ -150,24 +150,24 @@ func TestHugePagesWhenReserved(t *testing.T) {
 			t.Fatalf("%q huge pages of %s, %v: free memory, or compact it (echo 1 > /proc/sys/vm/compact_memory)", got, want, err)
 		}
 	}
-	m, err := xsk.NewMemory(xsk.MemoryOptions{Shards: 3, ChunksPerShard: 512 + 100, HugePages: true})
+	m, err := xsk.NewMemory(xsk.MemoryOptions{Shards: 3, ChunksPerShard: 608, HugePages: true})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer m.Close()
-	if !m.HugePages() || m.Len() != 3*612*xsk.ChunkSize {
+	if !m.HugePages() || m.Len() != 3*608*xsk.ChunkSize {
 		t.Fatalf("huge %v (%v), %d bytes", m.HugePages(), m.HugePagesError(), m.Len())
 	}
 	a, b := veth(t, "v", 1, 1500)
 	s := open(t, m, m.Shard(1), a, xsk.Options{}) // starts inside of a huge page
 	app := openPacket(t, b)
-	at := m.ShardBase(1) + 611*xsk.ChunkSize
+	at := m.ShardBase(1) + 607*xsk.ChunkSize
 	s.Transmit([]xsk.Desc{write(m, at, frame(1, 64))})
 	if done := drain(t, s, 1); done[0] != at {
 		t.Errorf("completion %d, want %d", done[0], at)
 	}
 	app.receive(t)
-	adopted, err := xsk.MemoryFromFD(dup(t, m.FD()), xsk.MemoryOptions{Shards: 3, ChunksPerShard: 612})
+	adopted, err := xsk.MemoryFromFD(dup(t, m.FD()), xsk.MemoryOptions{Shards: 3, ChunksPerShard: 608})
 	if err != nil {
 		t.Fatal(err)
 	}
