@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"picot.dev/picot/internal/lab/testnet"
 )
@@ -64,7 +65,10 @@ func child(order string) error {
 		}
 	}
 	fmt.Println("ready")
-	select {}
+	// Without cgo, the runtime would take an empty select for a deadlock and end the process.
+	for {
+		time.Sleep(time.Hour)
+	}
 }
 
 // removePins removes a pin directory, its link as it lives.
