@@ -23,7 +23,7 @@ TAG = $(if $(VERSION),v$(VERSION),dev)
 EPOCH = $(or $(shell git log -1 --format=%ct 2>/dev/null),0)
 
 .PHONY: build build-release build-amd64 build-arm64 image packages man chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos chaos-bridge planted simulate soak fuzz demo demo-k8s lint generate check-generated check-reproducible check-vulnerabilities bench bench-check bench-gateway bench-k8s cover clean apiserver ovn
-.PHONY: cyclonus cluster-stock test-stock kubernetes coredns downloads test-cluster-short test-srv6 check-format check-workflows release test-release manifests plugins
+.PHONY: cyclonus cluster-stock test-stock kubernetes coredns downloads test-cluster-short test-srv6 test-arm64 check-format check-workflows release test-release manifests plugins
 
 build:
 	scripts/go-build -o bin/ ./cmd/...
@@ -190,6 +190,10 @@ test-kernels: needs-test needs-kernels
 # The tests that skip on a kernel without SRv6, on Linux 6.12 in QEMU.
 test-srv6: needs-test needs-kernels
 	scripts/test-kernels srv6
+
+# The demo's checks and the tests of the sockets on arm64, in QEMU. Not part of make test-all.
+test-arm64: needs-arm64
+	scripts/test-kernels arm64
 
 SEED ?= 0
 SCHEDULES ?= 500

@@ -109,14 +109,3 @@ func TestReleaseRefusesWrongSettings(t *testing.T) {
 		}
 	}
 }
-
-// The programs for ARM run, built as make image builds them.
-func TestARM64(t *testing.T) {
-	if !testnet.Long() {
-		t.Skip("it compiles all dependencies again: set PICOT_LONG=1")
-	}
-	bin := t.TempDir()
-	if out := run(t, bin, "command make -s BIN=$BIN build-arm64 >&2; qemu-aarch64-static $BIN/arm64/picot version"); !strings.Contains(out, "linux/arm64") {
-		t.Errorf("version on ARM: %s", out)
-	}
-}

@@ -15,7 +15,7 @@ debian_mirror() {
 
 # use_suites SUITE...: reads the package lists of these Debian suites into the current directory, and
 # sets the options of apt for them. The machine's own lists stay as they are. Its apt settings, such as
-# a proxy or credentials, apply.
+# a proxy or credentials, apply. If $arch is set, the lists are those of that architecture.
 use_suites() {
 	local suite mirror
 	mirror=$(debian_mirror)
@@ -29,5 +29,6 @@ use_suites() {
 	done >sources.list
 	apt=(-q -o Dir::Etc::SourceList="$PWD/sources.list" -o Dir::Etc::SourceParts=/dev/null
 		-o Dir::State::Lists="$PWD/lists" -o Dir::Cache="$PWD/cache" -o APT::Sandbox::User=root -o Acquire::Languages=none)
+	[ -z "${arch:-}" ] || apt+=(-o APT::Architecture="$arch" -o APT::Architectures="$arch" -o Dir::State::status=/dev/null)
 	apt-get "${apt[@]}" update >&2
 }
