@@ -69,7 +69,7 @@ func (w *worker) pollUDP() (total int) {
 	for _, s := range u.open {
 		n, added, more := 0, 0, true
 		for more && n+added < burst {
-			more = u.receiver.Read(s.Receive[w.id])
+			more = u.receiver.Read(s.Receive[w.id], udp.MaxRead) == udp.MaxRead
 			n += w.processDatagrams()
 			added += w.takeAddedFrames()
 		}

@@ -159,14 +159,14 @@ func NewDatagramReader(n int) *DatagramReader {
 	return r
 }
 
-// Receive reads the messages that wait in the socket fd, and returns their number. They replace the messages of
+// Receive reads at most limit messages from the socket fd, and returns their number. They replace the messages of
 // the previous call.
-func (r *DatagramReader) Receive(fd int) int {
-	for i := range r.headers {
+func (r *DatagramReader) Receive(fd, limit int) int {
+	for i := range r.headers[:limit] {
 		r.envelopes[i] = envelope{}
 		r.headers[i].SetControllen(int(unsafe.Sizeof(r.envelopes[i].controls)))
 	}
-	n, _, errno := unix.RawSyscall6(unix.SYS_RECVMMSG, uintptr(fd), uintptr(unsafe.Pointer(&r.headers[0])), uintptr(len(r.headers)), unix.MSG_DONTWAIT, 0, 0)
+	n, _, errno := unix.RawSyscall6(unix.SYS_RECVMMSG, uintptr(fd), uintptr(unsafe.Pointer(&r.headers[0])), uintptr(limit), unix.MSG_DONTWAIT, 0, 0)
 	if errno != 0 {
 		return 0
 	}
@@ -198,4 +198,13 @@ func SocketDrops(fd int) (uint64, error) {
 	var info [unix.SK_MEMINFO_DROPS + 1]uint32
 	err := getsockopt(fd, unix.SOL_SOCKET, unix.SO_MEMINFO, &info)
 	return uint64(info[unix.SK_MEMINFO_DROPS]), err
+}
+
+// SocketBacklog returns the bytes of kernel memory that the packets in the receive queue of the socket fd occupy,
+// or 0 after an error. It does not allocate.
+func SocketBacklog(fd int) int {
+	var info [unix.SK_MEMINFO_RMEM_ALLOC + 1]uint32
+	size := uint32(unsafe.Sizeof(info))
+	_, _, _ = unix.RawSyscall6(unix.SYS_GETSOCKOPT, uintptr(fd), unix.SOL_SOCKET, unix.SO_MEMINFO, uintptr(unsafe.Pointer(&info)), uintptr(unsafe.Pointer(&size)), 0)
+	return int(info[unix.SK_MEMINFO_RMEM_ALLOC])
 }

@@ -16,6 +16,14 @@ func (s *Socket) Receive(out []Desc) int {
 	return s.rx.pop(out, s.region, &s.faults.BogusRX)
 }
 
+// Peek returns the descriptor that has i others before it in the RX ring, and leaves it there. The result is
+// the zero Desc if the ring has no such descriptor, or if that is invalid.
+func (s *Socket) Peek(i int) Desc { return s.rx.peek(uint32(i), s.region) }
+
+// Promote moves the descriptor at place "from" of the RX ring forward to place "to", and those in between back by
+// one. Places count from 0, as in [Socket.Peek]. It does nothing unless 0 <= to < from < Received().
+func (s *Socket) Promote(from, to int) { s.rx.promote(uint32(from), uint32(to)) }
+
 // Transmit puts frames on the TX ring, and returns how many it put there; [Socket.Kick] then makes the kernel
 // send them. Transmit stops when the ring is full, or at an invalid descriptor, which it counts in
 // Faults.RejectedTX. A descriptor is invalid if it is empty, lies outside the socket's region, crosses the

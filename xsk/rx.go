@@ -34,3 +34,30 @@ func (r *rxRing) pop(out []Desc, in Region, bogus *uint64) int {
 	r.release(uint32(n))
 	return kept
 }
+
+// peek implements Socket.Peek.
+func (r *rxRing) peek(i uint32, in Region) Desc {
+	if i >= r.size || i >= r.ready(i+1) {
+		return Desc{}
+	}
+	d := *r.entry(i)
+	if uint64(d.addr) >= in.size || uint64(d.addr)%ChunkSize+uint64(d.len) > ChunkSize {
+		return Desc{}
+	}
+	return Desc{Addr: in.base + Addr(d.addr), Len: d.len, Options: d.options}
+}
+
+// promote implements Socket.Promote. The kernel does not touch the entries between the two indices of the ring.
+func (r *rxRing) promote(from, to uint32) {
+	if from >= r.size || from >= r.ready(from+1) || to >= from {
+		return
+	}
+	d := *r.entry(from)
+	for i := from; i > to; i-- {
+		*r.entry(i) = *r.entry(i - 1)
+	}
+	*r.entry(to) = d
+}
+
+// entry returns the entry that has i unread ones before it.
+func (r *rxRing) entry(i uint32) *ringDesc { return &r.entries[int(r.next+i)&(len(r.entries)-1)] }

@@ -4,9 +4,9 @@ package udp
 
 import "picot.dev/picot/xsk"
 
-// maxReceived is the maximum number of messages that a Receiver reads in one system call. Each needs a buffer
+// MaxRead is the maximum number of messages that a Receiver reads in one system call. Each needs a buffer
 // of 64 KiB, because the kernel may have merged many datagrams into it.
-const maxReceived = 16
+const MaxRead = 16
 
 // Receiver reads datagrams from a socket.
 type Receiver struct {
@@ -20,13 +20,13 @@ type Receiver struct {
 }
 
 // NewReceiver returns a Receiver that holds no datagrams.
-func NewReceiver() *Receiver { return &Receiver{reader: xsk.NewDatagramReader(maxReceived)} }
+func NewReceiver() *Receiver { return &Receiver{reader: xsk.NewDatagramReader(MaxRead)} }
 
-// Read takes datagrams from the socket fd, and reports whether more may wait there. Call Next until it returns
-// false before calling Read again.
-func (r *Receiver) Read(fd int) (more bool) {
-	r.next, r.count, r.rest = 0, r.reader.Receive(fd), nil
-	return r.count == maxReceived
+// Read takes at most limit messages from the socket fd, and returns their number. limit must not exceed MaxRead.
+// Call Next until it returns false before calling Read again.
+func (r *Receiver) Read(fd, limit int) int {
+	r.next, r.count, r.rest = 0, r.reader.Receive(fd, limit), nil
+	return r.count
 }
 
 // Next returns the payload of the next datagram, and the DSCP and ECN byte of its IP header. The payload is

@@ -78,7 +78,7 @@ func (h *host) receive(socket, n int) (all [][]byte) {
 	h.t.Helper()
 	testnet.Until(h.t, fmt.Sprint(n, " packets"), func() bool {
 		for more := true; more; {
-			more = h.receiver.Read(h.Receive[socket])
+			more = h.receiver.Read(h.Receive[socket], udp.MaxRead) == udp.MaxRead
 			for payload, tos, ok := h.receiver.Next(); ok; payload, tos, ok = h.receiver.Next() {
 				srv6, _, verdict := h.opener.Open(h.keys, payload, 0)
 				if verdict != esp.Data || tos != srv6[0]<<4|srv6[1]>>4 {
@@ -296,7 +296,7 @@ func (h *host) exchange(flows [][]byte, n int) {
 	}
 	h.Flush(h.Sockets)
 	for more := true; more; {
-		more = h.receiver.Read(h.Receive[0])
+		more = h.receiver.Read(h.Receive[0], udp.MaxRead) == udp.MaxRead
 		for payload, _, ok := h.receiver.Next(); ok; payload, _, ok = h.receiver.Next() {
 			h.opener.Open(h.keys, payload, 0)
 		}
