@@ -244,7 +244,7 @@ func TestChunksOfUnusableFramesAreFreed(t *testing.T) {
 	}
 	// The port is removed when the worker has read only the first chunk of a frame.
 	offer(p.queues[0], p.frame(MACD, 2*xsk.MaxFrame), 1)
-	s.workers[0].pollBatch(s.workers[0].byPort[p.id.Index()], 1)
+	s.workers[0].receiveRing(s.workers[0].byPort[p.id.Index()], 1)
 	s.Must(s.RemovePort(p.id.Index()))
 	wantChunksBack(t, s.Engine)
 }

@@ -28,45 +28,14 @@ func KernelMTU() int {
 	return ChunkMTU
 }
 
-// poll receives a limited number of frames from socket k, decides their verdicts and queues them for sending.
-// It returns the number of descriptors received.
-func (w *worker) poll(k *sock) int {
-	if k.xs == nil {
-		return w.pollPackets(k)
+// receiveRing is worker.receive for an AF_XDP socket. Each buffer of a long frame counts as a frame.
+func (w *worker) receiveRing(k *sock, limit int) int {
+	if k.busy {
+		w.promote(k, limit/2) // the heavy flows keep half of the turn
 	}
-	total, left := 0, k.turn()-k.debt
-	if left <= 0 {
-		k.debt = -left
-		return 1
-	}
-	k.signals = k.delay.Signals(k.xs.Received(), threadTime)
-	for left > 0 {
-		n := w.pollBatch(k, min(batch, left))
-		total, left = total+n, left-n-w.takeAddedFrames()
-		if n < batch {
-			break
-		}
-	}
-	k.debt = max(0, -left)
-	k.delay.Read(total)
-	w.noteReceived(total)
-	return total
-}
-
-// turn returns how many descriptors the worker may receive from socket k in one round. The active queues of a
-// port share one burst, so that more queues do not give a port more of the worker's time.
-func (k *sock) turn() int {
-	queues := 1
-	for _, m := range k.shard.members {
-		if m != k && m.port == k.port && m.active {
-			queues++
-		}
-	}
-	return burst / queues
-}
-
-func (w *worker) pollBatch(k *sock, limit int) int {
 	n := k.xs.Receive(w.descs[:limit])
+	k.flows.advance(n)
+	k.readable = n == limit
 	if n == 0 {
 		if k.inFill < k.depth {
 			w.refill(k)
@@ -95,6 +64,7 @@ func (w *worker) pollBatch(k *sock, limit int) int {
 		frames = append(frames, walk.Frame{Buf: w.mem.Chunk(d.Addr), Off: int(d.Addr % xsk.ChunkSize), Len: int(d.Len)})
 	}
 	w.process(k, frames)
+	w.noteReceived(n)
 	return n
 }
 

@@ -5,31 +5,56 @@ package fastpath
 import (
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"picot.dev/picot/fastpath/codel"
 	"picot.dev/picot/fastpath/walk"
+	"picot.dev/picot/xsk"
 )
 
-// A receive ring is deep so that it loses nothing while its worker is not running. A sender that is faster than
-// the worker would keep it full, and every frame would wait for the whole ring. So each AF_XDP socket has a
+// A receive queue is deep so that it loses nothing while its worker is not running. A sender that is faster than
+// the worker would keep it full, and every frame would wait for the whole queue. So each socket has a
 // codel.Controller, which decides how many frames to mark or drop.
 
+// frameMemory is about the kernel memory that a waiting frame occupies in a socket: a small frame takes half of it,
+// and a full-size frame up to half as much again. Only a ring knows the exact number of its frames.
+const frameMemory = 1536
+
+// packetTarget replaces codel.Target for an af_packet port, and is the value of RFC 8289. One signal there drops a packet
+// of up to 64 KiB. With 1 ms, four BBR streams sent 2 % of their data again, and their queue hardly became shorter.
+const packetTarget = 5 * time.Millisecond
+
+// sockDelay bounds the time that frames wait in a socket.
+type sockDelay struct {
+	delay   codel.Controller
+	signals int // the number of frames that the worker must still mark or drop in this round
+}
+
+// checkDelay asks the controller of socket k for the signals of the next round.
+func (w *worker) checkDelay(k *sock) {
+	waiting, target := 0, codel.Target
+	switch {
+	case k.xs != nil:
+		waiting = k.xs.Received()
+	case !k.busy: // the last turn emptied the socket, which saves a system call
+	case k != &w.udp.sock:
+		waiting, target = xsk.SocketBacklog(k.packet.FD())/frameMemory, packetTarget
+	default:
+		for _, s := range w.udp.open {
+			waiting += xsk.SocketBacklog(s.Receive[w.id]) / frameMemory
+		}
+	}
+	k.signals = k.delay.Signals(waiting, target, w.worked)
+}
+
 // signalCongestion marks or drops up to k.signals of the frames that socket k received. The frames must have
-// their verdicts.
+// their verdicts. It chooses packets of many segments, and frames as long as the one before them, because a single
+// request between them did not cause the queue.
 func (w *worker) signalCongestion(k *sock, frames []walk.Frame) {
 	for i := 0; i < len(frames) && k.signals > 0; i++ {
-		if f := &frames[i]; f.SignalCongestion() {
-			k.signals--
+		if f := &frames[i]; (f.More > 0 || i > 0 && f.Len == frames[i-1].Len) && f.SignalCongestion() {
+			k.signals -= 1 + int(f.More)
 			if f.Verdict != walk.Dropped {
-				w.tally.add(cellMarked, 1)
+				w.tally.add(cellMarked, 1+int32(f.More))
 			}
 		}
 	}
-}
-
-// threadTime returns the CPU time that the calling thread has used. It costs a system call.
-func threadTime() time.Duration {
-	var t unix.Timespec
-	_ = unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &t) // reading this clock cannot fail
-	return time.Duration(t.Nano())
 }

@@ -3,11 +3,11 @@
 package fastpath
 
 import (
-	"runtime"
 	"testing"
 	"time"
 
 	"picot.dev/picot/fastpath/codel"
+	"picot.dev/picot/fastpath/offload"
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
 	"picot.dev/picot/xsk"
@@ -29,19 +29,13 @@ func (r *round) overload(rounds int, between func()) Counters {
 }
 
 func TestStandingQueueIsMarkedOrDroppedAndCounted(t *testing.T) {
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	work := func() {
-		for start, now := threadTime(), time.Duration(0); now-start < codel.Interval/10; {
-			now = threadTime()
-		}
-	}
 	for _, ecn := range []bool{false, true} {
 		frame := UDPFrame(MACB, MACA, true, 1, 300)
 		if ecn {
 			frame[15] |= 0x20 // ECT(0)
 		}
-		c := newRound(t, frame).overload(15, work)
+		r := newRound(t, frame)
+		c := r.overload(15, func() { r.w.worked += codel.Interval / 10 })
 		dropped := c.Drops[walk.ReasonQueueDelay]
 		if (c.Marked > 0) != ecn || (dropped > 0) == ecn || c.Verdicts[walk.Local]+dropped != c.RX {
 			t.Errorf("ECN %t: of %d frames, %d were forwarded, %d marked and %d dropped", ecn, c.RX, c.Verdicts[walk.Local], c.Marked, dropped)
@@ -50,13 +44,46 @@ func TestStandingQueueIsMarkedOrDroppedAndCounted(t *testing.T) {
 }
 
 func TestFramesDoNotAgeWhileTheWorkerHasNoCPU(t *testing.T) {
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
 	r := newRound(t, UDPFrame(MACB, MACA, true, 1, 300))
-	start := threadTime()
 	c := r.overload(15, func() { time.Sleep(codel.Interval / 10) })
-	// On a very slow CPU, the rounds themselves can take a whole interval.
-	if used := threadTime() - start; c.Verdicts[walk.Local] != c.RX && used < codel.Interval {
-		t.Errorf("%d of %d frames were forwarded in %v of CPU time", c.Verdicts[walk.Local], c.RX, used)
+	if c.Verdicts[walk.Local] != c.RX {
+		t.Errorf("%d of %d frames were forwarded", c.Verdicts[walk.Local], c.RX)
+	}
+}
+
+func TestStandingQueueOfAKernelSocketIsBoundedToo(t *testing.T) {
+	for _, kind := range []string{"af_packet", "udp"} {
+		r := newRig(t, Config{Workers: 1, UplinkQueues: []int{1}, ChunksPerShard: 2432})
+		w := r.workers[0]
+		var send func()
+		var k *sock
+		if kind == "udp" {
+			p := useUDP(t, r.Engine, r.Node)
+			r.publish()
+			frame := UDPFrame(MACA, MACD, false, 1, 1000)
+			send, k = func() { p.send(ownPort, p.datagram(Red, frame)) }, &w.udp.sock
+		} else {
+			a, frame := r.plugTap(r.PortA, 0), UDPFrame(MACB, MACA, false, 1, 1000)
+			send, k = func() { a.write(offload.Header{}, frame) }, w.byPort[r.PortA.Index()]
+		}
+		resume := r.pause()
+		w.loadSnapshot()
+		for range 3 * burst {
+			send()
+		}
+		for range 20 {
+			for range burst {
+				send()
+			}
+			w.activate(k)
+			w.round()
+			w.worked += 2 * packetTarget
+		}
+		var c Counters
+		k.row.addTo(&c)
+		resume()
+		if dropped := c.Drops[walk.ReasonQueueDelay]; dropped == 0 || dropped > c.RX/3 || c.Verdicts[walk.Local]+dropped != c.RX {
+			t.Errorf("%s: of %d frames, %d were forwarded and the drops are %v", kind, c.RX, c.Verdicts[walk.Local], c.Drops)
+		}
 	}
 }

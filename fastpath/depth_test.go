@@ -75,11 +75,11 @@ func (s *seats) carry(rate int, d time.Duration, ports ...int) {
 					n--
 					continue
 				}
-				if s.w.poll(s.socks[p]) == 0 {
+				if s.w.receive(s.socks[p], batch) == 0 {
 					s.Fatalf("port %d is deaf", p)
 				}
 			}
-			for s.w.poll(s.socks[p]) > 0 {
+			for s.w.receive(s.socks[p], batch) > 0 {
 			}
 		}
 	}

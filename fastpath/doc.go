@@ -10,6 +10,8 @@
 //	verdict ─ emit.go ─┬─ socket of this worker ──────────────── tx ring (sock.go)
 //	                   └─ socket of another worker ─ handoff.go ─ tx ring of that worker
 //
+// schedule.go decides which socket is read next.
+//
 // The UDP transport is one more uplink, with sockets of the kernel instead of rings (udpworker.go). A port
 // with the driver af_packet has such a socket too (packet.go), and may send packets of 64 KiB (whole.go).
 // group.go sends the copies of a frame for a multicast group.

@@ -102,7 +102,7 @@ func TestSegmentsAreFragmentedWithoutAllocating(t *testing.T) {
 		allocs := testing.AllocsPerRun(20, func() {
 			_, _ = a.tap.Write(written)
 			w.activate(k)
-			w.poll(k)
+			w.serve()
 			w.flushAll()
 		})
 		if frames := k.row[cellRX].Load(); allocs != 0 || frames != 22*5 {
@@ -129,9 +129,9 @@ func TestFragmentsCountTowardsAPortsShareOfTheWorker(t *testing.T) {
 				send()
 			}
 			k := w.byPort[r.PortA.Index()]
-			k.readable = true
+			w.activate(k)
 			for range rounds {
-				w.poll(k)
+				w.serve()
 			}
 			w.flushAll()
 			// A worker can exceed the share by one read, which it takes from the next round.

@@ -33,10 +33,9 @@ type workerPackets struct {
 	plain  offload.Header // the virtio header of every ordinary frame, which is all zeros
 }
 
-// sockPackets is the state of an af_packet port's socket.
+// sockPackets is the state of a socket that receives packets of many segments.
 type sockPackets struct {
-	readable bool // true if a packet may wait in the socket
-	long     bool // true if the last read returned a packet of many segments
+	long bool // true if the last read returned a packet of many segments
 	// tiny is true once the port has sent a packet with more segments than a burst. From then on the worker reads
 	// only longRead packets at once, so that one read cannot keep it from the other ports for long.
 	tiny bool
@@ -80,14 +79,10 @@ func (e *Engine) unshare(k *sock, owner *worker) {
 	}
 }
 
-// pollPackets is worker.poll for an af_packet port. A packet counts as its number of segments, so a port that
+// receivePackets is worker.receive for an af_packet port. A packet counts as its number of segments, so a port that
 // sends long packets or tiny segments gets no more of the worker's time than any other.
-func (w *worker) pollPackets(k *sock) (total int) {
-	if k.debt > 0 {
-		k.debt = max(0, k.debt-burst)
-		return 1
-	}
-	for k.readable && total < burst {
+func (w *worker) receivePackets(k *sock, frames int) (total int) {
+	for k.readable && total+w.addedFrames < frames {
 		limit := shortRead
 		if k.long || k.tiny {
 			limit = longRead
@@ -96,7 +91,6 @@ func (w *worker) pollPackets(k *sock) (total int) {
 		k.readable, k.long = n == limit || lost, false
 		w.setIngress(k.port)
 		total += w.processPackets(k, n)
-		total += w.takeAddedFrames()
 		k.shard.filled(k, 0) // take the chunks that now wait out of the port's own share
 		k.received += uint64(n)
 		if lost {
@@ -105,7 +99,6 @@ func (w *worker) pollPackets(k *sock) (total int) {
 			total++
 		}
 	}
-	k.debt = max(0, total-burst)
 	return total
 }
 

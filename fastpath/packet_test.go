@@ -166,8 +166,9 @@ func TestPortWithTinySegmentsGetsShortTurns(t *testing.T) {
 		a.write(whole(costly, 16), costly)
 	}
 	k := w.byPort[r.PortA.Index()]
-	k.debt, k.readable = 0, true
-	if n := w.poll(k); n > burst+longRead*offload.MaxSegments {
+	k.used = 0
+	w.activate(k)
+	if n := w.serve(); n > burst+longRead*offload.MaxSegments {
 		t.Errorf("the worker processed %d segments in one turn", n)
 	}
 }
@@ -202,7 +203,7 @@ func TestPacketPortsDoNotAllocate(t *testing.T) {
 				_, _ = a.tap.Write(p)
 			}
 			w.activate(k)
-			w.poll(k)
+			w.serve()
 			w.flushAll()
 		})
 		if frames := k.row[cellRX].Load(); allocs != 0 || frames != 21*21 {

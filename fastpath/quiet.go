@@ -24,7 +24,7 @@ func (w *worker) tickAfter(idle time.Duration) time.Duration {
 // quiet reports whether epoll will report the worker's next work: the worker polls no socket, has no frame in
 // flight, and all its sockets have their receive buffers.
 func (w *worker) quiet() bool {
-	if len(w.active) > 0 || len(w.sending) > 0 || w.udp.readable || w.walk.HasCopies() {
+	if len(w.active) > 0 || len(w.sending) > 0 || w.walk.HasCopies() {
 		return false
 	}
 	for _, k := range w.socks {

@@ -8,7 +8,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/fastpath/codel"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/xsk"
 )
@@ -39,12 +38,9 @@ type sock struct {
 	receivedBefore uint64 // the value of the field "received" when adjustDepth last measured the receive rate
 	watched        bool   // true while the socket is in the worker's epoll set; an idle socket always is
 	watchedFrames  int    // the number of frames that the socket received or sent since it was added to epoll
-	active         bool   // true while the worker polls the socket in every iteration of its loop
-	last           int64  // the monotonic time of the socket's last frame
-	debt           int    // the number of frames by which the socket has exceeded its share of the worker's earlier rounds
 
-	delay   codel.Controller // bounds the time that frames wait in the rx ring
-	signals int              // the number of frames that the current poll must still mark or drop to signal congestion
+	sockSchedule
+	sockDelay
 
 	staged  []xsk.Desc // the descriptors that are queued for sending, but are not in the tx ring yet
 	cells   []rowCell  // for each queued descriptor, the counter to increase when the descriptor is sent
@@ -72,6 +68,8 @@ type sock struct {
 	received, sent uint64 // the numbers of descriptors that the socket has received and sent
 
 	parts []xsk.Desc // the buffers received so far of a multi-buffer frame that is still incomplete
+
+	flows sockFlows
 }
 
 // isXDPPort reports whether k is an AF_XDP socket of a workload port.
@@ -189,6 +187,7 @@ func (w *worker) kick(k *sock) {
 // flush sends the frames that are queued on socket k.
 func (w *worker) flush(k *sock) {
 	k.touched, k.granted = false, 0
+	w.noteSent(k, len(k.staged))
 	switch {
 	case k == &w.udp.sock:
 		w.transmitUDP()

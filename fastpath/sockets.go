@@ -68,6 +68,7 @@ func (k *sock) prepare(w *worker) {
 	k.allocate(w)
 	if k.xs != nil {
 		k.ring, k.txRing = k.xs.Requested().Fill, k.xs.Requested().TX
+		k.flows.classes = make([]uint8, 0, k.ring)
 	}
 	if k.xs == nil || k.uplink < 0 && k.xs.Requested().IfIndex != 0 {
 		k.sendGSO = (*worker).sendGSO

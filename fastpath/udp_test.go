@@ -363,7 +363,7 @@ func udpRound(t testing.TB, payload int) func() int {
 	r.Publish(r.Snapshot())
 	r.w.loadSnapshot()
 	return func() int {
-		r.w.udp.readable = true
+		r.w.activate(&r.w.udp.sock)
 		return r.burst()
 	}
 }

@@ -27,16 +27,18 @@ import (
 // workerUDP is one worker's state for the UDP transport.
 type workerUDP struct {
 	// The embedded sock stands for the transport where the worker expects the socket of an uplink. It has no
-	// AF_XDP socket, and is in none of the lists that the worker polls. Its state is SocketDown while the
-	// transport is closed.
+	// AF_XDP socket and no slot. Its state is SocketDown while the transport is closed.
 	sock
 	open     []*udp.Sockets // the worker receives on all of these, and sends on the last
-	readable bool           // true if a packet may wait in one of the sockets
 	receiver *udp.Receiver
 	opener   esp.Receiver
 	messages *outbox.Box[esp.Message] // only the worker that receives lane 0 has this
 	sender   udp.Sender
 }
+
+// mergedRead is the number of messages that a worker reads at once while the kernel merges many datagrams into each.
+// It has then read about one burst.
+const mergedRead = 4
 
 // maxMessages is the number of handshake messages that may wait for the agent. After a start, all nodes answer at once.
 const maxMessages = 2048
@@ -56,22 +58,30 @@ func (w *worker) addUDPUplink() {
 		w.udp.messages = outbox.New[esp.Message](maxMessages)
 		e.handshakes.Add(w.udp.messages)
 	}
+	k.watched = true // Engine.AddUDP adds the sockets to epoll
 	k.allocate(w)
 	k.shard.openAccounts()
 	w.uplinks = append(w.uplinks, []*sock{k})
 }
 
-// pollUDP receives a limited number of packets, and processes them. It returns their number.
-func (w *worker) pollUDP() (total int) {
+// receiveUDP is worker.receive for the UDP transport.
+func (w *worker) receiveUDP(frames int) (total int) {
 	u := &w.udp
 	u.readable = false
 	w.setIngress(u.port)
 	for _, s := range u.open {
-		n, added, more := 0, 0, true
-		for more && n+added < burst {
-			more = u.receiver.Read(s.Receive[w.id], udp.MaxRead) == udp.MaxRead
-			n += w.processDatagrams()
-			added += w.takeAddedFrames()
+		n, more := 0, true
+		for more && n+w.addedFrames < frames {
+			limit := udp.MaxRead
+			if u.long {
+				limit = mergedRead
+			}
+			messages := u.receiver.Read(s.Receive[w.id], limit)
+			datagrams := w.processDatagrams()
+			n, more = n+datagrams, messages == limit
+			if messages > 0 {
+				u.long = datagrams*udp.MaxRead > messages*burst
+			}
 		}
 		total, u.readable = total+n, u.readable || more
 	}

@@ -84,6 +84,7 @@ func (w *worker) emitWhole(t *sock, p *offload.Packet) bool {
 	n := uint64(p.Count())
 	w.tally.add(cellVerdict+int(walk.Local), int32(n))
 	t.sent += n
+	w.noteSent(t, p.Count())
 	t.row.add(cellTX, n)
 	t.row.add(cellTXMerged, n-1)
 	t.row.add(cellTXBytes, uint64(p.Bytes()))

@@ -60,7 +60,11 @@ type worker struct {
 	sending []*sock
 	// watching is the number of sockets that epoll watches.
 	watching         int
-	lastHousekeeping int64 // the monotonic time at which worker.housekeeping last ran
+	worked           time.Duration // about how long the worker has run in total
+	roundBegan       int64         // the monotonic time at which the latest round began
+	looked           int64         // the monotonic time at which the worker last asked epoll without sleeping
+	handedIn         int           // the number of descriptors that other workers have passed to this one in the current round
+	lastHousekeeping int64         // the monotonic time at which worker.housekeeping last ran
 
 	lastShard *shard // the memory region of the frame buffer that was freed last, kept to save a lookup
 
@@ -106,23 +110,12 @@ type worker struct {
 }
 
 const (
-	// batch is the maximum number of frames that a worker reads from a ring at once.
-	batch = 64
-	// burst is the maximum number of frames that a worker receives from one socket before it sends them. The
-	// frames of a burst share one system call.
-	burst = maxStaged
 	// maxStaged is the maximum number of frames that wait for one socket before the worker flushes them.
 	maxStaged = 256
-	// idleAfter is how long a worker keeps polling a socket that receives nothing. After that, only epoll
-	// watches the socket.
-	idleAfter = 100 * time.Microsecond
 	// spinFor is how long a worker busy-polls after its last frame before it sleeps. It is short because, on
 	// a busy CPU, the scheduler is slower to wake a thread that has used much CPU time. After frames from kernel
 	// sockets alone the worker sleeps at once, because polling those costs as much as sleeping.
 	spinFor = 30 * time.Microsecond
-	// pollIdleEvery is how often a busy worker asks epoll about its idle sockets. Asking after every batch
-	// would cost too many system calls.
-	pollIdleEvery = 50 * time.Microsecond
 	// idleTick is the longest time that a worker sleeps while work is pending. It must wake regularly then,
 	// because epoll reports neither sent frames nor that a device is up again.
 	idleTick = 10 * time.Millisecond
@@ -166,9 +159,7 @@ func (w *worker) run(ready chan<- error) {
 	if w.eng.life.began != nil {
 		w.waitHeld()
 	}
-	// idle is the time at which the worker ran out of frames, or 0 while it is busy. lastPoll is the time at
-	// which the busy worker last asked epoll about its idle sockets.
-	var idle, lastPoll int64
+	var idle int64 // the time at which the worker ran out of frames, or 0 while it has some
 	spin := false
 	for !w.stop {
 		w.loadSnapshot()
@@ -181,13 +172,12 @@ func (w *worker) run(ready chan<- error) {
 		}
 		now := w.walk.Now
 		switch {
-		case !w.eng.config.Polling && w.shouldCoalesce(did):
+		case did > 0 && !w.eng.config.Polling && w.moderator.shouldPause(time.Duration(now), len(w.active)) && did < burst:
 			idle = 0
-			w.coalesce()
+			w.moderate()
 		case did > 0:
 			idle = 0
-			if now-lastPoll > int64(pollIdleEvery) {
-				lastPoll = now
+			if now-w.looked >= int64(lookEvery) {
 				w.pollIdle()
 			}
 		case w.eng.config.Polling:
@@ -218,36 +208,17 @@ func (w *worker) loadSnapshot() {
 // round is one iteration of the worker's loop. It polls the sockets that have traffic, sends the frames that
 // other workers passed to it, and runs the queued functions. It returns the number of frames processed.
 func (w *worker) round() int {
-	w.walk.Now = w.eng.clock()
+	w.tick()
 	if w.walk.Now-w.lastHousekeeping >= int64(idleTick) {
 		w.housekeeping()
 	}
-	did := 0
-	for i := 0; i < len(w.active); {
-		k := w.active[i]
-		if n := w.poll(k); n > 0 {
-			w.noteTraffic(k, n)
-			did, w.fromRing = did+n, w.fromRing || k.xs != nil
-			if w.walk.HasCopies() {
-				w.sendCopies()
-			}
-		} else if w.walk.Now-k.last > int64(idleAfter) && w.watch(k) {
-			k.active = false
-			w.active[i] = w.active[len(w.active)-1]
-			w.active = w.active[:len(w.active)-1]
-			continue
-		}
-		i++
-	}
-	if w.walk.HasCopies() {
-		did += w.sendCopies()
-	}
-	if w.udp.readable {
-		did += w.pollUDP()
-	}
+	w.handedIn = 0
 	if len(w.in) > 1 {
 		w.receiveReturns()
-		did += w.receiveHandoffs()
+	}
+	did := w.serve()
+	if w.walk.HasCopies() {
+		did += w.sendCopies()
 	}
 	if w.unflushed > 0 {
 		w.flushAll()
@@ -324,7 +295,7 @@ func (w *worker) handleEvents(n int) {
 			var b [8]byte
 			_, _ = unix.Read(w.wakefd, b[:])
 		case udpEvent:
-			w.udp.readable = true
+			w.activate(&w.udp.sock)
 		default:
 			w.activate(w.socks[e.Fd])
 		}
@@ -335,21 +306,9 @@ func (w *worker) handleEvents(n int) {
 // It skips the system call if epoll watches no socket. In that case epoll could only report a wake-up, and
 // this worker is already awake.
 func (w *worker) pollIdle() {
-	if w.watching > 0 {
+	if w.looked = w.walk.Now; w.watching > 0 {
 		w.handleEvents(xsk.ReadyEvents(w.epfd, w.events))
 	}
-}
-
-func (w *worker) activate(k *sock) {
-	if k == nil {
-		return
-	}
-	if k.readable = true; k.active {
-		return
-	}
-	k.active = true
-	k.last = w.walk.Now
-	w.active = append(w.active, k)
 }
 
 // sleep waits in epoll for at most tick. It checks for work once more after setting the sleeping flag, so

@@ -8,7 +8,7 @@
 //
 //   - Frames need no timestamps. The controller notes when it saw the last frame of the queue, and takes the
 //     next sample once that frame has been read.
-//   - The clock is the CPU time of the thread that reads the queue. So frames do not age while that thread
+//   - The clock runs only while the thread that reads the queue runs. So frames do not age while that thread
 //     waits for a CPU or is stopped, for which the senders are not to blame.
 //   - The time between two signals halves with each signal. The RFC's square root needs seconds to control a
 //     sender of 200,000 frames per second that ignores the signals.
@@ -20,7 +20,7 @@ package codel
 import "time"
 
 const (
-	// Target is the time that a frame may wait before it is late. The RFC's 5 ms suit paths across the
+	// Target is the usual time that a frame may wait before it is late. The RFC's 5 ms suit paths across the
 	// Internet; a round trip in a cluster takes much less.
 	Target = time.Millisecond
 	// Interval is how long frames must be late before the first signal (RFC 8289 section 4.2). It is long
@@ -46,8 +46,8 @@ type Controller struct {
 }
 
 // Signals returns how many of the next frames must be marked or dropped. Call it before reading from the
-// queue, with the number of frames that wait there. It calls clock only if more than MinQueue frames wait.
-func (c *Controller) Signals(waiting int, clock func() time.Duration) (n int) {
+// queue, with the number of frames that wait there, the time after which a frame is late, and the reader's clock.
+func (c *Controller) Signals(waiting int, target, now time.Duration) (n int) {
 	if waiting == 0 {
 		*c = Controller{}
 	}
@@ -56,12 +56,11 @@ func (c *Controller) Signals(waiting int, clock func() time.Duration) (n int) {
 		c.relax()
 		return 0
 	}
-	now := clock()
 	if c.gap == 0 {
 		c.gap = Interval
 	}
 	switch {
-	case c.sampling && now-c.sampled > Target:
+	case c.sampling && now-c.sampled > target:
 		if c.next == 0 {
 			c.next = now + c.gap
 		}

@@ -41,7 +41,7 @@ func (q *queue) add(n int, at time.Duration) {
 func (q *queue) run(d time.Duration, load float64) {
 	for end := q.now + d; q.now < end; {
 		n := min(len(q.frames), 256)
-		drop := min(n, q.Signals(len(q.frames), func() time.Duration { return q.cpu }))
+		drop := min(n, q.Signals(len(q.frames), Target, q.cpu))
 		q.Read(n)
 		for i, at := range q.frames[drop:n] {
 			q.waits = append(q.waits, q.now+time.Duration(i)*perFrame-at)
@@ -114,7 +114,7 @@ func TestStandingQueueIsSignalledOnlyIfLongAndSlow(t *testing.T) {
 		var q Controller
 		got := 0
 		for now := time.Duration(0); now < Interval*16/10; now += c.round {
-			got += q.Signals(c.window, func() time.Duration { return now })
+			got += q.Signals(c.window, Target, now)
 			q.Read(256)
 		}
 		if got != c.want {

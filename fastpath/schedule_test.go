@@ -1,0 +1,71 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package fastpath
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	. "picot.dev/picot/fastpath/walk/walktest"
+)
+
+// onSend makes each system call for the uplink take at least perFrame for each frame that it sends. It passes
+// those frames to f.
+func (s *stepped) onSend(perFrame time.Duration, f func(sent [][]byte)) {
+	peer := s.uplink.Peer()
+	kick := peer.OnKick
+	peer.OnKick = func() unix.Errno {
+		errno, sent := kick(), s.uplink.Sent()
+		time.Sleep(perFrame * time.Duration(len(sent)))
+		f(sent)
+		return errno
+	}
+}
+
+func TestQuietPortWaitsForOneTurnHoweverManyPortsAreBusy(t *testing.T) {
+	const long, short = 1000, 30
+	for busy := 1; busy <= 3; busy++ {
+		s := newStepped(t, 1)
+		quiet := s.port(0)
+		for range busy {
+			p := s.port(0)
+			offer(p.queues[0], p.frame(MACD, long), 2*burst)
+		}
+		// The quiet port's frame arrives when each busy port has had its first turn.
+		var lengths []int
+		arrival := 0
+		s.onSend(lookEvery/minBatch, func(sent [][]byte) {
+			for _, f := range sent {
+				lengths = append(lengths, len(f))
+			}
+			if arrival == 0 && len(lengths) > busy*batch {
+				arrival = len(lengths)
+				offer(quiet.queues[0], quiet.frame(MACD, short), 1)
+			}
+		})
+		s.run()
+		if at := slices.IndexFunc(lengths, func(n int) bool { return n < long }); at < arrival || at-arrival > batch {
+			t.Errorf("%d busy ports: the frame arrived after %d others, and was sent after %d", busy, arrival, at)
+		}
+		if len(lengths) != busy*2*burst+1 {
+			t.Errorf("%d busy ports: %d frames were sent", busy, len(lengths))
+		}
+	}
+}
+
+func TestCostlyFramesDoNotMakeATurnLonger(t *testing.T) {
+	s := newStepped(t, 1)
+	p := s.port(0)
+	s.uplink.SetBudget(burst)
+	offer(p.queues[0], p.frame(MACD, 30), burst)
+	var turns []int
+	s.onSend(turnTime/minBatch, func(sent [][]byte) { turns = append(turns, len(sent)) })
+	s.run()
+	// One long turn may be the wait for a CPU, so the second still has a full batch.
+	if len(turns) < 3 || turns[0] != batch || turns[1] != batch || slices.Max(turns[2:]) != minBatch {
+		t.Errorf("the turns had %v frames, want %d twice and %d from the third on", turns, batch, minBatch)
+	}
+}
