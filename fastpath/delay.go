@@ -26,6 +26,8 @@ const packetTarget = 5 * time.Millisecond
 type sockDelay struct {
 	delay   codel.Controller
 	signals int // the number of frames that the worker must still mark or drop in this round
+	lastLen int // the length of the last frame that signalCongestion looked at
+	spared  int // the number of frames that it has passed over since no signal was due
 }
 
 // checkDelay asks the controller of socket k for the signals of the next round.
@@ -42,15 +44,24 @@ func (w *worker) checkDelay(k *sock) {
 			waiting += xsk.SocketBacklog(s.Receive[w.id]) / frameMemory
 		}
 	}
+	if k.signals <= 0 {
+		k.spared = 0
+	}
 	k.signals = k.delay.Signals(waiting, target, w.worked)
 }
 
 // signalCongestion marks or drops up to k.signals of the frames that socket k received. The frames must have
 // their verdicts. It chooses packets of many segments, and frames as long as the one before them, because a single
-// request between them did not cause the queue.
+// request between them did not cause the queue. After a batch of other frames it chooses any, so that a sender
+// cannot avoid the signals by varying its lengths.
 func (w *worker) signalCongestion(k *sock, frames []walk.Frame) {
 	for i := 0; i < len(frames) && k.signals > 0; i++ {
-		if f := &frames[i]; (f.More > 0 || i > 0 && f.Len == frames[i-1].Len) && f.SignalCongestion() {
+		f := &frames[i]
+		bulk := f.More > 0 || f.Len == k.lastLen
+		k.lastLen = f.Len
+		if !bulk && k.spared < batch {
+			k.spared++
+		} else if f.SignalCongestion() {
 			k.signals -= 1 + int(f.More)
 			if f.Verdict != walk.Dropped {
 				w.tally.add(cellMarked, 1+int32(f.More))

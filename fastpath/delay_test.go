@@ -8,6 +8,7 @@ import (
 
 	"picot.dev/picot/fastpath/codel"
 	"picot.dev/picot/fastpath/offload"
+	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
 	"picot.dev/picot/xsk"
@@ -40,6 +41,56 @@ func TestStandingQueueIsMarkedOrDroppedAndCounted(t *testing.T) {
 		if (c.Marked > 0) != ecn || (dropped > 0) == ecn || c.Verdicts[walk.Local]+dropped != c.RX {
 			t.Errorf("ECN %t: of %d frames, %d were forwarded, %d marked and %d dropped", ecn, c.RX, c.Verdicts[walk.Local], c.Marked, dropped)
 		}
+	}
+}
+
+func TestStandingQueueIsSignalledWhateverTheLengthsOfItsFrames(t *testing.T) {
+	for name, sizes := range map[string][]int{
+		"frames of several chunks": {5000},
+		"alternating lengths":      {300, 301},
+		"long and alternating":     {5000, 5001},
+	} {
+		s := newStepped(t, 1)
+		p, w := s.port(0), s.workers[0]
+		w.loadSnapshot()
+		k, n := w.byPort[p.id.Index()], 0
+		for range 30 {
+			for k.xs.Received() < 3*burst && p.queues[0].Deliver(p.frame(MACD, sizes[n%len(sizes)])) {
+				n++
+			}
+			w.activate(k)
+			w.round()
+			s.uplink.Sent()
+			w.worked += codel.Interval / 5
+		}
+		if c := s.Counters(p.id.Index()); c.Drops[walk.ReasonQueueDelay] == 0 || c.Unaccounted() != 0 {
+			t.Errorf("%s: of %d frames, %d have no verdict, and the drops are %v", name, c.RX, c.Unaccounted(), c.Drops)
+		}
+	}
+}
+
+func TestSingleRequestInAStandingQueueIsSpared(t *testing.T) {
+	s := newStepped(t, 1)
+	p, w := s.port(0), s.workers[0]
+	w.loadSnapshot()
+	bulk, request := p.frame(MACD, 1400), p.frame(MACD, 1100) // too long for promotion, which would group the requests
+	k, requests := w.byPort[p.id.Index()], 0
+	for range 30 {
+		for k.xs.Received() < 3*burst && offer(p.queues[0], bulk, 9) == 9 {
+			requests += offer(p.queues[0], request, 1)
+		}
+		w.activate(k)
+		w.round()
+		w.worked += codel.Interval / 5
+	}
+	s.run()
+	for _, f := range s.uplink.Sent() {
+		if len(f) == srv6.BaseOverhead+len(request) {
+			requests--
+		}
+	}
+	if dropped := s.Counters(p.id.Index()).Drops[walk.ReasonQueueDelay]; dropped == 0 || requests != 0 {
+		t.Errorf("%d frames were dropped as late, and %d requests were lost", dropped, requests)
 	}
 }
 
