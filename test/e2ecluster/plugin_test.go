@@ -42,7 +42,8 @@ func TestConnectivityTestNamesTheCause(t *testing.T) {
 	restoreNode := editNode(`{"nextHop": null, "addresses": ["172.30.0.12", "fd00:30::12"]}`) + "; kubectl label srv6node node2 app.kubernetes.io/managed-by=picot"
 	c.forceTransport(t, model.Native)
 	for _, x := range []struct{ name, broken, args, repaired, say string }{
-		{"MTU lowered", control + "ip link set node2 mtu 1300", "", control + "ip link set node2 mtu 1500", "gets short packets, but none of 1440 bytes"},
+		// The bridge has 4 bytes to spare for a VLAN tag, so the probes find 1300 to 1304 bytes.
+		{"MTU lowered", control + "ip link set node2 mtu 1300", "", control + "ip link set node2 mtu 1500", "gets short packets, but none of more than 130"},
 		{"dropped by ip6tables", drop, "", control + "ip6tables -F FORWARD", "does not answer"},
 		{"5 % lost in the underlay", drop + " -m statistic --mode random --probability 0.05", "", control + "ip6tables -F FORWARD", "the underlay loses some"},
 		{"route missing", editNode(`{"nextHop": null, "addresses": null}`), "", restoreNode, "no route to its locator"},
