@@ -192,6 +192,10 @@ func (c *cluster) run(ctx context.Context, a agent, args ...string) ([]byte, err
 	defer cancel()
 	var out bytes.Buffer
 	err := c.stream(ctx, a, &out, io.Discard, args...)
+	// The connection has the same deadline as ctx, and may report it a moment earlier.
+	if deadline, _ := ctx.Deadline(); err != nil && !time.Now().Before(deadline) {
+		<-ctx.Done()
+	}
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
