@@ -185,6 +185,9 @@ func (r *round) check(net table.NetIndex, h *nextHop) {
 		if h.check = (hopCheck{node: node}); h.state != hopAlive {
 			h.state = hopUnchecked
 		}
+		if r.isLocal(h) && h.owner.IsExternal() && h.place.Ticket == ticketNone {
+			h.place.Ticket = ticketUnknown // the last holder may have left before it had read the ticket
+		}
 	}
 	if !r.isLocal(h) {
 		h.follow(r.ask(node, srv6.AskNextHop, h), r.justStarted())
@@ -216,7 +219,8 @@ func (h *nextHop) follow(a peers.Answer, justStarted bool) {
 		h.state = hopNodeSilent
 	case state >= hopUnchecked && state <= hopNoAnswer:
 		if h.state, h.check.missed = state, 0; a.Missed == 0 {
-			h.check.unheard, h.place.Active = 0, a.Value&answerActive != 0
+			// A new holder of the external port needs its first checks to find out that a next hop is active.
+			h.check.unheard, h.place.Active = 0, a.Value&answerActive != 0 || h.place.Active && h.owner.IsExternal() && state.undecided()
 		}
 	case a.Received:
 		// The other agent may have just started, or may learn of the route or the binding a moment later.

@@ -81,7 +81,7 @@ type networkHops struct {
 	contests [][]*nextHop
 	routes   []model.NetworkRoute // the routes from which the contests were made
 	// pinned is true if an endpoint of this node has the address of a next hop, even if its port is gone. It is also
-	// true if an outside host has rivals, because a node that takes the external port over must know their order.
+	// true if an outside host has rivals, because a node must keep their order while it opens the external port.
 	pinned bool
 	// watched is true while pinned is, or this node has a port in the network. Only then does it check the next hops.
 	watched  bool

@@ -66,6 +66,7 @@ type hopNode struct {
 	stalled              bool       // true if the workers run, but the event loop does not
 	stopped              bool       // true if only the node's kernel runs
 	mute                 netip.Addr // an address for which the host does not answer
+	deaf                 packet.MAC // an outside host that does not answer
 }
 
 func hopName(i int) string        { return fmt.Sprintf("n%d", i) }
@@ -201,8 +202,9 @@ func (n *hopNode) SendUplink(_ int, _ uint64, frame []byte) (*atomic.Int64, erro
 
 // Send passes the host's ARP reply through the walk.
 func (n *hopNode) Send(port int, request []byte) error {
-	if s, address := n.tables.Last(), netip.AddrFrom4([4]byte(request[38:])); !n.frozen && address != n.mute {
-		n.walk.FromPort(s, &s.Ports[port], walkFrame(walktest.ARPFrame(n.site.t, walktest.GatewayMAC, hopMAC(n.index), 2, address, walktest.GatewayIP)))
+	s, host, address := n.tables.Last(), packet.MAC(request), netip.AddrFrom4([4]byte(request[38:]))
+	if !n.frozen && address != n.mute && host != n.deaf {
+		n.walk.FromPort(s, &s.Ports[port], walkFrame(walktest.ARPFrame(n.site.t, walktest.GatewayMAC, host, 2, address, walktest.GatewayIP)))
 	}
 	return nil
 }
@@ -211,10 +213,14 @@ func (s *hopSite) apply(d model.Delta) {
 	s.state.Merge(d)
 	for _, n := range s.nodes {
 		if n != nil {
-			n.update(manager.Update{Desired: d})
-			n.tables.Compile()
+			n.learn(d)
 		}
 	}
+}
+
+func (n *hopNode) learn(d model.Delta) {
+	n.update(manager.Update{Desired: d})
+	n.tables.Compile()
 }
 
 // round runs the client's node first, so that it gets all news as late as possible.

@@ -298,6 +298,10 @@ func TestActiveRouterOutsideOutlastsTheHolder(t *testing.T) {
 	holder, next := l.holder(l.Nodes()...)
 	testnet.Must(t, holder.Stop(testnet.Within(t, 0)))
 	l.wantSwitchPort(next)
+	// Until the new holder has checked both routers, the pod's node uses the order of the old one.
+	for _, a := range []string{"10.0.0.200", "10.0.0.201", "fd00:10::200", "fd00:10::201"} {
+		l.wantNextHop(next, a, "it answers")
+	}
 	l.connectRouted(l.pod, "x")
 	for _, c := range conns {
 		_, err := hopOf(c, testnet.Patience)
