@@ -5,11 +5,14 @@ package agent
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/agent/upgrade"
+	"picot.dev/picot/internal/model"
 )
 
 // A new agent whose sources are away displaces no one, however long it takes,
@@ -47,6 +50,59 @@ func TestNewerAgentWaitsForItsSources(t *testing.T) {
 			if err := <-ended; err != nil {
 				t.Errorf("in sync: %v", err)
 			}
+		})
+	}
+}
+
+// list lets an agent whose loop does not run yet list the devices and the objects, as before a takeover.
+func (w *world) list(a *Agent, s model.State) {
+	w.t.Helper()
+	a.links <- w.links
+	a.desired <- update{delta: all(s), synced: true}
+	if err := a.awaitSources(w.t.Context(), func() bool { return false }); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// The old agent keeps working after its first offer, so it may rebuild a port while the new agent prepares.
+func TestNewAgentFollowsPortsThatTheOldOneRebuilds(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		from, to model.State
+		early    bool // the new agent inherits the first offer before the change
+	}{
+		{"to af_packet, before the first offer is used", good(), withOffloads(), false},
+		{"to af_xdp, before the first offer is used", withOffloads(), good(), false},
+		{"to af_packet, after the first offer is used", good(), withOffloads(), true},
+		{"to af_xdp, after the first offer is used", withOffloads(), good(), true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.startWith(c.from)
+				a, err := assemble(platform{devices: w.devices, routes: w.routes, close: func() {}}, w.config, []int{1}, &upgrade.Owner{})
+				if err != nil {
+					t.Fatal(err)
+				}
+				w.list(a, c.from)
+				var first, last manager.Inventory
+				w.ask(func() { first = w.agent.node.Inventory() })
+				if c.early {
+					a.node.Inherit(first)
+				}
+				w.say(model.Diff(c.from, c.to))
+				w.pass(time.Second)
+				w.ask(func() { last = w.agent.node.Inventory() })
+				w.mutations()
+				if !c.early {
+					a.node.Inherit(first)
+				}
+				a.node.Inherit(last)
+				w.want("while the old agent forwards")
+				got := a.node.Inventory().Ports
+				if len(got) != workloads || slices.ContainsFunc(got, func(p manager.OpenPort) bool { return !slices.Contains(last.Ports, p) }) {
+					t.Errorf("the new agent has the ports %+v, want %+v", got, last.Ports)
+				}
+			})
 		})
 	}
 }

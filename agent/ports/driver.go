@@ -80,10 +80,14 @@ func (m *Manager) chooseProgram(a *port, e model.Endpoint, l linkmon.Link, queue
 
 // program attaches a workload program to a device, or takes over a pinned program.
 func (m *Manager) program(l linkmon.Link, mode xdp.Mode, queues int) (device.Program, error) {
-	return device.AttachProgram(m.kernel, xdp.AttachOptions{
+	return device.AttachProgram(m.kernel, m.attachOptions(l, mode, queues))
+}
+
+func (m *Manager) attachOptions(l linkmon.Link, mode xdp.Mode, queues int) xdp.AttachOptions {
+	return xdp.AttachOptions{
 		IfIndex: l.Index, Kind: xdp.Workload, Mode: mode, Queues: queues,
 		PinDir: m.config.PinDir, Name: l.Name, Cache: m.config.Programs,
-	})
+	}
 }
 
 func (m *Manager) openSockets(a *port, l linkmon.Link, queues int, at fastpath.Place) error {

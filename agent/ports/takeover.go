@@ -18,13 +18,17 @@ var _ manager.Takeover = (*Manager)(nil)
 
 // Offer implements [manager.Takeover].
 func (m *Manager) Offer(inv *manager.Inventory) {
-	for name, a := range m.attached {
+	for _, a := range m.attached {
 		if a.sockets {
-			inv.Ports = append(inv.Ports, manager.OpenPort{
-				Endpoint: a.key, Device: name, IfIndex: a.link.Index, ID: a.entry.ID, Worker: a.entry.Worker,
-				Packet: a.usesPacket(), NoNativeXDP: a.noNativeXDP,
-			})
+			inv.Ports = append(inv.Ports, a.offer())
 		}
+	}
+}
+
+func (a *port) offer() manager.OpenPort {
+	return manager.OpenPort{
+		Endpoint: a.key, Device: a.link.Name, IfIndex: a.link.Index, ID: a.entry.ID, Worker: a.entry.Worker,
+		Packet: a.usesPacket(), NoNativeXDP: a.noNativeXDP,
 	}
 }
 
@@ -75,28 +79,28 @@ func (m *Manager) Lost(old *status.Status) (lost []string) {
 // scratch.
 func (m *Manager) Inherit(inv manager.Inventory) {
 	want := m.wanted()
-	offered := map[string]bool{}
+	offered := map[string]manager.OpenPort{}
 	for _, o := range inv.Ports {
 		e, ok := want[o.Device]
-		l, there := m.links.Lookup(o.Device)
-		if !ok || !there || l.Index != o.IfIndex || e.EndpointKey != o.Endpoint {
-			continue
-		}
-		offered[o.Device] = true
-		if m.attached[o.Device] != nil {
-			continue
-		}
-		if err := m.inherit(o, e, l); err != nil {
-			m.log.Warn("port is attached from scratch", "device", o.Device, "error", err)
-			delete(offered, o.Device)
+		if l, there := m.links.Lookup(o.Device); ok && there && l.Index == o.IfIndex && e.EndpointKey == o.Endpoint {
+			offered[o.Device] = o
 		}
 	}
+	// The old agent may have closed or rebuilt a port since an earlier call. Drop all such ports first, because
+	// another port may have their table index now.
 	for device, a := range m.attached {
-		if !offered[device] && !a.key.IsExternal() {
-			// An earlier call of Inherit expected to get this port's sockets from the old agent. The old
-			// agent no longer offers them, so this agent must open its own.
-			a.sockets = false
-			m.dirty = true
+		if o, ok := offered[device]; !a.key.IsExternal() && (!ok || o != a.offer()) {
+			if err := m.disinherit(a); err != nil {
+				m.log.Warn("close the handle of an outdated program", "device", device, "error", err)
+			}
+		}
+	}
+	for device, o := range offered {
+		if a := m.attached[device]; a != nil && (a.sockets || a.key.IsExternal()) {
+			continue
+		}
+		if err := m.inherit(o, want[device], m.links.Get(device)); err != nil {
+			m.log.Warn("port is attached from scratch", "device", device, "error", err)
 		}
 	}
 	m.trackFlows(time.Now(), want, true)
@@ -113,17 +117,31 @@ func (m *Manager) inherit(o manager.OpenPort, e model.Endpoint, l linkmon.Link) 
 	if o.Packet {
 		mode = xdp.TC
 	}
-	program, err := m.program(l, mode, d.Queues)
+	// The offer may be out of date, so never attach or remove a program here.
+	options := m.attachOptions(l, mode, d.Queues)
+	options.OnlyPinned = true
+	program, err := m.kernel.Attach(options)
 	if err != nil {
 		return err
 	}
-	if !program.Reused() {
-		return errors.Join(errors.New("its program was not the old agent's"), program.Close())
-	}
 	a := &port{key: e.EndpointKey, link: l, mtu: e.MTUBehind(l.MTU), program: program, sockets: true, noNativeXDP: o.NoNativeXDP}
 	a.entry.ID, a.entry.Worker = o.ID, o.Worker
+	if earlier := m.attached[l.Name]; earlier != nil {
+		a.flows = earlier.flows
+	}
 	m.attached[l.Name] = a
 	return m.ensure(e, l)
+}
+
+// disinherit undoes inherit without changing the device. The port keeps only its flow table.
+func (m *Manager) disinherit(a *port) (err error) {
+	m.tables.DeletePort(a.key)
+	if a.program != nil {
+		err = a.program.Close()
+	}
+	*a = port{key: a.key, link: a.link, mtu: a.mtu, flows: a.flows}
+	m.dirty = true
+	return err
 }
 
 // TookOver closes the sockets that the old agent handed over but that belong to no port of this agent.
@@ -148,8 +166,7 @@ func (m *Manager) Disinherit() (err error) {
 		if a.key.IsExternal() {
 			continue // its owner calls ForgetExternal
 		}
-		m.tables.DeletePort(a.key)
-		err = errors.Join(err, a.program.Close())
+		err = errors.Join(err, m.disinherit(a))
 		delete(m.attached, name)
 	}
 	m.dirty = true

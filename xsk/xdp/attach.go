@@ -20,7 +20,7 @@ import (
 // maps that have another layout.
 //
 // Errors wrap [ErrNoDevice], [ErrForeignProgram], [ErrForeignPin], [ErrPinBusy], [ErrMode], [ErrExchange],
-// [ErrNotNative], [ErrNotBPFFS], or an errno.
+// [ErrNotNative], [ErrNotBPFFS], [ErrLost], or an errno.
 func Attach(o AttachOptions) (*Program, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
@@ -34,7 +34,11 @@ func Attach(o AttachOptions) (*Program, error) {
 	}
 	dir := filepath.Join(o.PinDir, pinEscape.Replace(o.Name))
 
-	old, err := openEarlier(dir)
+	open := openEarlier
+	if o.OnlyPinned {
+		open = o.openRunning
+	}
+	old, err := open(dir)
 	if err != nil {
 		return nil, fmt.Errorf("attach %q: %w", o.Name, err)
 	}
@@ -71,6 +75,20 @@ func openEarlier(dir string) (*pinned, error) {
 		}
 	}
 	return nil, clearPath(dir)
+}
+
+// openRunning is openEarlier for OnlyPinned. It removes no pin, and never returns nil without an error.
+func (o *AttachOptions) openRunning(dir string) (*pinned, error) {
+	old, err := openPinned(filepath.Join(dir, pinLink))
+	switch {
+	case err != nil:
+		return nil, err
+	case old == nil:
+		return nil, ErrLost
+	case old.ifindex == 0 || old.tc != (o.Mode == TC):
+		return nil, errors.Join(ErrLost, old.link.Close())
+	}
+	return old, nil
 }
 
 func attachFresh(o *AttachOptions, dev *device, dir string) (*Program, error) {

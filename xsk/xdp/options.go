@@ -68,6 +68,10 @@ type AttachOptions struct {
 	Mode         Mode // the mode to try first
 	AllowGeneric bool // if true, Attach falls back to generic XDP mode when native mode fails
 
+	// OnlyPinned makes Attach fail with [ErrLost] unless a program of this Mode is attached and pinned. Set it
+	// while another process still manages the device.
+	OnlyPinned bool
+
 	// Cache, if not nil, speeds up Attach. Share one among all calls of a process.
 	Cache *Cache
 

@@ -221,3 +221,24 @@ func TestTCFilterLeavesForeignQdiscsAndFilters(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyPinnedNeverAttachesOrRemovesAProgram(t *testing.T) {
+	withEachTCHook(t, func(t *testing.T, w *wire, o AttachOptions) {
+		wantLost := func(mode Mode) {
+			t.Helper()
+			only := o
+			only.Mode, only.OnlyPinned = mode, true
+			if err := w.hostNS.Do(func() error { _, err := Attach(only); return err }); !errors.Is(err, ErrLost) {
+				t.Fatalf("in %s mode: %v, want ErrLost", mode, err)
+			}
+		}
+		wantLost(TC)
+		w.wantClosed(t, "without a pin", false)
+		first := w.attach(t, o)
+		wantLost(Native)
+		o.OnlyPinned = true
+		if second := w.attach(t, o); second.ID() != first.ID() {
+			t.Errorf("program %d, want %d", second.ID(), first.ID())
+		}
+	})
+}

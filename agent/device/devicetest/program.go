@@ -34,6 +34,8 @@ func (k *Kernel) Attach(o xdp.AttachOptions) (device.Program, error) {
 	}
 	old := k.pins[o.Name]
 	switch {
+	case o.OnlyPinned && (old == nil || old.ifindex == 0 || (old.mode == xdp.TC) != (o.Mode == xdp.TC)):
+		return nil, fmt.Errorf("attach %s: %w", o.Name, xdp.ErrLost)
 	case old != nil && (old.foreign || old.exchanged && old.ifindex == o.IfIndex):
 		return nil, fmt.Errorf("attach %s: %w", o.Name, &xdp.ForeignProgramError{Cause: "foreign XDP program", Remedy: "remove it"})
 	case old != nil && old.ifindex != 0 && old.ifindex != o.IfIndex:
