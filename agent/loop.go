@@ -43,6 +43,10 @@ func (a *Agent) loop(ctx context.Context) error {
 	var last time.Time
 	refresh := time.Now().Add(retry.Jitter(a.config.Refresh, 0.25))
 	probe := time.Now().Add(a.probeEvery())
+	// Updates queue up during a takeover, while the old agent applies them. A pass without them would undo its work.
+	for range len(a.desired) {
+		a.onDesired(<-a.desired)
+	}
 	for {
 		a.alive()
 		select {

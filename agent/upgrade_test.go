@@ -106,3 +106,21 @@ func TestNewAgentFollowsPortsThatTheOldOneRebuilds(t *testing.T) {
 		})
 	}
 }
+
+// Updates queue up during a takeover, and the old agent has applied them already. The new agent must not undo that.
+func TestFirstPassIncludesQueuedUpdates(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.startWith(withOffloads())
+		w.die()
+		w.mutations()
+		w.create()
+		w.list(w.agent, good())
+		w.say(model.Delta{})
+		w.say(model.Diff(good(), withOffloads()))
+		w.run()
+		w.pass(time.Second)
+		if steps := w.stepsOn("v1"); steps != "open" {
+			t.Errorf("steps %q, want only a new socket", steps)
+		}
+	})
+}

@@ -158,6 +158,13 @@ func all(s model.State) model.Delta { return model.Diff(model.NewState(), s) }
 // start starts an agent that knows nothing yet.
 func (w *world) start() {
 	w.t.Helper()
+	w.create()
+	w.run()
+}
+
+// create is start without running the loop.
+func (w *world) create() {
+	w.t.Helper()
 	w.kernel.Kernel = w.devices
 	a, err := assemble(platform{devices: &w.kernel, routes: w.routes, close: func() {}}, w.config, []int{1}, &upgrade.Owner{})
 	if err == nil {
@@ -168,7 +175,6 @@ func (w *world) start() {
 	}
 	w.agent = a
 	w.use(w.devices, noFrames{})
-	w.run()
 }
 
 // use replaces parts of the agent's data path.
