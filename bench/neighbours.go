@@ -46,7 +46,7 @@ func neighbourComparisons() (rows []comparison) {
 
 // createCgroups creates a CPU cgroup for the forwarder of each node and for each program in a pod, as the kubelet
 // does for containers. Their weight is that of the DaemonSet's request of 500m. If the machine does not allow
-// that, the processes run without cgroups, and the report says so.
+// that, the processes run without cgroups, which the report mentions.
 func (p *podPair) createCgroups(s *session) {
 	root, file, weight := "/sys/fs/cgroup/cpu", "cpu.shares", "512"
 	if _, err := os.Stat(filepath.Join(root, file)); err != nil {

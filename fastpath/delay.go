@@ -26,7 +26,7 @@ const packetTarget = 5 * time.Millisecond
 type sockDelay struct {
 	delay   codel.Controller
 	signals int // the number of frames that the worker must still mark or drop in this round
-	lastLen int // the length of the last frame that signalCongestion looked at
+	lastLen int // the length of the last frame that signalCongestion checked
 	spared  int // the number of frames that it has passed over since no signal was due
 }
 

@@ -12,7 +12,7 @@ import (
 	"picot.dev/picot/xsk"
 )
 
-// All flows of a port, or of an uplink's queue, share one rx ring. If the ring is long, the worker looks at the
+// All flows of a port, or of an uplink's queue, share one rx ring. If the ring is long, the worker inspects the
 // frames that wait there, and promotes the short frames of light flows to the front. A frame never passes another
 // of its flow. All frames stay in the ring, so an upgrade has nothing more to hand over.
 //
@@ -33,7 +33,7 @@ const (
 
 // sockFlows records the flows of the frames in a socket's rx ring. Flows with the same class count as one.
 type sockFlows struct {
-	classes []uint8     // the class of each descriptor that the worker has looked at, from the front of the ring
+	classes []uint8     // the class of each descriptor that the worker has inspected, from the front of the ring
 	waiting [256]uint16 // how often each class occurs in classes
 	// measured is the number of descriptors whose length the worker has seen, which may be more than it has classified.
 	measured int
@@ -85,7 +85,7 @@ func (k *sock) continuesAt(i int) bool {
 	return k.xs.Peek(i-1).Options&xsk.OptionContinues != 0
 }
 
-// classify looks at the frames that have arrived in the ring of k since its last call. Reading a frame early costs a
+// classify inspects the frames that have arrived in the ring of k since its last call. Reading a frame early costs a
 // cache miss, so it stops after the last frame that is short enough for promotion.
 func (w *worker) classify(k *sock) {
 	f := &k.flows

@@ -126,7 +126,7 @@ func (k *sock) share() int {
 }
 
 // interrupt serves the quiet sockets between two turns of busy ones. A workload's kernel often answers while the
-// worker sends to it, so interrupt goes on until no frame comes, but for at most turnTime.
+// worker sends to it, so interrupt continues until no frame comes, but for at most turnTime.
 func (w *worker) interrupt() (did int) {
 	for end := w.walk.Now + int64(turnTime); w.walk.Now < end; w.tick() {
 		w.pollIdle()
