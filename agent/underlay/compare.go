@@ -80,8 +80,13 @@ func hasIdleUplink(s *status.Status, name string) bool {
 	return slices.ContainsFunc(s.Uplinks, func(u status.Uplink) bool { return u.Device == name && u.Idle != "" })
 }
 
-// checkUplinks returns an error unless every newly configured uplink is a suitable device and at least one
-// uplink is up. For the UDP transport, any device that exists is suitable.
+// keepsUplinks reports whether this agent has all uplinks of the old agent.
+func (m *Manager) keepsUplinks(old *status.Status) bool {
+	return !slices.ContainsFunc(old.Uplinks, func(u status.Uplink) bool { return !m.ups.has(u.Device) })
+}
+
+// checkUplinks returns an error if a newly configured uplink is not a suitable device, or if this agent gives up
+// an uplink while none of its own is up. For the UDP transport, any device that exists is suitable.
 func (m *Manager) checkUplinks(old *status.Status) error {
 	up := len(m.config.Uplinks) == 0
 	for _, x := range m.ups.all {
@@ -101,7 +106,7 @@ func (m *Manager) checkUplinks(old *status.Status) error {
 			return m.ups.describe(x, err)
 		}
 	}
-	if !up {
+	if !up && (len(old.Uplinks) == 0 || !m.keepsUplinks(old)) {
 		return fmt.Errorf("--uplink %v: no uplink is up: set one up, or give another", m.config.Uplinks)
 	}
 	return nil
@@ -126,7 +131,7 @@ func (m *Manager) checkPaths(old *status.Status, function uint16) error {
 	if len(targets) == 0 {
 		return errors.New("the SRv6Nodes of all other nodes are missing or rejected: correct them, or --manifests or --kubeconfig")
 	}
-	if m.setting() == model.UDP || !slices.ContainsFunc(old.Uplinks, func(u status.Uplink) bool { return !m.ups.has(u.Device) }) {
+	if m.setting() == model.UDP || m.keepsUplinks(old) {
 		return nil // this agent needs no uplink, or keeps all those of the old agent, so the routes need no check
 	}
 	overUplink := func(h routes.Hop) bool {

@@ -20,6 +20,7 @@ func TestOverUDP(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]func(*testing.T){
 		"aborted upgrade": TestUpgradeThatBreaksOffChangesNothing,
+		"uplink is down":  TestUpgradeWhileTheUplinkIsDown,
 		"accounting":      TestEveryFrameIsAccountedForByItsReason,
 		"isolation":       TestIsolationOnTheSendingSide,
 		"pcap":            TestPcapTellsWhatBecameOfFrames,

@@ -98,6 +98,14 @@ func TestUpgradeToWrongSettingsIsRefused(t *testing.T) {
 	s.answered("with two uplinks")
 }
 
+// A link that is down is no fault of the new agent's settings, and must not stop a rollout.
+func TestUpgradeWhileTheUplinkIsDown(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.on(s.n1, "ip link set up0 down")
+	s.must(s.n1.TakeOver(s.ctx))
+}
+
 // A new agent repairs a node whose agent has the wrong uplink.
 func TestUpgradeRepairsABrokenNode(t *testing.T) {
 	t.Parallel()
