@@ -3,7 +3,7 @@
 // Command picot-probe runs the kubelet's probes in picot's containers, and exits with 0 if the probe passes.
 //
 //	picot-probe live        this container's agent does not hang
-//	picot-probe ready       this container's agent is ready, or stands by after an upgrade
+//	picot-probe ready       this container's agent is ready (at first for 10 s), or stands by after an upgrade
 //	picot-probe cni         the container runtime can run the CNI plugin
 //	picot-probe controller  this container's replica of the controller is ready
 //
@@ -16,6 +16,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -30,6 +31,9 @@ const (
 	// patience is how long a probe repeats a check that fails. It must be shorter than the probes' timeoutSeconds.
 	patience   = 8 * time.Second
 	retryEvery = 250 * time.Millisecond
+	// trial is how long a new pod's agent must be ready before the pod is. Until then a rollout keeps the old pod,
+	// whose agent can start again. docs/decisions/upgrades.md explains why this is not minReadySeconds.
+	trial = 10 * time.Second
 	// controllerRunDir is the --run-dir of the controller's pods.
 	controllerRunDir = "/dev/shm"
 )
@@ -47,7 +51,12 @@ func main() {
 		fmt.Fprintln(os.Stderr, "usage: picot-probe live|ready|cni|controller")
 		os.Exit(2)
 	}
-	if err := await(context.Background(), checks[os.Args[1]]); err != nil {
+	ctx, c := context.Background(), checks[os.Args[1]]
+	err := await(ctx, c)
+	if err == nil && os.Args[1] == "ready" {
+		err = confirmOnce(ctx, c, filepath.Join(os.TempDir(), "picot-was-ready"))
+	}
+	if err != nil {
 		fmt.Fprintln(os.Stderr, err) // the kubelet puts this text into the pod's Event
 		os.Exit(1)
 	}
@@ -63,6 +72,22 @@ func await(ctx context.Context, c check) error {
 			return err
 		}
 	}
+}
+
+// confirmOnce waits for the time trial and repeats a check that has just passed. It then creates the file marker,
+// and returns nil at once if that file exists.
+func confirmOnce(ctx context.Context, c check, marker string) error {
+	if _, err := os.Stat(marker); err == nil {
+		return nil
+	}
+	if !retry.Sleep(ctx, trial) {
+		return ctx.Err()
+	}
+	if err := await(ctx, c); err != nil {
+		return err
+	}
+	_ = os.WriteFile(marker, nil, 0o600) // on a full disk the next probe only takes longer
+	return nil
 }
 
 func checkInstaller(context.Context) error {

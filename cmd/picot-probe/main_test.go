@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"errors"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -37,4 +38,26 @@ func TestProbeFailsOnlyIfTheFaultLasts(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A rollout deletes the old pod as soon as the new one is ready, so an agent that fails soon must not count as ready.
+func TestNewPodIsReadyOnlyAfterItsTrial(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		marker, crashed := filepath.Join(t.TempDir(), "marker"), errors.New("crashed")
+		for _, probe := range []struct {
+			name  string
+			agent error
+			takes time.Duration
+		}{
+			{"the agent fails in its trial", crashed, trial + patience},
+			{"it passes the next trial", nil, trial},
+			{"there is no further trial", nil, 0},
+		} {
+			began := time.Now()
+			err := confirmOnce(t.Context(), func(context.Context) error { return probe.agent }, marker)
+			if took := time.Since(began); !errors.Is(err, probe.agent) || took != probe.takes {
+				t.Errorf("%s: got %v after %v, want %v after %v", probe.name, err, took, probe.agent, probe.takes)
+			}
+		}
+	})
 }

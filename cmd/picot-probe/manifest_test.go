@@ -3,6 +3,7 @@
 package main
 
 import (
+	"bytes"
 	"os"
 	"regexp"
 	"strconv"
@@ -12,13 +13,20 @@ import (
 // Each probe of the manifests runs this program, and leaves it the time to print why it fails.
 func TestProbesDoNotStartTheWholeProgram(t *testing.T) {
 	body, err := os.ReadFile("../../deploy/install.yaml")
-	probes := regexp.MustCompile(`(?s)Probe:\s+exec: {command: \[([^,]+),.*?timeoutSeconds: (\d+)`).FindAllStringSubmatch(string(body), -1)
+	probes := regexp.MustCompile(`(?s)Probe:\s+exec: {command: \[([^,]+), (\w+).*?timeoutSeconds: (\d+)`).FindAllStringSubmatch(string(body), -1)
 	if len(probes) != 5 {
 		t.Fatalf("found %d probes, want 5: %v", len(probes), err)
 	}
 	for _, p := range probes {
-		if timeout, _ := strconv.ParseFloat(p[2], 64); p[1] != "/picot-probe" || timeout <= patience.Seconds() {
-			t.Errorf("want /picot-probe with a timeout above %v:\n%s", patience, p[0])
+		longest := patience
+		if p[2] == "ready" {
+			longest += trial + patience
 		}
+		if timeout, _ := strconv.ParseFloat(p[3], 64); p[1] != "/picot-probe" || timeout <= longest.Seconds() {
+			t.Errorf("want /picot-probe with a timeout above %v:\n%s", longest, p[0])
+		}
+	}
+	if bytes.Contains(body, []byte("minReadySeconds")) {
+		t.Error("minReadySeconds can stop a rollout with a surge: see docs/decisions/upgrades.md")
 	}
 }

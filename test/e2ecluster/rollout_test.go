@@ -19,7 +19,7 @@ func TestRolloutWithAWrongUplink(t *testing.T) {
 		if t.Failed() {
 			c.run(t, rollOut(defaultSettings))
 		}
-		c.run(t, k+`patch daemonset picot-agent -p '{"spec":{"minReadySeconds":10}}'`)
+		c.run(t, k+`patch daemonset picot-agent -p '{"spec":{"minReadySeconds":0}}'`)
 		// The DaemonSet controller's timer still has the longer time. A change of the object makes it check the pods again.
 		c.await(t, k+"annotate --overwrite daemonset picot-agent checked=$SECONDS && "+k+"rollout status daemonset/picot-agent --timeout=10s")
 	})

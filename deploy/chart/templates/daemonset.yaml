@@ -14,8 +14,6 @@ spec:
       {{- if $dedicated }}
       picot.dev/dedicated-cores: "true"
       {{- end }}
-  # The old pod of a node stays, and can start again, until the new one has been ready for this long.
-  minReadySeconds: 10
   updateStrategy:
     # With a surge, the new agent starts alongside the old one and takes over its sockets: no frame is lost.
     type: RollingUpdate
@@ -137,10 +135,11 @@ spec:
           periodSeconds: 60
           timeoutSeconds: 15
           failureThreshold: 2
+        # In a new pod this probe passes after 10 s. Until then the old pod stays, and its agent can start again.
         readinessProbe:
           exec: {command: [/picot-probe, ready]}
           periodSeconds: 20
-          timeoutSeconds: 15
+          timeoutSeconds: 35
           failureThreshold: 2 # a restart of the agent must not let a rollout pass this node
         {{- if $dedicated }}
         resources:
