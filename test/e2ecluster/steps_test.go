@@ -136,9 +136,11 @@ func (c *cluster) holdAtSteps(t *testing.T) *holder {
 	t.Cleanup(func() {
 		c.try("kubectl delete validatingwebhookconfiguration steps; kubectl -n peers delete pods --all")
 	})
+	// The installer would restore a replaced plugin. It does not see a mount of the node, but the runtime does.
 	for _, node := range nodes {
-		c.run(t, "test/lab/cluster/cluster exec "+node+` sh -c 'cd /opt/cni/bin && ln picot picot.real && cat >picot.new && chmod +x picot.new && mv picot.new picot' <test/e2ecluster/testdata/plugin.sh`)
-		t.Cleanup(func() { c.on(t, node, "mv /opt/cni/bin/picot.real /opt/cni/bin/picot") })
+		c.run(t, "test/lab/cluster/cluster exec "+node+` sh -ec 'cd /opt/cni/bin; ln picot picot.real; cat >picot.held; chmod +x picot.held
+			mount --bind picot.held picot' <test/e2ecluster/testdata/plugin.sh`)
+		t.Cleanup(func() { c.on(t, node, "cd /opt/cni/bin && umount --lazy picot && rm picot.real picot.held") })
 	}
 	return h
 }
