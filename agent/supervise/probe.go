@@ -18,6 +18,11 @@ func Probe(ctx context.Context, runDir, kind string) error {
 	if standsBy() {
 		return nil
 	}
+	return ProbeAgent(ctx, runDir, kind)
+}
+
+// ProbeAgent is [Probe] without the exception for an agent that stands by.
+func ProbeAgent(ctx context.Context, runDir, kind string) error {
 	ours, err := control.InOwnPIDNamespace(runDir)
 	switch {
 	case err != nil:

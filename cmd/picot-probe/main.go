@@ -51,10 +51,10 @@ func main() {
 		fmt.Fprintln(os.Stderr, "usage: picot-probe live|ready|cni|controller")
 		os.Exit(2)
 	}
-	ctx, c := context.Background(), checks[os.Args[1]]
-	err := await(ctx, c)
+	ctx := context.Background()
+	err := await(ctx, checks[os.Args[1]])
 	if err == nil && os.Args[1] == "ready" {
-		err = confirmOnce(ctx, c, filepath.Join(os.TempDir(), "picot-was-ready"))
+		err = confirmOnce(ctx, checkForwards, filepath.Join(os.TempDir(), "picot-was-ready"))
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err) // the kubelet puts this text into the pod's Event
@@ -74,20 +74,27 @@ func await(ctx context.Context, c check) error {
 	}
 }
 
-// confirmOnce waits for the time trial and repeats a check that has just passed. It then creates the file marker,
-// and returns nil at once if that file exists.
+// confirmOnce repeats a check for the time trial, and returns its first error: a crashed agent is restarted at once,
+// so a check at the end would miss the crash. It then creates the file marker, and returns nil if that file exists.
 func confirmOnce(ctx context.Context, c check, marker string) error {
 	if _, err := os.Stat(marker); err == nil {
 		return nil
 	}
-	if !retry.Sleep(ctx, trial) {
-		return ctx.Err()
-	}
-	if err := await(ctx, c); err != nil {
-		return err
+	for end := time.Now().Add(trial); time.Now().Before(end); {
+		if !retry.Sleep(ctx, retryEvery) {
+			return ctx.Err()
+		}
+		if err := c(ctx); err != nil {
+			return fmt.Errorf("the agent did not stay ready for %v: %w", trial, err)
+		}
 	}
 	_ = os.WriteFile(marker, nil, 0o600) // on a full disk the next probe only takes longer
 	return nil
+}
+
+// checkForwards does not accept an agent that stands by. In a new pod, that one has lost the node to the old agent.
+func checkForwards(ctx context.Context) error {
+	return supervise.ProbeAgent(ctx, control.DefaultRunDir, "ready")
 }
 
 func checkInstaller(context.Context) error {

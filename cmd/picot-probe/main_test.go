@@ -45,18 +45,23 @@ func TestNewPodIsReadyOnlyAfterItsTrial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		marker, crashed := filepath.Join(t.TempDir(), "marker"), errors.New("crashed")
 		for _, probe := range []struct {
-			name  string
-			agent error
-			takes time.Duration
+			name           string
+			crashAt, takes time.Duration // the agent is back at the next check
+			want           error
 		}{
-			{"the agent fails in its trial", crashed, trial + patience},
-			{"it passes the next trial", nil, trial},
-			{"there is no further trial", nil, 0},
+			{"the agent crashes in its trial", 3 * time.Second, 3 * time.Second, crashed},
+			{"it passes the next trial", time.Hour, trial, nil},
+			{"there is no further trial", retryEvery, 0, nil},
 		} {
 			began := time.Now()
-			err := confirmOnce(t.Context(), func(context.Context) error { return probe.agent }, marker)
-			if took := time.Since(began); !errors.Is(err, probe.agent) || took != probe.takes {
-				t.Errorf("%s: got %v after %v, want %v after %v", probe.name, err, took, probe.agent, probe.takes)
+			err := confirmOnce(t.Context(), func(context.Context) error {
+				if time.Since(began) == probe.crashAt {
+					return crashed
+				}
+				return nil
+			}, marker)
+			if took := time.Since(began); !errors.Is(err, probe.want) || took != probe.takes {
+				t.Errorf("%s: got %v after %v, want %v after %v", probe.name, err, took, probe.want, probe.takes)
 			}
 		}
 	})

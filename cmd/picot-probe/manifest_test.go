@@ -20,7 +20,7 @@ func TestProbesDoNotStartTheWholeProgram(t *testing.T) {
 	for _, p := range probes {
 		longest := patience
 		if p[2] == "ready" {
-			longest += trial + patience
+			longest += trial
 		}
 		if timeout, _ := strconv.ParseFloat(p[3], 64); p[1] != "/picot-probe" || timeout <= longest.Seconds() {
 			t.Errorf("want /picot-probe with a timeout above %v:\n%s", longest, p[0])

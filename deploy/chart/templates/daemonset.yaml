@@ -135,11 +135,11 @@ spec:
           periodSeconds: 60
           timeoutSeconds: 15
           failureThreshold: 2
-        # In a new pod this probe passes after 10 s. Until then the old pod stays, and its agent can start again.
+        # It first passes when the agent has been ready for 10 s. Until then the old pod stays, and can start again.
         readinessProbe:
           exec: {command: [/picot-probe, ready]}
           periodSeconds: 20
-          timeoutSeconds: 35
+          timeoutSeconds: 25
           failureThreshold: 2 # a restart of the agent must not let a rollout pass this node
         {{- if $dedicated }}
         resources:
