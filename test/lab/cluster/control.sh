@@ -14,7 +14,8 @@ mount -t proc proc /proc
 hostname control
 
 ip link set lo up
-ip link add br0 type bridge
+# Without an address a bridge takes that of a port. Switching one node off would then cut the others off for 40 s.
+ip link add br0 address 02:00:ac:1e:00:01 type bridge
 sysctl -qew net.bridge.bridge-nf-call-{ip,ip6}tables=0 # a switch does not filter, and the sender's CPU would pay for it
 ip addr add 172.30.0.1/24 dev br0
 ip addr add fd00:30::1/64 dev br0
