@@ -153,7 +153,9 @@ func (m *Manager) nativeProbesLost(now time.Time, s *session, nextHop packet.MAC
 		f.Remedy = fmt.Sprintf("check that %s is the MAC of the next hop (ip -6 neigh), the routes to %s, and firewalls in that direction", nextHop, locator)
 	case s.asked.liveness() == forwarding:
 		f.Code, f.Cause = finding.NodeSilent, "it does not answer native SRv6, but its agent answers by UDP"
-		f.Remedy = fmt.Sprintf("set the transport of either node to udp, or route the locators %s and %s in the underlay and %s", locator, own, allowSRv6)
+		// A wrong MAC soon stops both directions: the other node's neighbour discovery gets no answer either.
+		f.Remedy = fmt.Sprintf("set the transport of either node to udp, or route the locators %s and %s in the underlay, "+
+			"check that %s is the MAC of the next hop (ip -6 neigh), and %s", locator, own, nextHop, allowSRv6)
 	default:
 		f.Code, f.Cause = finding.NodeSilent, "it does not answer"
 		f.Remedy = fmt.Sprintf("check that its agent runs, that the underlay has routes to the locators %s and %s, "+
