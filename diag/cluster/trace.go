@@ -111,7 +111,8 @@ func (c *cluster) endpointsOf(ctx context.Context, pod string) ([]v1alpha1.Netwo
 	if len(of) == 0 {
 		p, err := c.core.Pods(namespace).Get(ctx, name, metav1.GetOptions{})
 		if apierrors.IsNotFound(err) {
-			return nil, fmt.Errorf("pod %s/%s does not exist: check its name and --namespace", namespace, name)
+			return nil, fmt.Errorf("pod %s/%s does not exist: check its name and --namespace, "+
+				"and write a pod as NAME or NAMESPACE/NAME", namespace, name)
 		}
 		if found := waitingPod(p, c.sandboxFailures(ctx, namespace)[string(p.UID)]); len(found) > 0 {
 			return nil, found[0]

@@ -70,7 +70,8 @@ func parseService(s *corev1.Service) (*service, finding.List) {
 	case network == "":
 		return invalid("the Service names no Network", "set the annotation "+networkAnnotation)
 	case err != nil:
-		return invalid(fmt.Sprintf("the annotation %s is invalid: %.200s", selectorAnnotation, err), "write a label selector, such as app=db")
+		return invalid(fmt.Sprintf("the annotation %s is not a label selector: %.200q", selectorAnnotation, s.Annotations[selectorAnnotation]),
+			"write it as for kubectl get -l, such as app=db")
 	case selector.Empty():
 		return invalid("the Service selects no pods", "set the annotation "+selectorAnnotation+", for example to app=db")
 	}
