@@ -14,6 +14,7 @@ metadata:
   name: first-a
   annotations: {picot.dev/networks: first}
 spec:
+  terminationGracePeriodSeconds: 1
   containers: [{name: sleep, image: "busybox:1.35", command: [sleep, infinity]}]
 ---
 apiVersion: v1
@@ -22,4 +23,5 @@ metadata:
   name: first-b
   annotations: {picot.dev/networks: first}
 spec:
+  terminationGracePeriodSeconds: 1
   containers: [{name: sleep, image: "busybox:1.35", command: [sleep, infinity]}]
