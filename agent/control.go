@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/http/pprof"
 	"time"
 
 	captureserver "picot.dev/picot/agent/capture/server"
@@ -27,7 +28,7 @@ import (
 //	POST /fdb/clear                  picot fdb clear
 //	/capture, POST /capture/stop     picot pcap and picot flows
 //	POST /cni/...                    the CNI plugin; see package k8s/cni/api
-//	/debug/pprof/NAME                Go runtime profiles
+//	/debug/pprof/                    Go runtime profiles
 //	/livez /readyz /healthz          health probes: 200, or 503 with the reasons
 func (a *Agent) serve(ctx context.Context) (stop func(), err error) {
 	l, release, err := a.owner.Listen(a.config.ControlPath())
@@ -54,7 +55,8 @@ func (a *Agent) handler(ctx context.Context) http.Handler {
 	}
 	captures.Handle(ctx, mux)
 	a.handleCNI(mux)
-	mux.HandleFunc("GET /debug/pprof/{name}", serveProfile)
+	mux.HandleFunc("GET /debug/pprof/", pprof.Index)
+	mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
 	a.health(mux, publish.Readiness)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, pattern := mux.Handler(r)

@@ -3,12 +3,10 @@
 package dhcp
 
 import (
-	"encoding/binary"
 	"net/netip"
 	"slices"
-	"time"
 
-	"github.com/insomniacslk/dhcp/rfc1035label"
+	"github.com/mdlayher/ndp"
 
 	"picot.dev/picot/internal/packet"
 )
@@ -19,16 +17,8 @@ const (
 	lifetime = 6 * maxInterval
 	// minMTU6 is the size of an IPv6 packet that every link carries (RFC 8200 section 5).
 	minMTU6 = 1280
-)
-
-// These are the types of the options of an advertisement.
-const (
-	optionSourceMAC = 1  // RFC 4861 section 4.6.1
-	optionPrefix    = 3  // RFC 4861 section 4.6.2
-	optionMTU       = 5  // RFC 4861 section 4.6.4
-	optionRoute     = 24 // RFC 4191 section 2.3
-	optionServers   = 25 // RFC 8106 section 5.1
-	optionDomains   = 31 // RFC 8106 section 5.2
+	// advertisementLen is the length in bytes of a Router Advertisement without options.
+	advertisementLen = 16
 )
 
 // advertisement is the content of the Router Advertisements for one port.
@@ -112,59 +102,52 @@ func without[T comparable](all, kept []T) []T {
 
 // frames encodes the advertisement. Options that exceed one packet go into further ones (RFC 4861 section 6.2.3).
 func (a *advertisement) frames() (frames [][]byte) {
-	const advertisementType, managed, otherConfiguration = 134, 0x80, 0x40
-	header := [16]byte{0: advertisementType, 5: otherConfiguration} // RFC 4861 section 4.2
-	if a.managed {
-		header[5] |= managed
-	}
+	header := ndp.RouterAdvertisement{ManagedConfiguration: a.managed, OtherConfiguration: true}
 	if a.router {
-		binary.BigEndian.PutUint16(header[6:], uint16(lifetime/time.Second))
+		header.RouterLifetime = lifetime
 	}
-	message := slices.Clone(header[:])
-	for _, o := range a.options() {
-		if packet.IPv6Len+len(message)+len(o) > minMTU6 {
-			frames, message = append(frames, a.icmp6(message)), slices.Clone(header[:])
+	var message []byte
+	for _, option := range a.options() {
+		header.Options = []ndp.Option{option}
+		one, err := ndp.MarshalMessage(&header)
+		switch {
+		case err != nil:
+			// The library refuses a domain with invalid Punycode. The host still gets the other options.
+		case message == nil:
+			message = one
+		case packet.IPv6Len+len(message)+len(one)-advertisementLen > minMTU6:
+			frames, message = append(frames, a.icmp6(message)), one
+		default:
+			message = append(message, one[advertisementLen:]...)
 		}
-		message = append(message, o...)
 	}
 	return append(frames, a.icmp6(message))
 }
 
-func (a *advertisement) options() [][]byte {
-	reserved, valid := make([]byte, 4), make([]byte, 4)
-	if !a.withdrawn {
-		binary.BigEndian.PutUint32(valid, uint32(lifetime/time.Second))
+func (a *advertisement) options() []ndp.Option {
+	valid := lifetime
+	if a.withdrawn {
+		valid = 0
 	}
-	options := [][]byte{option(optionSourceMAC, a.fromMAC[:])}
+	options := []ndp.Option{&ndp.LinkLayerAddress{Direction: ndp.Source, Addr: a.fromMAC[:]}}
 	if a.mtu >= minMTU6 {
-		options = append(options, option(optionMTU, reserved[:2], binary.BigEndian.AppendUint32(nil, uint32(a.mtu))))
+		options = append(options, ndp.NewMTU(uint32(a.mtu)))
 	}
 	for _, p := range a.onLink {
 		// The flag for stateless autoconfiguration stays off: a host must use only the addresses of its endpoint.
-		const onLink = 0x80
-		options = append(options, option(optionPrefix, []byte{byte(p.Bits()), onLink}, valid, valid, reserved, p.Addr().AsSlice()))
+		options = append(options, &ndp.PrefixInformation{
+			Prefix: p.Addr(), PrefixLength: uint8(p.Bits()), OnLink: true, ValidLifetime: valid, PreferredLifetime: valid,
+		})
 	}
 	for _, p := range a.routes {
-		const mediumPreference = 0
-		options = append(options, option(optionRoute, []byte{byte(p.Bits()), mediumPreference}, valid, p.Addr().AsSlice()[:(p.Bits()+7)/8]))
+		options = append(options, &ndp.RouteInformation{Prefix: p.Addr(), PrefixLength: uint8(p.Bits()), RouteLifetime: valid})
 	}
-	var servers []byte
-	for _, s := range a.servers {
-		servers = append(servers, s.AsSlice()...)
+	if len(a.servers) > 0 {
+		options = append(options, &ndp.RecursiveDNSServer{Servers: a.servers, Lifetime: valid})
 	}
-	if len(servers) > 0 {
-		options = append(options, option(optionServers, reserved[:2], valid, servers))
-	}
+	// Each domain has an option of its own, because the library cannot encode an option of 256 bytes or more.
 	for _, domain := range a.domains {
-		options = append(options, option(optionDomains, reserved[:2], valid, (&rfc1035label.Labels{Labels: []string{domain}}).ToBytes()))
+		options = append(options, &ndp.DNSSearchList{DomainNames: []string{domain}, Lifetime: valid})
 	}
 	return options
-}
-
-// option encodes an option, and pads it with zeros to its length unit of 8 bytes.
-func option(kind byte, fields ...[]byte) []byte {
-	b := append([]byte{kind, 0}, slices.Concat(fields...)...)
-	b = append(b, make([]byte, -len(b)&7)...)
-	b[1] = byte(len(b) / 8)
-	return b
 }

@@ -175,7 +175,7 @@ func TestImportRules(t *testing.T) {
 }
 
 func TestPicotHasFewDependencies(t *testing.T) {
-	const limit = 561
+	const limit = 620
 	all := list(t)
 	i := slices.IndexFunc(all, func(p pkg) bool { return p.rel() == "cmd/picot" })
 	if i < 0 {

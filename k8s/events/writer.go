@@ -16,6 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation"
+	"k8s.io/utils/lru"
 
 	"picot.dev/picot/internal/retry"
 	"picot.dev/picot/k8s/client"
@@ -28,8 +29,8 @@ const (
 	subjectInterval, subjectBurst = 5 * time.Minute, 25
 	// An Event is sent up to maxAttempts times while the API server is unreachable.
 	maxAttempts, retryDelay = 12, 10 * time.Second
-	// cacheSize is the number of subjects, and of Events, that a writer remembers at least.
-	cacheSize = 2048
+	// cacheSize is the number of subjects, and of Events, that a writer remembers.
+	cacheSize = 4096
 )
 
 // subject identifies the Events that share a rate limit.
@@ -56,40 +57,31 @@ type writer struct {
 	api      client.Core
 	source   corev1.EventSource
 	limit    *rate.Limiter
-	limiters recent[subject, *rate.Limiter]
-	events   recent[content, *corev1.Event]
+	limiters *lru.Cache // a *rate.Limiter for each subject
+	events   *lru.Cache // a *corev1.Event for each content
 }
 
 func newWriter(api client.Core, source corev1.EventSource) *writer {
-	return &writer{api: api, source: source, limit: rate.NewLimiter(maxRate, maxBurst)}
+	return &writer{api: api, source: source, limit: rate.NewLimiter(maxRate, maxBurst), limiters: lru.New(cacheSize), events: lru.New(cacheSize)}
 }
 
-// recent is a cache of at least the cacheSize keys that were used last, and of at most twice as many.
-type recent[K comparable, V any] struct{ young, old map[K]V }
-
-// get returns the value for a key, after adding the result of create if the cache has none.
-func (c *recent[K, V]) get(key K, create func() V) V {
-	value, ok := c.young[key]
-	if ok {
-		return value
-	}
-	if value, ok = c.old[key]; !ok {
+// cached returns the value for a key, after adding the result of create if the cache has none.
+func cached[T any](cache *lru.Cache, key lru.Key, create func() T) T {
+	value, ok := cache.Get(key)
+	if !ok {
 		value = create()
+		cache.Add(key, value)
 	}
-	if c.young == nil || len(c.young) == cacheSize {
-		c.young, c.old = map[K]V{}, c.young
-	}
-	c.young[key] = value
-	return value
+	return value.(T)
 }
 
 // write counts an occurrence, and stores its Event unless the subject has exceeded its limit. It does not
 // repeat a request that the API server has refused.
 func (w *writer) write(ctx context.Context, o occurrence) error {
-	e := w.events.get(o.content, func() *corev1.Event { return w.newEvent(o) })
+	e := cached(w.events, o.content, func() *corev1.Event { return w.newEvent(o) })
 	e.Count++
 	e.LastTimestamp = o.at
-	limiter := w.limiters.get(o.subject, func() *rate.Limiter { return rate.NewLimiter(rate.Every(subjectInterval), subjectBurst) })
+	limiter := cached(w.limiters, o.subject, func() *rate.Limiter { return rate.NewLimiter(rate.Every(subjectInterval), subjectBurst) })
 	if !limiter.Allow() {
 		return nil
 	}

@@ -68,13 +68,3 @@ func TestRequestsForOneEvent(t *testing.T) {
 		})
 	}
 }
-
-func TestCacheIsBoundedAndKeepsKeysInUse(t *testing.T) {
-	var c recent[int, int]
-	for i := range 5 * cacheSize {
-		c.get(i, func() int { return i })
-		if got := c.get(0, func() int { return -1 }); got != 0 || len(c.young)+len(c.old) > 2*cacheSize {
-			t.Fatalf("after %d keys the first has the value %d, and the cache holds %d", i, got, len(c.young)+len(c.old))
-		}
-	}
-}
