@@ -32,7 +32,7 @@ func Run(ctx context.Context, o Options) (r Result, kept *Cluster, err error) {
 	if err := missingTools(); err != nil {
 		return r, nil, err
 	}
-	options := lab.Options{Log: o.Log}
+	options := lab.Options{Log: o.Log, ExtraMTU: lab.RoomForUDP}
 	if options.Picot, err = lab.FindPicot(o.Picot); err != nil {
 		return r, nil, err
 	}

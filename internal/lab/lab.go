@@ -30,7 +30,7 @@ type Options struct {
 	Log      io.Writer // if set, Log receives one line for each node and agent that the lab starts
 	Underlay Underlay
 	Families Families
-	// Transport is the agents' --transport. The default is native, unlike the agent's own default.
+	// Transport is the --transport of all agents. If it is empty, the agents get no flag, and use their default, udp.
 	Transport model.Transport
 	// Discover leaves out the agents' --uplink and the SRv6Nodes' spec.nextHop, so that the agents have to
 	// find both from the nodes' addresses. With an API server, the agents also use the default locator pool.
@@ -77,7 +77,6 @@ func New(ctx context.Context, o Options) (l *Lab, err error) {
 	if err := sweep(ctx); err != nil {
 		return nil, fmt.Errorf("remove leftovers of earlier labs: %w", err)
 	}
-	o.Transport = cmp.Or(o.Transport, model.Native)
 	l = &Lab{
 		picot: o.Picot, tag: fmt.Sprintf("%s-%d-%d", prefix, os.Getpid(), rand.Uint32N(1e6)),
 		log: o.Log, api: o.API, options: o,
@@ -122,8 +121,8 @@ func (l *Lab) StateDir() string { return filepath.Join(l.dir, "state") }
 // BPFFS returns the mount point of the bpffs in which the agents pin their programs.
 func (l *Lab) BPFFS() string { return filepath.Join(l.dir, "bpf") }
 
-// Transport returns the agents' --transport.
-func (l *Lab) Transport() model.Transport { return l.options.Transport }
+// Transport returns the transport with which the lab's agents start.
+func (l *Lab) Transport() model.Transport { return cmp.Or(l.options.Transport, model.UDP) }
 
 // Offloads reports whether the lab's Networks have spec.offloads by default.
 func (l *Lab) Offloads() bool { return l.options.Offloads }

@@ -61,10 +61,9 @@ type Node struct {
 	Controller *Agent
 
 	options     NodeOptions
-	transport   model.Transport // spec.transport of the SRv6Node
-	attachments []attachment    // one for each address family of the underlay
-	server      string          // the host and port of the API server; empty if the lab has none
-	relay       net.Listener    // the listener in the node's namespace that relays the agent's connections to the API server
+	attachments []attachment // one for each address family of the underlay
+	server      string       // the host and port of the API server; empty if the lab has none
+	relay       net.Listener // the listener in the node's namespace that relays the agent's connections to the API server
 }
 
 // AddNode creates a node, connects it to the underlay, and adds the routes and the SRv6Node that other nodes
@@ -106,7 +105,10 @@ func (n *Node) agentOptions() AgentOptions {
 			source = append(source, "--locator-pool", "none")
 		}
 	}
-	underlay := []string{"--transport", string(l.options.Transport)}
+	var underlay []string
+	if l.options.Transport != "" {
+		underlay = append(underlay, "--transport", string(l.options.Transport))
+	}
 	if !l.options.Discover {
 		underlay = append(underlay, "--uplink", o.Uplink)
 	}
@@ -168,9 +170,6 @@ func (n *Node) WriteSRv6Node() error {
 		}
 		spec = append(spec, "publicKey: "+key)
 	}
-	if n.transport != "" {
-		spec = append(spec, "transport: "+string(n.transport))
-	}
 	if !n.routed() && n.Address.IsValid() && !o.Discover {
 		spec = append(spec, fmt.Sprintf("nextHop: %q", n.Address))
 	}
@@ -181,12 +180,6 @@ func (n *Node) WriteSRv6Node() error {
 func (n *Node) PublicKey() (string, error) {
 	out, err := n.Run(n.lab.life, n.lab.picot, "key", "--node-name", n.Name, "--state-dir", n.lab.StateDir())
 	return strings.TrimSpace(out), err
-}
-
-// SetTransport writes the node's SRv6Node with the given spec.transport.
-func (n *Node) SetTransport(t model.Transport) error {
-	n.transport = t
-	return n.WriteSRv6Node()
 }
 
 // DelDevice deletes a device in the node's namespace.

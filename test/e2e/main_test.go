@@ -43,33 +43,28 @@ func run(m *testing.M) int {
 // wholeTest bounds all steps of a test together. Only a test that hangs reaches it.
 const wholeTest = 20 * time.Minute
 
-// newLab makes an empty lab that is closed, and its agents' logs shown if the
-// test failed, at the end.
+// newLab makes an empty lab. When the test ends, it closes the lab, and prints the agents' logs if the test failed.
 func newLab(t *testing.T, underlay lab.Underlay) *lab.Lab {
 	t.Helper()
-	o := lab.Options{Underlay: underlay}
-	if overUDP(t) {
-		if nativeOnly.MatchString(t.Name()) {
-			t.Skip("this test is about native SRv6")
-		}
-		o.Transport, o.ExtraMTU = model.UDP, lab.RoomForUDP
+	if overNative(t) {
+		return newLabWith(t, lab.Options{Underlay: underlay, Transport: model.Native})
 	}
-	return newLabWith(t, o)
+	return newLabWith(t, lab.Options{Underlay: underlay, ExtraMTU: lab.RoomForUDP})
 }
 
 // nativeOnly matches the tests that examine native packets, the routes to the locators, or the XDP program
 // and the sockets of an uplink.
 var nativeOnly = regexp.MustCompile("^Test(" + strings.Join([]string{
-	"AgentComesUpOverLeftovers", "CleanupRemovesOurs", "DoctorBesideAnAgent", "EachFaultGives", "EmptiedSlot", "FlowEntropy", "GuardKeeps",
+	"AgentComesUpOverLeftovers", "CleanupRemovesOurs", "EmptiedSlot", "FlowEntropy", "GuardKeeps",
 	"IsolationOnTheReceivingSide", "Kernel", "Locator", "MTUChangeUnderTraffic", "NoReorder", "ProbesName", "TooNarrow",
 	"TraceComesTrue", "TraceNames", "TroubleshootingPage", "TsharkReads", "UnderlayLowers", "UpgradeRepairs",
-	"UpgradeToWrongSettings", "Uplink", "ViaKernelEnd",
+	"UpgradeToWrongSettings", "Uplink", "ViaKernelEnd", "OverNative/",
 }, "|") + ")")
 
-// overUDP reports whether a test that does not choose a transport uses UDP instead of native SRv6. The
-// subtests of TestOverUDP do, and all tests do with PICOT_TRANSPORT=udp.
-func overUDP(t *testing.T) bool {
-	return os.Getenv("PICOT_TRANSPORT") == string(model.UDP) || strings.HasPrefix(t.Name(), "TestOverUDP/")
+// overNative reports whether a test that does not choose a transport uses native SRv6 instead of the agent's default,
+// UDP. All tests do with PICOT_TRANSPORT=native.
+func overNative(t *testing.T) bool {
+	return os.Getenv("PICOT_TRANSPORT") == string(model.Native) || nativeOnly.MatchString(t.Name())
 }
 
 // afXDPOnly matches the tests that examine the XDP program of a pod's port.

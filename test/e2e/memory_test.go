@@ -23,9 +23,10 @@ const (
 
 // newMeteredSite starts two nodes without pods. The first has the default --max-ports, and its agent runs in the
 // given cgroup.
-func newMeteredSite(t *testing.T, in testnet.Cgroup, queues int, offloads bool) *site {
+func newMeteredSite(t *testing.T, in testnet.Cgroup, queues int, o lab.Options) *site {
 	t.Helper()
-	l := newLabWith(t, lab.Options{Underlay: lab.Shared, Transport: model.UDP, ExtraMTU: lab.RoomForUDP, Offloads: offloads})
+	o.Underlay, o.ExtraMTU = lab.Shared, lab.RoomForUDP
+	l := newLabWith(t, o)
 	s := &site{cluster: cluster{Lab: l, t: t, ctx: testnet.Within(t, wholeTest)}}
 	s.must(s.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, "mtu: 1446"))
 	s.n1 = s.node(lab.NodeOptions{Queues: queues, Args: []string{"--max-ports=256", "--deletion-hold=0"}})
@@ -101,7 +102,7 @@ func TestMemoryFollowsThePorts(t *testing.T) {
 	for _, driver := range []string{status.DriverXDP, status.DriverPacket} {
 		t.Run(driver, func(t *testing.T) {
 			pod, container := testnet.PodCgroups(t)
-			s := newMeteredSite(t, container, 64, driver == status.DriverPacket)
+			s := newMeteredSite(t, container, 64, lab.Options{Offloads: driver == status.DriverPacket})
 			empty := s.usesAtMost("without ports", memoryWithoutPorts, pod)
 			had := 0
 			for _, n := range []int{1, 2, 3, 10, 110} {
@@ -123,7 +124,7 @@ func TestMemoryOfTheOldPodIsReturnedAfterAnUpgrade(t *testing.T) {
 	t.Parallel()
 	oldPod, oldContainer := testnet.PodCgroups(t)
 	newPod, newContainer := testnet.PodCgroups(t)
-	s := newMeteredSite(t, oldContainer, 64, false)
+	s := newMeteredSite(t, oldContainer, 64, lab.Options{})
 	s.addThreePods()
 	s.setIdlePorts(0, 20)
 	s.wantPorts(22, "")
@@ -155,7 +156,7 @@ func TestMemoryLimitRefusesPortsUntilThereIsRoom(t *testing.T) {
 				limited = pod
 			}
 			limited.SetLimit(88)
-			s := newMeteredSite(t, container, 64, c.offloads)
+			s := newMeteredSite(t, container, 64, lab.Options{Offloads: c.offloads})
 			s.addThreePods()
 			s.setIdlePorts(0, 40)
 			t.Logf("%d ports fit", s.wantPorts(42, finding.MemoryLimitReached))
@@ -175,55 +176,16 @@ func TestMemoryLimitRefusesPortsUntilThereIsRoom(t *testing.T) {
 	}
 }
 
-func TestMemoryOfNativeSRv6IsRefusedTakenAndReturned(t *testing.T) {
+// The chart requests 800 MiB for native SRv6, of which 70 are for the rest of the pod and for the API client.
+func TestMemoryOfNativeSRv6FitsTheChartsRequest(t *testing.T) {
 	t.Parallel()
 	pod, container := testnet.PodCgroups(t)
-	pod.SetLimit(200)
-	s := newMeteredSite(t, container, testnet.Size(4, 64), false)
-	s.addThreePods()
-	s.must(s.n1.SetTransport(model.Native))
-	s.wantPorts(2, finding.UplinkExceedsMemoryLimit)
-	s.reachAll()
-
-	// The chart requests 800 MiB for native SRv6, of which 70 are for the rest of the pod and for the API client.
 	pod.SetLimit(730)
-	s.must(s.n2.SetTransport(model.Native))
+	s := newMeteredSite(t, container, testnet.Size(4, 64), lab.Options{Transport: model.Native})
+	s.addThreePods()
 	idle := testnet.Size(2, 108)
 	s.setIdlePorts(0, idle)
 	s.wantPorts(2+idle, "")
 	s.reachAll()
 	t.Logf("with native SRv6: %.1f MiB", pod.Used())
-
-	s.must(s.RemoveManifest("idle"))
-	s.must(s.n1.SetTransport(model.UDP))
-	s.at(s.n1, "the uplink is detached", func(st status.Status) error {
-		if queues := st.Uplinks[0].Queues; queues > 0 {
-			return fmt.Errorf("%d queues have sockets", queues)
-		}
-		return nil
-	})
-	s.usesAtMost("with UDP again", memoryWithoutPorts+2*memoryPerPort, pod)
-	s.reachAll()
-}
-
-func TestMemoryLimitStopsARolloutOfNativeSRv6BeforeTheTakeover(t *testing.T) {
-	t.Parallel()
-	_, oldContainer := testnet.PodCgroups(t)
-	_, newContainer := testnet.PodCgroups(t)
-	s := newMeteredSite(t, oldContainer, 1, false)
-	s.addThreePods()
-	old := s.n1.PID()
-	s.n1.SetCgroup(newContainer.Dir)
-	s.n1.AddArgs("--transport=native")
-
-	newContainer.SetLimit(200)
-	if err := s.n1.TakeOver(s.ctx); err == nil || !strings.Contains(err.Error(), "raise the limit") || s.n1.PID() != old {
-		t.Fatalf("the new agent must leave the old one running, and name the remedy: %v", err)
-	}
-	s.reachAll()
-
-	newContainer.SetLimit(450)
-	s.must(s.n1.TakeOver(s.ctx))
-	s.wantPorts(2, "")
-	s.reachAll()
 }

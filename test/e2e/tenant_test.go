@@ -22,7 +22,7 @@ import (
 )
 
 // The kernel skips generic XDP for packets that tc has redirected. So a veth without native XDP
-// gets the driver af_packet, also with --allow-generic-xdp. That driver's tc program is skipped in turn for
+// gets the driver af_packet. That driver's tc program is skipped in turn for
 // packets that have passed an ifb device.
 func TestRedirectedPacketsDoNotReachTheNode(t *testing.T) {
 	t.Parallel()
@@ -35,7 +35,7 @@ func TestRedirectedPacketsDoNotReachTheNode(t *testing.T) {
 		{"no native XDP", 1, status.DriverPacket},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s := newSite(t, lab.NodeOptions{Args: []string{"--allow-generic-xdp"}})
+			s := newSite(t, lab.NodeOptions{})
 			pod, err := s.AddPod(lab.PodOptions{Name: "hostile", Node: s.n1, Network: "red", MAC: "02:00:00:00:00:09", Addresses: []string{"10.0.0.19"}, Queues: 2, NoEndpoint: true})
 			s.must(err)
 			_, err = s.n1.Run(s.ctx, "sh", "-ec", fmt.Sprintf(`ethtool -L %[1]s rx %d

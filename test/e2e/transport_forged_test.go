@@ -140,40 +140,53 @@ func (*pair) routerOf(n *lab.Node) netip.Addr {
 // the sender's UDP packets and does not answer them.
 func TestForgedPacketsReachNoNetwork(t *testing.T) {
 	t.Parallel()
-	for _, transport := range []model.Transport{model.UDP, model.Native} {
-		t.Run(string(transport), func(t *testing.T) {
-			t.Parallel()
-			p := newPair(t, lab.Options{Transport: model.UDP, Families: lab.DualStack, Discover: true})
-			// node2 does not use native SRv6 itself, but must still keep its pods from sending it to node1.
-			p.must(p.n1.SetTransport(transport))
-			p.start(1)
-			p.bothUse(model.UDP, "")
-			victim := watchNetns(t, "pod a", p.a.Netns(), forgedMark, genuineMark)
-			intercepted := p.intercept()
-			forged := p.forgeries(intercepted)
+	p := newPair(t, lab.Options{Families: lab.DualStack, Discover: true})
+	p.start(1)
+	p.bothUse(model.UDP, "")
+	victim := watchNetns(t, "pod a", p.a.Netns(), forgedMark, genuineMark)
+	intercepted := p.intercept()
+	forged := p.forgeries(intercepted)
 
-			for _, pod := range []*lab.Pod{p.primaryPod(p.n1, 1, false), p.primaryPod(p.n2, 2, false), p.primaryPod(p.n2, 3, true)} {
-				p.forgeUDP(pod.Host, lab.PodDevice, forged)
-				p.sendNative(pod.Host, p.srv6Packet(forgedMark))
-			}
-			p.forgeUDP(p.Underlay(), p.n1.RouterIf, forged)
-			p.sendNative(p.Underlay(), p.srv6Packet(forgedMark))
-			// The unchanged datagram does arrive, from any sender, so the victim would see a frame.
-			p.sendUDP(p.Underlay(), p.n1.Addresses[0], intercepted)
-			testnet.Until(t, "the genuine frame arrives", func() bool { n, _ := victim.count(genuineMark); return n == 1 })
-			p.carriesTCP()
-			// node1 refuses native SRv6 in the name of node2. The pods' packets must not even get that far.
-			if transport == model.Native {
-				if n := p.status(p.n1).Uplinks[0].Drops["outer_source_not_native"]; n != 1 {
-					t.Errorf("%d native packets reached node1, want only that of the underlay", n)
-				}
-			}
-			if n, _ := victim.count(forgedMark); n > 0 {
-				t.Errorf("%d forged frames reached the pod", n)
-			}
-			p.account()
-		})
+	for _, pod := range p.primaryPods() {
+		p.forgeUDP(pod.Host, lab.PodDevice, forged)
+		p.sendNative(pod.Host, p.srv6Packet(forgedMark))
 	}
+	p.forgeUDP(p.Underlay(), p.n1.RouterIf, forged)
+	p.sendNative(p.Underlay(), p.srv6Packet(forgedMark))
+	// The unchanged datagram does arrive, from any sender, so the victim would see a frame.
+	p.sendUDP(p.Underlay(), p.n1.Addresses[0], intercepted)
+	p.onlyTheGenuineFrameArrives(victim)
+}
+
+// Native SRv6 trusts the underlay, so each node must keep the pods of the primary network from sending it.
+func TestPrimaryPodsCannotSendNativeSRv6(t *testing.T) {
+	t.Parallel()
+	p := newPair(t, lab.Options{Transport: model.Native, Families: lab.DualStack, Discover: true})
+	p.start(1)
+	p.bothUse(model.Native, "")
+	victim := watchNetns(t, "pod a", p.a.Netns(), forgedMark, genuineMark)
+	for _, pod := range p.primaryPods() {
+		p.sendNative(pod.Host, p.srv6Packet(forgedMark))
+	}
+	// The same packet does arrive from the underlay, so the victim would see a frame.
+	p.sendNative(p.Underlay(), p.srv6Packet(genuineMark))
+	p.onlyTheGenuineFrameArrives(victim)
+}
+
+// primaryPods adds three pods of the primary network: one on each node, and one that node2 masquerades.
+func (p *pair) primaryPods() []*lab.Pod {
+	return []*lab.Pod{p.primaryPod(p.n1, 1, false), p.primaryPod(p.n2, 2, false), p.primaryPod(p.n2, 3, true)}
+}
+
+// onlyTheGenuineFrameArrives waits for the frame with genuineMark, and checks that none with forgedMark has arrived.
+func (p *pair) onlyTheGenuineFrameArrives(victim *watch) {
+	p.t.Helper()
+	testnet.Until(p.t, "the genuine frame arrives", func() bool { n, _ := victim.count(genuineMark); return n == 1 })
+	p.carriesTCP()
+	if n, _ := victim.count(forgedMark); n > 0 {
+		p.t.Errorf("%d forged frames reached the pod", n)
+	}
+	p.account()
 }
 
 // forgeUDP sends forged datagrams from a host to each address of node1. It checks that node1 counts all of them, and

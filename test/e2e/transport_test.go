@@ -143,20 +143,11 @@ func (s *stream) losses() (lost int, longest time.Duration) {
 	return highest - len(replies), longest.Round(time.Millisecond)
 }
 
-// setTransport sets spec.transport of both nodes.
-func (p *pair) setTransport(transport model.Transport) {
-	p.t.Helper()
-	p.must(p.n1.SetTransport(transport))
-	p.must(p.n2.SetTransport(transport))
-}
-
-// When a firewall drops next header 143, each node reports that once, and no frame travels by UDP until the operator
-// sets that transport.
+// When a firewall drops next header 143, each node reports that once, and no frame travels by UDP instead.
 func TestBlockedNativeIsAFindingWithoutFallback(t *testing.T) {
 	t.Parallel()
-	p := newPair(t, lab.Options{Transport: model.UDP, Families: lab.DualStack})
-	p.setTransport(model.Native)
-	p.forwardRule("meta l4proto 143 drop")
+	p := newPair(t, lab.Options{Transport: model.Native, Families: lab.DualStack, Discover: true})
+	unblock := p.forwardRule("meta l4proto 143 drop")
 	p.start(1)
 	for _, n := range p.Nodes() {
 		_, err := n.WaitStatus(testnet.Within(t, patience), func(s status.Status) error {
@@ -170,56 +161,9 @@ func TestBlockedNativeIsAFindingWithoutFallback(t *testing.T) {
 	if out, err := p.a.Run(p.ctx, "ping", "-c1", "-W1", p.b.IP4().String()); err == nil {
 		t.Errorf("a ping passes:\n%s", out)
 	}
-	p.must(p.n1.SetTransport(model.UDP))
-	p.bothUse(model.UDP, "")
+	unblock()
+	p.bothUse(model.Native, "")
 	p.carriesTCP()
-}
-
-// A stream loses nothing while one node after the other changes to native SRv6 and back. With UDP, picot has neither
-// a program on the uplink nor a route.
-func TestChangeOfTheTransportLosesNoFrame(t *testing.T) {
-	t.Parallel()
-	for name, change := range map[string]func(*lab.Node, model.Transport) error{
-		"spec": (*lab.Node).SetTransport,
-		"rollout": func(n *lab.Node, to model.Transport) error {
-			n.AddArgs("--transport", string(to))
-			return n.TakeOver(t.Context())
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			queues := lab.NodeOptions{Queues: 2}
-			p := newPair(t, lab.Options{Transport: model.UDP, Underlay: lab.Shared, Families: lab.DualStack, Discover: true}, queues, queues)
-			kernel := func() string {
-				out, err := p.n1.Run(p.ctx, "sh", "-c", "ip link show up0 | grep xdp; ip -6 route show table all | grep 2001:db8:0:; ip -6 rule")
-				p.must(err)
-				return out
-			}
-			before := kernel()
-			p.start(1)
-			s := p.startStream()
-			if now := kernel(); now != before {
-				t.Errorf("with UDP the node has\n%s\nand had\n%s", now, before)
-			}
-			for _, step := range []struct {
-				node      *lab.Node
-				set, want model.Transport
-			}{{p.n1, model.Native, model.UDP}, {p.n2, model.Native, model.Native}, {p.n1, model.UDP, model.UDP}} {
-				p.must(change(step.node, step.set))
-				p.bothUse(step.want, "")
-				s.flows()
-			}
-			p.must(change(p.n2, model.UDP))
-			testnet.Until(t, "the uplink and the routes are as before", func() bool { return kernel() == before })
-			s.flows()
-			lost, pause := s.losses()
-			if strings.Contains(p.n1.Log(), "before Linux 6.4") {
-				t.Logf("this kernel allows only cold starts: the stream lost %d requests, and paused for %v", lost, pause)
-			} else if lost > 0 {
-				t.Errorf("the stream lost %d requests, and paused for %v", lost, pause)
-			}
-		})
-	}
 }
 
 // An agent that has memory for only one queue of its uplink hands over to one that would reserve more.
@@ -252,10 +196,9 @@ func TestAgentsFindTheirUplinks(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			p := newPair(t, lab.Options{Transport: model.UDP, Underlay: lab.Shared, Families: lab.DualStack, Discover: true},
+			p := newPair(t, lab.Options{Transport: c.want, Underlay: lab.Shared, Families: lab.DualStack, Discover: true},
 				lab.NodeOptions{Uplink: "eno1"}, lab.NodeOptions{Uplink: "enp3s0"})
 			c.prepare(p)
-			p.setTransport(c.want)
 			uplink := func() string {
 				out, err := p.n1.Run(p.ctx, "sh", "-c", "ip -d link show eno1 | grep -Eo 'prog/xdp id [0-9]+|promiscuity [0-9]+|master \\S+'")
 				p.must(err)

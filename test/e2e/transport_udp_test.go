@@ -15,8 +15,8 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// These tests of native SRv6 also hold for the UDP transport. PICOT_TRANSPORT=udp runs all tests over UDP.
-func TestOverUDP(t *testing.T) {
+// These tests also hold for native SRv6. PICOT_TRANSPORT=native runs all tests over that transport.
+func TestOverNative(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]func(*testing.T){
 		"aborted upgrade": TestUpgradeThatBreaksOffChangesNothing,

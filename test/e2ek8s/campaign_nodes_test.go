@@ -53,7 +53,8 @@ func (c *campaign) other(n *lab.Node) *lab.Node {
 
 // join adds the visitor and its pods to the cluster.
 func (c *campaign) join() {
-	testnet.Must(c.t, c.visitor.SetTransport(c.transport), c.visitor.Start(c.t.Context()))
+	c.visitor.AddArgs("--transport", string(c.transport))
+	testnet.Must(c.t, c.visitor.WriteSRv6Node(), c.visitor.Start(c.t.Context()))
 	for _, p := range c.podsOf(c.visitor) {
 		testnet.Must(c.t, p.WriteEndpoint())
 	}

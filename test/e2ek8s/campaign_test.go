@@ -125,7 +125,8 @@ func (c *campaign) writeNetwork(network string, offloads bool) {
 // useTransport sets the transport of all nodes, and waits until they use it.
 func (c *campaign) useTransport(transport model.Transport) {
 	for _, n := range c.members() {
-		testnet.Must(c.t, n.SetTransport(transport))
+		n.AddArgs("--transport", string(transport))
+		testnet.Must(c.t, n.Stop(c.t.Context()), n.Start(c.t.Context()))
 	}
 	for _, n := range c.members() {
 		want := map[string]model.Transport{}

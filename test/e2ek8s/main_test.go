@@ -132,9 +132,9 @@ func newCluster(t *testing.T) *cluster {
 // agents.
 func newClusterWith(t *testing.T, o apitest.Options, args ...string) *cluster {
 	t.Helper()
-	var underlay lab.Options
-	if os.Getenv("PICOT_TRANSPORT") == string(model.UDP) {
-		underlay.Transport, underlay.ExtraMTU = model.UDP, lab.RoomForUDP
+	underlay := lab.Options{ExtraMTU: lab.RoomForUDP}
+	if os.Getenv("PICOT_TRANSPORT") == string(model.Native) {
+		underlay = lab.Options{Transport: model.Native}
 	}
 	return newClusterOn(t, underlay, o, args...)
 }

@@ -76,7 +76,7 @@ func newOracle(t *testing.T, seed int) *oracle {
 	o.visitor = o.addNode(lab.NodeOptions{Args: []string{"--max-ports=8"}})
 	testnet.Must(t, o.lan.Connect(o.visitor), o.lan.Unplug(o.visitor.Name))
 	for _, n := range o.Nodes() {
-		testnet.Must(t, n.SetTransport(o.transport))
+		n.AddArgs("--transport", string(o.transport))
 	}
 	o.prepareFaults()
 	plain, err := lab.New(context.Background(), lab.Options{})
