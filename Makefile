@@ -224,7 +224,7 @@ simulate:
 	PICOT_LONG=1 $(GO) test ./agent -count=1 -v -timeout 2h -run TestCostAtTheAPIServer -nodes 5000
 
 soak: needs-demo apiserver
-	$(GO) test ./test/e2ek8s -count=1 -v -timeout 1h -run TestSoak -soak 30m
+	$(GO) test ./test/e2ek8s -count=1 -v -timeout 1h -parallel 2 -run TestSoak -soak 30m
 
 FUZZTIME ?= 10m
 fuzz:

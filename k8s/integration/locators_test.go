@@ -101,7 +101,7 @@ spec: {podCIDR: "fd00:244::/64", podCIDRs: ["fd00:244::/64"]}
 			return err
 		}
 		wantErr(t, patch("example.org/other"), "")
-		for _, key := range []string{v1alpha1.LocatorAnnotation, v1alpha1.AddressAnnotation, v1alpha1.UplinkAnnotation, v1alpha1.NextHopAnnotation, v1alpha1.TransportAnnotation} {
+		for _, key := range []string{v1alpha1.LocatorAnnotation, v1alpha1.AddressAnnotation, v1alpha1.UplinkAnnotation, v1alpha1.NextHopAnnotation} {
 			wantErr(t, patch(key), "a kubelet may not")
 		}
 	}

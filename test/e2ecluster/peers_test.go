@@ -183,8 +183,8 @@ func (p peerCommand) read(t *testing.T, values ...any) {
 // install installs picot as the guide does, unless it is installed. The nodes use native SRv6.
 func (c *cluster) install(t *testing.T) {
 	t.Helper()
-	c.run(t, `kubectl annotate nodes --all --overwrite picot.dev/transport=native
-		kubectl apply -f deploy/data.yaml -f deploy/install.yaml
+	c.run(t, "kubectl apply -f deploy/data.yaml\n"+useTransport(model.Native)+`
+		kubectl apply -f deploy/install.yaml
 		kubectl -n picot-system rollout status deployment/picot-controller --timeout=5m
 		kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m
 		kubectl apply -f test/e2ecluster/testdata/peers.yaml`)
@@ -195,9 +195,28 @@ func (c *cluster) applyWith(values string) string {
 	return fmt.Sprintf("scripts/render-chart %[1]s --set %[2]s; kubectl apply -f %[1]s/data.yaml -f %[1]s/install.yaml", c.files+"/rendered", values)
 }
 
-// configure returns a script that replaces the agents' settings by one line of YAML.
+// transportSetting is a command that prints the line with the transport in the agents' settings, if there is one.
+const transportSetting = `kubectl -n picot-system get configmap picot --ignore-not-found -o jsonpath='{.data.agent\.yaml}' | sed -n '/^transport:/p'`
+
+// writeSettings returns a script that replaces the agents' settings. The shell expands the text.
+func writeSettings(text string) string {
+	return `kubectl -n picot-system create configmap picot --from-literal=agent.yaml="` + text + `" --dry-run=client -o yaml | kubectl apply -f -`
+}
+
+// configure returns a script that replaces the agents' settings by one line of YAML. It keeps the transport, which a
+// rollout cannot change.
 func configure(settings string) string {
-	return "kubectl -n picot-system create configmap picot --from-literal=agent.yaml='" + settings + "' --dry-run=client -o yaml | kubectl apply -f -"
+	return writeSettings(settings + "\n$(" + transportSetting + ")")
+}
+
+// useTransport returns a script that changes the transport as an operator does: it sets the value, and deletes all
+// agents' pods at once. The script does nothing if the value is set already.
+func useTransport(transport model.Transport) string {
+	setting := "transport: " + string(transport)
+	return `if [ "$(` + transportSetting + `)" != "` + setting + `" ]; then
+		` + writeSettings(setting) + `
+		kubectl -n picot-system delete pods -l app.kubernetes.io/name=picot-agent --timeout=5m
+	fi`
 }
 
 // rollOut is like configure, but the script also starts a rollout.
@@ -207,15 +226,6 @@ func rollOut(settings string) string {
 
 // defaultSettings is an agent.yaml that changes nothing.
 const defaultSettings = "log-level: info"
-
-// forceTransport sets the transport by a rollout, in place of the Nodes' annotations. When the test ends, another
-// rollout returns to the default.
-func (c *cluster) forceTransport(t *testing.T, transport model.Transport) {
-	t.Helper()
-	const wait = "\nkubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m; kubectl picot status --wait 2m"
-	t.Cleanup(func() { c.run(t, rollOut(defaultSettings)+wait) })
-	c.run(t, rollOut("transport: "+string(transport))+wait+"; kubectl annotate nodes --all picot.dev/transport-")
-}
 
 // scale ends all peers and starts new ones, which spread over the nodes.
 func (c *cluster) scale(t *testing.T, peers, db int) {

@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"picot.dev/picot/internal/lab/testnet"
-	"picot.dev/picot/internal/model"
 )
 
 // The connectivity test succeeds on a good cluster, names the likely cause of each planted
@@ -40,7 +39,6 @@ func TestConnectivityTestNamesTheCause(t *testing.T) {
 		return `kubectl label srv6node node2 app.kubernetes.io/managed-by-; kubectl patch srv6node node2 --type merge -p '{"spec":` + spec + `}'`
 	}
 	restoreNode := editNode(`{"nextHop": null, "addresses": ["172.30.0.12", "fd00:30::12"]}`) + "; kubectl label srv6node node2 app.kubernetes.io/managed-by=picot"
-	c.forceTransport(t, model.Native)
 	for _, x := range []struct{ name, broken, args, repaired, say string }{
 		// The bridge has 4 bytes to spare for a VLAN tag, so the probes find 1300 to 1304 bytes.
 		{"MTU lowered", control + "ip link set node2 mtu 1300", "", control + "ip link set node2 mtu 1500", "gets short packets, but none of more than 130"},

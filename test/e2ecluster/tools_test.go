@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/lab/testnet"
-	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
@@ -48,7 +47,6 @@ func TestToolsNameTheCause(t *testing.T) {
 		t.Errorf("status -o json: %v, %+v", err, s)
 	}
 
-	c.forceTransport(t, model.Native)
 	nextHop := strings.TrimSpace(c.on(t, "node2", `ip -6 addr show dev eth0 scope link | grep -o "fe80[^/]*"`))
 	const test = "connectivity test"
 	for _, x := range []struct {

@@ -15,8 +15,8 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// The unedited install file gives working networks on each underlay of test/lab/cluster, by UDP or, with an annotation, natively.
-// Each underlay gets a new cluster.
+// The unedited install file gives working networks on each underlay of test/lab/cluster, by UDP. On some of them
+// the test then changes the transport to native SRv6. Each underlay gets a new cluster.
 func TestUnderlays(t *testing.T) {
 	for _, x := range []struct {
 		name, underlay string
@@ -48,8 +48,10 @@ func TestUnderlays(t *testing.T) {
 			c.run(t, `kubectl apply -f deploy/data.yaml -f deploy/install.yaml
 				kubectl -n picot-system wait --for=jsonpath='{.status.numberReady}'=2 daemonset/picot-agent --timeout=3m`)
 			testnet.Eventually(t, time.Minute, "the default transport", func() error { return c.usesTransport(model.UDP) })
-			c.run(t, "kubectl annotate nodes --all picot.dev/transport="+string(x.want))
-			testnet.Eventually(t, time.Minute, "the annotated transport", func() error { return c.usesTransport(x.want) })
+			if x.want != model.UDP {
+				c.run(t, useTransport(x.want)+"\nkubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m")
+				testnet.Eventually(t, time.Minute, "the new transport", func() error { return c.usesTransport(x.want) })
+			}
 			if out := c.run(t, "kubectl picot connectivity test"); !strings.Contains(out, "26 checks, 0 failed") {
 				t.Errorf("the connectivity test printed:\n%s", out)
 			}

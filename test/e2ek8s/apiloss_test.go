@@ -75,8 +75,8 @@ func TestNodeLosesOnlyTheAPIServer(t *testing.T) {
 	testnet.Must(t, l.n2.Kill(), l.n1.Kill())
 	testnet.Must(t, l.n1.Start(testnet.Within(t, time.Minute)))
 	_, err := l.n1.WaitStatus(testnet.Within(t, time.Minute), func(s status.Status) error {
-		if len(s.Nodes) != 1 || s.Nodes[0].Transport == "" {
-			return fmt.Errorf("no transport reaches node2: %+v", s.Nodes)
+		if len(s.Nodes) != 1 || len(s.Nodes[0].NextHops) == 0 {
+			return fmt.Errorf("node1 has no path to node2: %+v", s.Nodes)
 		}
 		return nil
 	})

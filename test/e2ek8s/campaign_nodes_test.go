@@ -53,8 +53,9 @@ func (c *campaign) other(n *lab.Node) *lab.Node {
 
 // join adds the visitor and its pods to the cluster.
 func (c *campaign) join() {
-	c.visitor.AddArgs("--transport", string(c.transport))
-	testnet.Must(c.t, c.visitor.WriteSRv6Node(), c.visitor.Start(c.t.Context()))
+	testnet.Must(c.t, c.visitor.WriteSRv6Node())
+	c.publishAddress(c.visitor)
+	testnet.Must(c.t, c.visitor.Start(c.t.Context()))
 	for _, p := range c.podsOf(c.visitor) {
 		testnet.Must(c.t, p.WriteEndpoint())
 	}
@@ -118,10 +119,10 @@ func (c *campaign) kernelOf(n *lab.Node) []string {
 
 // checkKernel compares a node with its state before the first fault, when the visitor had never been in the cluster.
 func (c *campaign) checkKernel(n *lab.Node) error {
-	want := c.kernel[c.transport][n]
-	if c.ledger.absent == nil && c.transport == model.Native {
+	want := c.kernel[n]
+	if c.ledger.absent == nil && c.Transport() == model.Native {
 		want = append(slices.Clone(want), "managed neighbour "+visitorHop(n))
-		for _, line := range c.kernel[c.transport][n] {
+		for _, line := range c.kernel[n] {
 			if strings.HasPrefix(line, "unreachable "+c.other(n).Locator.String()) { // the guard route
 				want = append(want, strings.Replace(line, c.other(n).Locator.String(), c.visitor.Locator.String(), 1))
 			}

@@ -35,28 +35,38 @@ type campaign struct {
 	targets []*witness // the pods that get faults
 	ledger  ledger
 	rules   networkRules // as last written
-	// The state of each node's kernel before picot ran there, and with each transport before the first fault.
+	// The state of each node's kernel before picot ran there, and before the first fault.
 	pristine map[*lab.Node][]string
-	kernel   map[model.Transport]map[*lab.Node][]string
+	kernel   map[*lab.Node][]string
 	count    map[string]int // of faults by name
 	lost     loss
 	checked  coverage
-	// transport is the transport that the agents use when a schedule begins.
-	transport model.Transport
 
 	// What a schedule ends with.
 	upgrades []chan error
 	pending  []func()
 }
 
+// newFaultyCluster returns a cluster for faults. Its uplinks have the same MTU with both transports.
+func newFaultyCluster(t *testing.T, transport model.Transport, args ...string) *cluster {
+	return newClusterOn(t, lab.Options{Transport: transport, ExtraMTU: lab.RoomForUDP}, apitest.Options{}, args...)
+}
+
+// publishAddress gives a node's SRv6Node the address of its uplink, as the controller does in a real cluster. The
+// lab leaves it out for native SRv6, and the other nodes then cannot ping the node's kernel.
+func (c *cluster) publishAddress(n *lab.Node) {
+	c.server.Patch(c.t, nodesPath+n.Name, fmt.Sprintf(`{"spec": {"addresses": [%q]}}`, n.Address))
+}
+
 // newCampaign has two networks with the same MACs and addresses, and two groups that may not reach each other. Their
 // rules are those with which the schedule of the given seed begins.
-func newCampaign(t *testing.T, seed int) *campaign {
-	underlay := lab.Options{Transport: model.UDP, ExtraMTU: lab.RoomForUDP}
+func newCampaign(t *testing.T, transport model.Transport, seed int) *campaign {
 	testnet.RequireTool(t, "nft", "ethtool")
 	args := []string{"--workers=2", "--max-ports=8", "--refresh=2s", "--sweep-grace=1s"}
-	c := &campaign{pristine: map[*lab.Node][]string{}, kernel: map[model.Transport]map[*lab.Node][]string{}, count: map[string]int{},
-		cluster: newClusterOn(t, underlay, apitest.Options{}, args...)}
+	c := &campaign{pristine: map[*lab.Node][]string{}, count: map[string]int{},
+		cluster: newFaultyCluster(t, transport, args...)}
+	c.publishAddress(c.n1)
+	c.publishAddress(c.n2)
 	c.visitor = c.addNode(lab.NodeOptions{Args: args})
 	testnet.Must(t, c.RemoveManifest("node-"+c.visitor.Name))
 	c.ledger.absent, c.ledger.refused = c.visitor, drops{}
@@ -74,14 +84,11 @@ func newCampaign(t *testing.T, seed int) *campaign {
 		c.pristine[n] = c.kernelOf(n)
 	}
 	testnet.Must(t, c.n1.Start(t.Context()), c.n2.Start(t.Context()))
-	c.useTransport(model.UDP)
+	c.wantConnected(c.n1, c.n2)
 	c.startTraffic()
 	c.wantObjects()
 	c.wantTraffic()
-	for _, transport := range []model.Transport{model.UDP, model.Native} {
-		c.useTransport(transport)
-		c.kernel[transport] = map[*lab.Node][]string{c.n1: c.kernelOf(c.n1), c.n2: c.kernelOf(c.n2)}
-	}
+	c.kernel = map[*lab.Node][]string{c.n1: c.kernelOf(c.n1), c.n2: c.kernelOf(c.n2)}
 	return c
 }
 
@@ -122,23 +129,6 @@ func (c *campaign) writeNetwork(network string, offloads bool) {
 			"isolation: ", isolationOf(network), "\noffloads: ", offloads)))
 }
 
-// useTransport sets the transport of all nodes, and waits until they use it.
-func (c *campaign) useTransport(transport model.Transport) {
-	for _, n := range c.members() {
-		n.AddArgs("--transport", string(transport))
-		testnet.Must(c.t, n.Stop(c.t.Context()), n.Start(c.t.Context()))
-	}
-	for _, n := range c.members() {
-		want := map[string]model.Transport{}
-		for _, peer := range c.members() {
-			want[peer.Name] = transport
-		}
-		delete(want, n.Name)
-		c.uses(n, want)
-	}
-	c.transport = transport
-}
-
 // schedule has two to four faults overlap, undoes them in another order, and checks the result. The seed decides on
 // the faults, the pauses between them, and a change of the rules meanwhile. The function visit, if set, also adds or
 // removes a node.
@@ -159,7 +149,7 @@ func (c *campaign) schedule(seed int, first, choices func(*witness) []fault, vis
 			all = first(p)
 		}
 		if f := all[r.IntN(len(all))]; !broken[f.of] {
-			c.t.Logf("seed %d, %s: %s (%s on %s)", seed, c.transport, f.name, p.Name, p.Node.Name)
+			c.t.Logf("seed %d, %s: %s (%s on %s)", seed, c.Transport(), f.name, p.Name, p.Node.Name)
 			broken[f.of] = true
 			c.count[f.name]++
 			if f.harm.forgets {
@@ -270,24 +260,34 @@ func (c *campaign) finish(schedules int) {
 	c.t.Logf("%d schedules, %d frames arrived, missing: %+v; flows under policies: %+v; faults: %v", schedules, c.ledger.delivered, c.lost, c.checked, c.count)
 }
 
+// transportOf returns the transport of a schedule. It changes every 25 seeds, so that few clusters have to be built.
+// The default seeds, 0 to 4, cover both transports.
+func transportOf(seed int) model.Transport {
+	return []model.Transport{model.Native, model.UDP}[(seed+22)/25%2]
+}
+
 // After overlapping faults the agents restore everything by themselves. Meanwhile they deliver no frame to the wrong
 // pod or against the rules, and lose none without a reason.
 func TestCampaign(t *testing.T) {
 	t.Parallel()
-	c := newCampaign(t, *firstSeed)
-	c.settle(allLengths)
-	for seed := *firstSeed; seed < *firstSeed+*schedules; seed++ {
-		// Runs of schedules alternate between the transports. The runs are long, because the agents wait
-		// before they detach their uplinks. The default seeds, 0 to 4, cover both transports.
-		transport := []model.Transport{model.Native, model.UDP}[(seed+22)/25%2]
-		if transport != c.transport {
-			c.useTransport(transport)
-			for _, n := range []*lab.Node{c.n1, c.n2} {
-				c.eventually(time.Minute, "the kernel of "+n.Name+" to follow the transport", func() error { return c.checkKernel(n) })
-			}
-			c.wantTraffic()
-			c.settle(allLengths)
+	end := *firstSeed + *schedules
+	for next := *firstSeed; next < end; {
+		first := next
+		for next < end && transportOf(next) == transportOf(first) {
+			next++
 		}
+		last := next - 1
+		t.Run(fmt.Sprintf("%s, seeds %d to %d", transportOf(first), first, last), func(t *testing.T) {
+			t.Parallel()
+			newCampaign(t, transportOf(first), first).runSchedules(first, last)
+		})
+	}
+}
+
+// runSchedules runs the schedules of a range of seeds, and then removes picot.
+func (c *campaign) runSchedules(firstSeed, lastSeed int) {
+	c.settle(allLengths)
+	for seed := firstSeed; seed <= lastSeed; seed++ {
 		// The visitor is in the cluster after two of every four schedules.
 		var visit func()
 		if absent := c.ledger.absent != nil; absent != (seed%4 < 2) {
@@ -299,7 +299,7 @@ func TestCampaign(t *testing.T) {
 		}
 		c.schedule(seed, first, c.faults, visit)
 	}
-	c.finish(*schedules)
+	c.finish(lastSeed - firstSeed + 1)
 }
 
 // usage is what an agent holds; RSS in MiB.
@@ -321,7 +321,15 @@ func (c *campaign) usageOf(n *lab.Node) (u usage) {
 // While the pods of one network come and go the agents do not grow, and the other network loses nothing.
 func TestSoak(t *testing.T) {
 	t.Parallel()
-	c := newCampaign(t, 0)
+	for _, transport := range []model.Transport{model.UDP, model.Native} {
+		t.Run(string(transport), func(t *testing.T) {
+			t.Parallel()
+			newCampaign(t, transport, 0).soak()
+		})
+	}
+}
+
+func (c *campaign) soak() {
 	c.settle(fewLengths)
 	red, blue := c.targets[:5], c.targets[5:]
 	c.targets = red
@@ -343,7 +351,7 @@ func TestSoak(t *testing.T) {
 			if is.RSS > was.RSS+32 || is.Files > was.Files+4 || is.Goroutines > was.Goroutines+50 {
 				return fmt.Errorf("%+v, before %+v", is, was)
 			}
-			t.Logf("%s: %+v after a tenth of the time, %+v at the end", n.Name, was, is)
+			c.t.Logf("%s: %+v after a tenth of the time, %+v at the end", n.Name, was, is)
 			return nil
 		})
 	}

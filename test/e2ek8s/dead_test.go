@@ -35,7 +35,7 @@ func (c *cluster) cutOff(n *lab.Node) (restore func()) {
 	rules := func(verb string) {
 		c.t.Helper()
 		testnet.Must(c.t, c.Underlay().Do(func() error {
-			for _, of := range [][]string{{"iif", n.RouterIf}, {"to", n.Locator.String()}} {
+			for _, of := range [][]string{{"iif", n.RouterIf}, {"to", n.Locator.String()}, {"to", n.Address.String()}} {
 				args := slices.Concat([]string{"-6", "rule", verb, "pref", "1"}, of, []string{"blackhole"})
 				if out, err := exec.Command("ip", args...).CombinedOutput(); err != nil {
 					return fmt.Errorf("ip %v: %w: %s", args, err, out)
@@ -175,23 +175,30 @@ func (l *learnLab) wantSilence(a *asker, there host, gone ...host) {
 	}
 }
 
-// leavesFor waits until a frame of c for a host leaves node1 for node2.
+// leavesFor waits until a frame of c for a host leaves node1 for node2. The UDP transport encrypts the frame, so the
+// test recognises it by its length.
 func (l *learnLab) leavesFor(s host) {
 	l.t.Helper()
 	underlay, from := l.newWireAt(l.Underlay().Do, l.n1.RouterIf), l.newWire(l.c)
 	came := make(chan struct{}, 1)
-	to := l.n2.Locator.Addr().As16()
+	const length, mostOverhead = 700, 200
 	underlay.onFrame(func(b []byte) {
-		if len(b) > 60 && bytes.Equal(b[38:46], to[:8]) && bytes.Equal(b[54:60], s.mac) {
+		if len(b) < length || len(b) > length+mostOverhead {
+			return
+		}
+		to := netip.AddrFrom16([16]byte(b[38:54]))
+		native := l.n2.Locator.Contains(to) && bytes.Equal(b[54:60], s.mac)
+		if native || to == l.n2.Address {
 			select {
 			case came <- struct{}{}:
 			default:
 			}
 		}
 	})
-	c := hostOf(l.t, l.c)
+	frame := make([]byte, length)
+	copy(frame, hostOf(l.t, l.c).udp(l.t, s.mac.String(), s.v4))
 	l.eventually(20*time.Second, "a frame for "+s.mac.String()+" on its way to node2", func() error {
-		from.send(c.udp(l.t, s.mac.String(), s.v4))
+		from.send(frame)
 		select {
 		case <-came:
 			return nil

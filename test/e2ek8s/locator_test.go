@@ -30,6 +30,9 @@ func TestNodesGetTheirSRv6Nodes(t *testing.T) {
 		}
 	}
 	c.server.Patch(t, "/api/v1/nodes/"+c.n1.Name, fmt.Sprintf(`{"metadata":{"annotations":{%q:%q}}}`, v1alpha1.LocatorAnnotation, c.n1.Locator))
+	for _, n := range c.Nodes() {
+		c.register(n)
+	}
 	c.addRed()
 	a, b := c.addPod(c.n1, "a"), c.addPod(c.n2, "b")
 	c.start(1)

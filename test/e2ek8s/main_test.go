@@ -132,11 +132,16 @@ func newCluster(t *testing.T) *cluster {
 // agents.
 func newClusterWith(t *testing.T, o apitest.Options, args ...string) *cluster {
 	t.Helper()
-	underlay := lab.Options{ExtraMTU: lab.RoomForUDP}
-	if os.Getenv("PICOT_TRANSPORT") == string(model.Native) {
-		underlay = lab.Options{Transport: model.Native}
+	return newClusterOn(t, underlayFor(model.Transport(os.Getenv("PICOT_TRANSPORT"))), o, args...)
+}
+
+// underlayFor returns an underlay that carries the pods' MTU of 1446 bytes over a transport. An empty transport
+// leaves the choice to the agents' default.
+func underlayFor(transport model.Transport) lab.Options {
+	if transport == model.Native {
+		return lab.Options{Transport: transport}
 	}
-	return newClusterOn(t, underlay, o, args...)
+	return lab.Options{Transport: transport, ExtraMTU: lab.RoomForUDP}
 }
 
 // newClusterOn is newClusterWith for a test that chooses its underlay and transport.

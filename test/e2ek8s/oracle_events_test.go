@@ -223,7 +223,7 @@ func (o *oracle) startFault(n *lab.Node, ms int) {
 			testnet.Must(o.t, o.lan.Unplug(n.Name))
 			return func() { testnet.Must(o.t, o.lan.Plug(n.Name)) }
 		}})
-	blocked := map[model.Transport]string{model.Native: "next header 143 blocked", model.UDP: "UDP blocked"}[o.transport]
+	blocked := map[model.Transport]string{model.Native: "next header 143 blocked", model.UDP: "UDP blocked"}[o.Transport()]
 	for {
 		name := pick(o, pick(o,
 			[]string{"agent killed", "agent ended", "agent stopped", "agent upgraded", "agent upgraded", "no file descriptors"},

@@ -22,7 +22,6 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/netns"
 	"picot.dev/picot/k8s/api/v1alpha1"
-	"picot.dev/picot/k8s/apitest"
 )
 
 var bridgeSchedules = flag.Int("bridge-schedules", 2, "number of schedules of TestHealsLikeABridge")
@@ -68,15 +67,14 @@ func newOracle(t *testing.T, seed int) *oracle {
 		deaf: map[*lab.Node]bool{}, unannounced: map[number]bool{}, expired: map[cached]bool{}}
 	o.probes.seen, o.connections.state = map[probeFlow][2]delivery{}, map[natConnection]connectionState{}
 	o.probesFirst = pick(o, true, false)
-	underlay := lab.Options{Transport: model.UDP, ExtraMTU: lab.RoomForUDP} // the nodes then publish their addresses
-	o.campaign = &campaign{transport: pick(o, model.Native, model.UDP), cluster: newClusterOn(t, underlay, apitest.Options{}, "--max-ports=8")}
+	o.campaign = &campaign{cluster: newFaultyCluster(t, pick(o, model.Native, model.UDP), "--max-ports=8")}
 	var err error
 	o.lan, err = o.AddSwitch()
 	testnet.Must(t, err)
 	o.visitor = o.addNode(lab.NodeOptions{Args: []string{"--max-ports=8"}})
 	testnet.Must(t, o.lan.Connect(o.visitor), o.lan.Unplug(o.visitor.Name))
 	for _, n := range o.Nodes() {
-		n.AddArgs("--transport", string(o.transport))
+		o.publishAddress(n)
 	}
 	o.prepareFaults()
 	plain, err := lab.New(context.Background(), lab.Options{})
@@ -90,7 +88,7 @@ external: {device: `+lab.ExternalDevice+`}
 grants: [{namespaces: [default], roles: [router], chooseAddress: any}]
 routes: [{to: 0.0.0.0/0, via: [10.0.0.2, 10.0.0.3]}, {to: "::/0", via: ["fd00:10::2", "fd00:10::3"]}]`)))
 	o.addHosts()
-	t.Logf("seed %d: %s, offloads %t; keepalived on %s and %s, and on %s and %s", seed, o.transport, offloads,
+	t.Logf("seed %d: %s, offloads %t; keepalived on %s and %s, and on %s and %s", seed, o.Transport(), offloads,
 		o.pairs[0].master.name, o.pairs[0].backup.name, o.pairs[1].master.name, o.pairs[1].backup.name)
 	return o
 }

@@ -97,8 +97,8 @@ func TestAgentsRestartWhileServerIsAway(t *testing.T) {
 					return fmt.Errorf("port %s: up %t, %s", p.Device, p.Up, p.Error)
 				}
 			}
-			if len(s.Ports) != 2 || len(s.Uplinks) != 1 || s.Uplinks[0].Queues == 0 {
-				return fmt.Errorf("%d ports, uplinks %+v", len(s.Ports), s.Uplinks)
+			if len(s.Ports) != 2 || len(s.Nodes) != 1 || len(s.Nodes[0].NextHops) == 0 {
+				return fmt.Errorf("%d ports, nodes %+v", len(s.Ports), s.Nodes)
 			}
 			return nil
 		})

@@ -141,7 +141,7 @@ func TestAddressReturnsWhenTheBackupStepsBackInSilence(t *testing.T) {
 // An address goes from one host to another, which says nothing. Then one client needs it.
 func TestClientFindsTheHostThatTookAnAddressInSilence(t *testing.T) {
 	t.Parallel()
-	l := newOutsideLab(newClusterOn(t, lab.Options{Transport: model.UDP, ExtraMTU: lab.RoomForUDP}, apitest.Options{}),
+	l := newOutsideLab(newClusterOn(t, underlayFor(model.UDP), apitest.Options{}),
 		`gateway: {addresses: [10.0.0.1, "fd00:10::1"]}`)
 	old, spare, visitor := l.host(201), l.host(202), l.host(203)
 	guest1, guest2, routed := l.addPod(l.n1, "c"), l.addPod(l.n2, "d"), l.addPod(l.n2, "e")

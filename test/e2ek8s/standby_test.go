@@ -184,7 +184,7 @@ func (s *natSite) pause(n *lab.Node, d time.Duration) {
 func TestNATConnectionsSurviveTheFaultsOfAgents(t *testing.T) {
 	t.Parallel()
 	// With the lab's native SRv6, a node publishes no address that another could ping.
-	s := newNATSite(newClusterOn(t, lab.Options{Transport: model.UDP, ExtraMTU: lab.RoomForUDP}, apitest.Options{}))
+	s := newNATSite(newClusterOn(t, underlayFor(model.UDP), apitest.Options{}))
 	b := s.open(s.members...)
 	n := s.Nodes()[b.routers[0]]
 	s.pause(n, 3*time.Second)

@@ -12,7 +12,6 @@ import (
 
 	plugin "picot.dev/picot/diag/cluster"
 	"picot.dev/picot/internal/control"
-	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/apitest"
@@ -41,7 +40,7 @@ subjects: [{kind: ServiceAccount, name: tenant, namespace: picot-system}]
 // fallen silent. A tenant sees nothing.
 func TestStatusNeedsOnlyToRead(t *testing.T) {
 	t.Parallel()
-	c := newClusterOn(t, lab.Options{Transport: model.UDP, ExtraMTU: lab.RoomForUDP}, apitest.Options{}, "--lease-interval=1s")
+	c := newClusterOn(t, underlayFor(model.UDP), apitest.Options{}, "--lease-interval=1s")
 	c.server.Apply(t, apitest.Rendered(t, "users.yaml"))
 	c.server.Apply(t, statusUsers)
 	for _, n := range c.Nodes() {
