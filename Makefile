@@ -204,7 +204,7 @@ chaos: needs-demo apiserver
 LABS ?= 6
 chaos-bridge: SCHEDULES = 50
 chaos-bridge: needs-test-rest apiserver
-	$(GO) test ./test/e2ek8s -count=1 -v -timeout 4h -parallel $(LABS) -run TestHealsLikeABridge -seed $(SEED) -bridge-schedules $(SCHEDULES)
+	$(GO) test ./test/e2ek8s -count=1 -v -timeout 4h -parallel $(LABS) -run TestHealsLikeABridge -seed $(SEED) -bridge-schedules $(SCHEDULES) -bridge-timed
 
 # Records the cases and verdicts of Cyclonus again, and replays them. make test only replays them.
 cyclonus:

@@ -3,6 +3,7 @@
 package integration
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -33,12 +34,12 @@ func (p *process) end() {
 	p.done.Wait()
 }
 
-func startProcess(t *testing.T, rc *rest.Config, node, instance string, alone bool, now func() time.Time) *process {
+func startProcess(t *testing.T, rc *rest.Config, node, instance string, alone bool, lasts time.Duration) *process {
 	t.Helper()
 	api, err := client.New(rc)
 	testnet.Must(t, err)
 	n, err := lease.NewNode(lease.NodeOptions{Client: api, Namespace: "picot-nodes", Node: node, Instance: instance,
-		Every: 100 * time.Millisecond, Duration: 5 * time.Second, Now: now})
+		Every: 100 * time.Millisecond, Duration: lasts})
 	testnet.Must(t, err)
 	p := &process{}
 	var run context.Context
@@ -90,30 +91,38 @@ func nodeLease(t *testing.T, s *apitest.Server, node string) *coordinationv1.Lea
 	return &l
 }
 
+// untilRenewed waits until a holder has renewed a node's Lease.
+func untilRenewed(t *testing.T, s *apitest.Server, node, holder string) {
+	t.Helper()
+	var before string
+	testnet.Eventually(t, 0, "a renewal by "+holder, func() error {
+		var l coordinationv1.Lease
+		if err := leases(t, s).Get().Namespace("picot-nodes").Resource("leases").Name(node).Do(ctx()).Into(&l); err != nil {
+			return err
+		}
+		if *l.Spec.HolderIdentity != holder {
+			return fmt.Errorf("the holder is %q", *l.Spec.HolderIdentity)
+		}
+		before = cmp.Or(before, l.ResourceVersion)
+		if l.ResourceVersion == before {
+			return errNotYet
+		}
+		return nil
+	})
+}
+
 // TestNodeLease holds that of the processes of one node one writes: a newer one
 // only when the older released, or after it fell silent.
 func TestNodeLease(t *testing.T) {
 	t.Parallel()
 	s := server(t)
 	rc := s.AgentConfig(t, "node-a")
-	first := startProcess(t, rc, "node-a", "1", true, nil)
+	first := startProcess(t, rc, "node-a", "1", true, time.Hour)
 	untilWrites(t, "a lone process to write", first, true)
-	var before string
-	testnet.Eventually(t, 0, "the Lease", func() error {
-		var l coordinationv1.Lease
-		err := leases(t, s).Get().Namespace("picot-nodes").Resource("leases").Name("node-a").Do(ctx()).Into(&l)
-		before = l.ResourceVersion
-		return err
-	})
-	testnet.Eventually(t, 0, "a renewal", func() error {
-		if nodeLease(t, s, "node-a").ResourceVersion == before {
-			return errNotYet
-		}
-		return nil
-	})
-	second := startProcess(t, rc, "node-a", "2", false, nil)
-	for range 60 { // longer than a Lease lasts
-		time.Sleep(100 * time.Millisecond)
+	untilRenewed(t, s, "node-a", "node-a/1")
+	second := startProcess(t, rc, "node-a", "2", false, time.Hour)
+	for range 20 {
+		untilRenewed(t, s, "node-a", "node-a/1")
 		if second.writes.Load() {
 			t.Fatal("two processes write")
 		}
@@ -124,31 +133,34 @@ func TestNodeLease(t *testing.T) {
 		t.Errorf("held by %s", h)
 	}
 	// A process that knows that it is alone does not wait.
-	third := startProcess(t, rc, "node-a", "3", true, nil)
+	third := startProcess(t, rc, "node-a", "3", true, time.Hour)
 	untilWrites(t, "a lone process to write", third, true)
 	untilWrites(t, "the other to step down", second, false)
 	second.end()
 	if h := *nodeLease(t, s, "node-a").Spec.HolderIdentity; h != "node-a/3" {
 		t.Errorf("the one that ended let another's Lease go: %q", h)
 	}
-	// One that dies without a word is waited for.
-	s.Kill(t)
 	third.end()
+	// The next process waits for one that dies without releasing the Lease.
+	dying := startProcess(t, rc, "node-a", "4", true, time.Second)
+	untilRenewed(t, s, "node-a", "node-a/4")
+	s.Kill(t)
+	dying.end()
 	s.Restart(t)
-	fourth := startProcess(t, rc, "node-a", "4", false, nil)
-	untilWrites(t, "the Lease to run out", fourth, true)
+	last := startProcess(t, rc, "node-a", "5", false, time.Second)
+	untilWrites(t, "the Lease to run out", last, true)
 }
 
 // TestNodeLeaseIsTheNodesOwn tries what the admission policy refuses.
 func TestNodeLeaseIsTheNodesOwn(t *testing.T) {
 	t.Parallel()
 	s := server(t)
-	own := startProcess(t, s.AgentConfig(t, "node-a"), "node-a", "1", true, nil)
+	own := startProcess(t, s.AgentConfig(t, "node-a"), "node-a", "1", true, time.Hour)
 	testnet.Eventually(t, 0, "the Lease", func() error {
 		return leases(t, s).Get().Namespace("picot-nodes").Resource("leases").Name("node-a").Do(ctx()).Error()
 	})
 	own.end()
-	other := startProcess(t, s.AgentConfig(t, "node-b"), "node-a", "1", false, nil)
+	other := startProcess(t, s.AgentConfig(t, "node-b"), "node-a", "1", false, time.Hour)
 	testnet.Eventually(t, 0, "another node's agent to be refused", func() error {
 		l := nodeLease(t, s, "node-a")
 		if h := *l.Spec.HolderIdentity; h != "" {

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -31,7 +32,7 @@ func TestGrantedVerbsAreUsed(t *testing.T) {
 	r.c = r.s.Client(t)
 	r.s.Delete(t, systemLeases+"/"+active.LeaseName) // the controller recreates it
 	replica := startController(t, r.s, controller.Options{})
-	own := startProcess(t, r.s.AgentConfig(t, "node-a"), "node-a", "1", true, nil)
+	own := startProcess(t, r.s.AgentConfig(t, "node-a"), "node-a", "1", true, time.Hour)
 	// What a node left behind that is gone, for the controller to clear up.
 	f := &fleet{t: t, s: r.s, c: r.c}
 	testnet.Must(t, leases(t, r.s).Post().Namespace("picot-nodes").Resource("leases").

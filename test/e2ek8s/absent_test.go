@@ -4,7 +4,6 @@ package e2ek8s
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -46,13 +45,7 @@ func TestKindIsAbsent(t *testing.T) {
 	c.reaches(a, b)
 
 	for _, n := range c.Nodes() {
-		c.eventually(20*time.Second, "all in the checkpoint of "+n.Name, func() error {
-			st, err := os.Stat(filepath.Join(n.RunDir(), "checkpoint"))
-			if err == nil && time.Since(st.ModTime()) < 5*time.Second {
-				err = errors.New("it is just written")
-			}
-			return err
-		})
+		c.wantCheckpoint(n)
 	}
 	for _, n := range c.Nodes() {
 		testnet.Must(t, n.Kill())
@@ -124,7 +117,7 @@ func (c *cluster) installKind(resource string) {
 }
 
 func (c *cluster) listKind(resource string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testnet.Patience)
 	defer cancel()
 	return c.api.List(ctx, client.Resource{Name: resource}, metav1.ListOptions{}, &metav1.PartialObjectMetadataList{})
 }

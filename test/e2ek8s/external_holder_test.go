@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -103,6 +104,19 @@ func (l *holderLab) holder(among ...*lab.Node) (active, standby *lab.Node) {
 	return l.n2, l.n1
 }
 
+// term waits until a node has the port open, and returns its term.
+func (l *holderLab) term(n *lab.Node) uint64 {
+	l.t.Helper()
+	s, err := n.WaitStatus(testnet.Within(l.t, 0), func(s status.Status) error {
+		if len(s.External) != 1 || !s.External[0].Active {
+			return fmt.Errorf("the external ports are %+v", s.External)
+		}
+		return nil
+	})
+	testnet.Must(l.t, err)
+	return s.External[0].Term
+}
+
 // wantSwitchPort waits until the switch has the pod's MAC on the port of a node.
 func (l *holderLab) wantSwitchPort(n *lab.Node) {
 	l.t.Helper()
@@ -152,24 +166,19 @@ func TestExternalPortFailsOver(t *testing.T) {
 		active, standby = standby, active
 	}
 
-	// An upgrade loses no ping. If a busy machine stalls the holder for four seconds, the other node rightly
-	// takes the port, and the test upgrades again. The last attempt counts in any case.
-	for attempt := 1; ; attempt++ {
-		upgraded, floods := active, l.floods(l.server, l.pod)
-		testnet.Must(t, upgraded.TakeOver(testnet.Within(t, time.Minute)))
-		if active, standby = l.holder(l.Nodes()...); active == upgraded || attempt == 3 {
-			for _, f := range floods {
-				f.end(t)
-			}
-			break
-		}
-		t.Logf("the port moved during upgrade %d", attempt)
-		for _, f := range floods {
-			testnet.Must(t, f.cmd.Process.Kill())
-			_ = f.cmd.Wait() // the error only reports the signal
-		}
-		l.reaches(l.server, l.pod)
+	// An upgrade loses no ping, and keeps the term. The other node is unplugged meanwhile, because it would rightly
+	// take the port from a holder that a busy machine stalls.
+	testnet.Must(t, l.sw.Unplug(standby.Name))
+	term, floods := l.term(active), l.floods(l.server, l.pod)
+	testnet.Must(t, active.TakeOver(testnet.Within(t, time.Minute)))
+	for _, f := range floods {
+		f.end(t)
 	}
+	if now := l.term(active); now != term {
+		t.Errorf("the upgrade has changed the term from %d to %d", term, now)
+	}
+	testnet.Must(t, l.sw.Plug(standby.Name))
+	active, standby = l.holder(l.Nodes()...)
 
 	// The link to the switch stays up, so the switch keeps the pod's MAC at the dead node.
 	moves("power loss", func() { testnet.Must(t, active.Kill()) })

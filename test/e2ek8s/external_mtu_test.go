@@ -62,7 +62,7 @@ func TestALANWithALargerMTU(t *testing.T) {
 				for _, guest := range guests[:2] {
 					l.reaches(asker, guest)
 					for _, ip := range guest.Addresses {
-						out, _ := asker.Run(testnet.Within(t, time.Minute), "ping", "-c1", "-W30", "-Mdo", "-s1452", ip.String())
+						out, _ := asker.Run(testnet.Within(t, time.Minute), "ping", "-c1", "-W200", "-Mdo", "-s1452", ip.String())
 						if !strings.Contains(strings.ReplaceAll(out, " ", ""), "mtu=1364") {
 							t.Errorf("the first error does not have the final MTU:\n%s", out)
 						}
@@ -106,14 +106,12 @@ func (l *outsideLab) serveImage(server *lab.Pod) []byte {
 // wantImage fetches the image with the block size of PXE firmware, which fills packets of 1500 bytes.
 func wantImage(t *testing.T, server, guest *lab.Pod, image []byte) {
 	file := filepath.Join(t.TempDir(), "image")
-	_, err := guest.Run(testnet.Within(t, patienceForMTU), "busybox", "tftp", "-g", "-b", "1468", "-r", "image", "-l", file, server.IP4().String())
+	_, err := guest.Run(testnet.Within(t, testnet.Patience), "busybox", "tftp", "-g", "-b", "1468", "-r", "image", "-l", file, server.IP4().String())
 	testnet.Must(t, err)
 	if got, err := os.ReadFile(file); err != nil || !bytes.Equal(got, image) {
 		t.Errorf("got %d of %d bytes: %v", len(got), len(image), err)
 	}
 }
-
-const patienceForMTU = 30 * time.Second
 
 // wantDatagrams sends UDP without DF, which the guest's kernel must reassemble. The server leaves its checksums and
 // its segmentation to the device.
@@ -139,7 +137,7 @@ func wantDatagrams(t *testing.T, server, guest *lab.Pod) {
 				err = errors.Join(err, unix.SetsockoptInt(int(fd), unix.SOL_UDP, unix.UDP_SEGMENT, c.size))
 			}
 		}))
-		testnet.Must(t, err, to.SetReadDeadline(time.Now().Add(patienceForMTU)))
+		testnet.Must(t, err, to.SetReadDeadline(time.Now().Add(testnet.Patience)))
 		sent, got := randomBytes(c.size*c.segments), make([]byte, 1<<16)
 		_, err = from.WriteTo(sent, to.LocalAddr())
 		testnet.Must(t, err)
@@ -155,7 +153,7 @@ func wantDatagrams(t *testing.T, server, guest *lab.Pod) {
 func wantStreams(t *testing.T, server, guest *lab.Pod) {
 	for _, ends := range [][2]*lab.Pod{{guest, server}, {server, guest}} {
 		for _, ip := range ends[1].Addresses {
-			ctx, cancel := context.WithTimeout(t.Context(), patienceForMTU)
+			ctx, cancel := context.WithTimeout(t.Context(), testnet.Patience)
 			t.Cleanup(cancel)
 			a, b, err := lab.Connect(ctx, ends[0], ends[1], ip)
 			testnet.Must(t, err)

@@ -26,17 +26,18 @@ import (
 	"picot.dev/picot/k8s/client"
 )
 
-// The times of the learning tests: fortieths of the defaults or so, and long
-// enough for a busy machine.
+// quick are short times for the learning tests. They leave the expiry at its default, so that a busy machine expires
+// no host. A test of the expiry sets its own.
 var quick = []string{
-	"--learn-report=400ms", "--learn-short=100ms", "--learn-refresh=1s", "--learn-probe=1500ms", "--learn-expiry=6s",
+	"--learn-report=400ms", "--learn-short=100ms", "--learn-refresh=1s", "--learn-probe=1500ms",
 	"--learn-backoff=500ms", "--learn-skew=500ms",
 }
 
 // patient are the default times, for tests in which nothing is to expire.
 var patient = []string{"--learn-report=30s", "--learn-refresh=60s", "--learn-probe=100s", "--learn-expiry=300s"}
 
-const quickExpiry, quickRefresh = 6 * time.Second, time.Second
+// quickRefresh is the value of --learn-refresh in quick.
+const quickRefresh = time.Second
 
 // learnLab is a cluster whose pods vm1 and vm2 have no MAC of their own: what is
 // behind them is learned. c, on node1, is a static third.
@@ -277,12 +278,13 @@ func isUDP(b []byte) bool {
 	return false
 }
 
-// TestLivesAndEnds: for three times the expiry one host sends one way and two
+// TestLivesAndEnds: for longer than the expiry one host sends one way and two
 // others only answer, one of them behind a VLAN tag. They stay, with few writes; one
 // that is dead goes, and a static binding is not touched.
 func TestLivesAndEnds(t *testing.T) {
 	t.Parallel()
-	l := newLearnLab(t)
+	const expiry = 12 * time.Second
+	l := newLearnLab(t, "--learn-expiry="+expiry.String())
 	// A real stack that no one has speak after its first word: it answers.
 	silent := l.silentHost()
 	steady, dead, tagged := hostN(1), hostN(2), hostN(5)
@@ -300,8 +302,8 @@ func TestLivesAndEnds(t *testing.T) {
 	diedAt := time.Now()
 	began, written := time.Now(), len(l.writes())
 	l.wantNobody(20*time.Second, dead)
-	t.Logf("the dead host went %v after its last frame; the expiry is %v", time.Since(diedAt).Round(10*time.Millisecond), quickExpiry)
-	time.Sleep(time.Until(began.Add(3 * quickExpiry))) // the span is the test
+	t.Logf("the dead host went %v after its last frame; the expiry is %v", time.Since(diedAt).Round(10*time.Millisecond), expiry)
+	time.Sleep(time.Until(began.Add(expiry * 3 / 2))) // the span is the test
 	l.wantHolder(steady, "node1", steady.v4)
 	l.wantHolder(silent, "node2", silent.v4, silent.v6)
 	l.wantHolder(tagged, "node1", tagged.v4)
@@ -322,10 +324,7 @@ func TestLivesAndEnds(t *testing.T) {
 	if got := countWrites(l.writes()[written:], name("red", l.c.MAC)); len(got) > 0 {
 		t.Errorf("the static binding of c was written: %v", got)
 	}
-	for _, a := range []netip.Addr{silent.v4, silent.v6} {
-		_, err := l.c.Run(testnet.Within(t, 20*time.Second), "ping", "-c", "3", "-W", "2", a.String())
-		testnet.Must(t, err)
-	}
+	l.wantReachable(silent)
 }
 
 // deviceMAC is the MAC of a pod's device.

@@ -44,6 +44,12 @@ func TestMain(m *testing.M) { os.Exit(run(m)) }
 func run(m *testing.M) int {
 	defer servers.Close()
 	defer policyServers.Close()
+	// Turn off client-go's own slow check of idle connections, in the agents too. Only picot's check can then replace
+	// a silent connection, so no test needs a deadline to tell the two apart.
+	if err := os.Setenv("HTTP2_READ_IDLE_TIMEOUT_SECONDS", "0"); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
 	// A virtual machine of test/lab/vm is too slow to compile. The tests that it runs need no plugin.
 	if picot = os.Getenv("PICOT_BINARY"); picot != "" && os.Getenv("PICOT_TEST_KUBECONFIG") != "" {
 		return m.Run()

@@ -85,7 +85,7 @@ func TestWhatIsNotLearned(t *testing.T) {
 	for range 2 {
 		select {
 		case <-reflected:
-		case <-time.After(time.Minute):
+		case <-time.After(testnet.Patience):
 			t.Fatal("no probe came")
 		}
 	}

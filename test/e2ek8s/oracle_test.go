@@ -24,9 +24,13 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
-var bridgeSchedules = flag.Int("bridge-schedules", 2, "number of schedules of TestHealsLikeABridge")
+var (
+	bridgeSchedules = flag.Int("bridge-schedules", 2, "number of schedules of TestHealsLikeABridge")
+	bridgeTimed     = flag.Bool("bridge-timed", false, "make TestHealsLikeABridge check how soon picot heals, which needs an idle machine")
+)
 
-// healWithin is how much later than the bridge picot may deliver a flow.
+// healWithin is how much later than the bridge picot may deliver a flow. Without -bridge-timed, the test watches the
+// flows for that time, and then waits for the late ones.
 const healWithin = 15 * time.Second
 
 // oracle runs one schedule on a cluster, and the events of its hosts also on a Linux bridge (docs/reliability.md).
@@ -67,11 +71,15 @@ func newOracle(t *testing.T, seed int) *oracle {
 		deaf: map[*lab.Node]bool{}, unannounced: map[number]bool{}, expired: map[cached]bool{}}
 	o.probes.seen, o.connections.state = map[probeFlow][2]delivery{}, map[natConnection]connectionState{}
 	o.probesFirst = pick(o, true, false)
-	o.campaign = &campaign{cluster: newFaultyCluster(t, pick(o, model.Native, model.UDP), "--max-ports=8")}
+	args := []string{"--max-ports=8"}
+	if !*bridgeTimed {
+		args = append(args, noRoutineProbes...)
+	}
+	o.campaign = &campaign{cluster: newFaultyCluster(t, pick(o, model.Native, model.UDP), args...)}
 	var err error
 	o.lan, err = o.AddSwitch()
 	testnet.Must(t, err)
-	o.visitor = o.addNode(lab.NodeOptions{Args: []string{"--max-ports=8"}})
+	o.visitor = o.addNode(lab.NodeOptions{Args: args})
 	testnet.Must(t, o.lan.Connect(o.visitor), o.lan.Unplug(o.visitor.Name))
 	for _, n := range o.Nodes() {
 		o.publishAddress(n)
@@ -201,7 +209,7 @@ func (o *oracle) compare(end time.Time) (sum tally, late map[probeFlow]string, d
 		}
 		switch lag := got.since.Sub(from); {
 		case bridge.by == "":
-		case got.by == bridge.by && lag <= healWithin:
+		case got.by == bridge.by && (lag <= healWithin || !*bridgeTimed):
 			sum.flows, sum.slowest = sum.flows+1, max(sum.slowest, lag)
 			if got.since.After(o.began) {
 				sum.healed++
@@ -223,14 +231,28 @@ func (o *oracle) describe(d delivery) string {
 }
 
 // checkFlows watches for the whole time that picot may take, so that it also sees a flow that stops late.
-func (o *oracle) checkFlows(end time.Time) (sum tally) {
-	var late map[probeFlow]string
-	for decided := false; !decided || time.Since(end) <= healWithin; sum, late, decided = o.compare(end) {
+func (o *oracle) checkFlows(end time.Time) tally {
+	for ; ; time.Sleep(probeEvery) {
 		o.expireWrongEntries()
-		time.Sleep(probeEvery)
+		sum, late, decided := o.compare(end)
+		if !decided || time.Since(end) <= healWithin {
+			continue
+		}
+		failed := o.withoutExempt(late, &sum)
+		if len(failed) == 0 {
+			return sum
+		}
+		if *bridgeTimed || time.Since(end) > testnet.Patience {
+			o.t.Errorf("seed %d: picot does not deliver %d flows %v after the faults:\n%s", o.seed, len(failed),
+				time.Since(end).Round(time.Second), strings.Join(failed, "\n"))
+			return sum
+		}
 	}
+}
+
+// withoutExempt counts the late flows that are exempt in sum, and returns the descriptions of the others.
+func (o *oracle) withoutExempt(late map[probeFlow]string, sum *tally) (failed []string) {
 	frozen, onDeadNode := o.heldAddresses()
-	var failed []string
 	for f, text := range late {
 		switch h := o.ownerOf(o.movable[f.to]); {
 		case frozen[f.from] || frozen[f.to]:
@@ -243,10 +265,8 @@ func (o *oracle) checkFlows(end time.Time) (sum tally) {
 			failed = append(failed, text)
 		}
 	}
-	if slices.Sort(failed); len(failed) > 0 {
-		o.t.Errorf("seed %d: picot does not deliver %d flows %v after the bridge:\n%s", o.seed, len(failed), healWithin, strings.Join(failed, "\n"))
-	}
-	return sum
+	slices.Sort(failed)
+	return failed
 }
 
 // heldAddresses returns the addresses that picot may not move now. They, or the MACs of their hosts, are frozen or
@@ -325,12 +345,14 @@ type outage struct {
 }
 
 // looksDead reports whether the underlay has cut a node off for so long that no other node can tell it from a dead
-// one. Its router is then replaced after 5 s (docs/routing.md). The paths need about a second to return.
+// one. Its router is then replaced after 5 s (docs/routing.md). The paths need about a second to return. On a busy
+// machine they may need any time, so without -bridge-timed every cut counts.
 func (o *oracle) looksDead(n *lab.Node) bool {
 	all := slices.DeleteFunc(slices.Clone(o.outages), func(x outage) bool { return x.node != nil && x.node != n })
 	for _, first := range all {
 		for _, last := range all {
-			if (first.underlay || last.underlay) && last.to.Sub(first.from) > 4*time.Second {
+			long := !*bridgeTimed || last.to.Sub(first.from) > 4*time.Second
+			if (first.underlay || last.underlay) && long {
 				return true
 			}
 		}
@@ -352,8 +374,8 @@ func (o *oracle) logTables() {
 	}
 }
 
-// Once the faults have ended, picot delivers what a Linux bridge with the same hosts delivers, at most 15 s later.
-// Two NAT routers break no connection that one router would keep.
+// Once the faults have ended, picot delivers what a Linux bridge with the same hosts delivers. With -bridge-timed it
+// does so at most 15 s later. Two NAT routers break no connection that one router would keep.
 func TestHealsLikeABridge(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex

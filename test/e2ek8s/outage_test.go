@@ -5,15 +5,15 @@ package e2ek8s
 import (
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"picot.dev/picot/agent/checkpoint"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
 )
 
 // TestServerAway: the API server is killed under floods of pings and comes back.
@@ -68,16 +68,7 @@ func TestAgentsRestartWhileServerIsAway(t *testing.T) {
 	}
 	var before [2]tables
 	for i, n := range c.Nodes() {
-		c.eventually(20*time.Second, "a checkpoint of "+n.Name+" with nothing newer to come", func() error {
-			st, err := os.Stat(filepath.Join(n.RunDir(), "checkpoint"))
-			if err != nil {
-				return err
-			}
-			if age := time.Since(st.ModTime()); age < 5*time.Second {
-				return fmt.Errorf("it is %v old", age)
-			}
-			return nil
-		})
+		c.wantCheckpoint(n)
 		var err error
 		before[i], err = c.tables(n)
 		testnet.Must(t, err)
@@ -130,4 +121,26 @@ func TestAgentsRestartWhileServerIsAway(t *testing.T) {
 	for _, f := range floods {
 		f.end(t)
 	}
+}
+
+// wantCheckpoint waits until a node's checkpoint has all bindings, and everything that the nodes have published.
+func (c *cluster) wantCheckpoint(n *lab.Node) {
+	c.t.Helper()
+	c.eventually(0, "a complete checkpoint of "+n.Name, func() error {
+		s, _, err := checkpoint.New(n.RunDir(), n.Name).Load()
+		if err != nil {
+			return err
+		}
+		if got, want := len(s.FDB)+len(s.Neighbors), len(c.stored()); got != want {
+			return fmt.Errorf("it has %d of %d bindings", got, want)
+		}
+		for _, node := range c.Nodes() {
+			saved := s.Nodes[node.Name]
+			lacksKey := c.Transport() == model.UDP && saved.Key() == model.PublicKey{}
+			if saved.Receives == nil || lacksKey {
+				return fmt.Errorf("it has %+v for %s", saved, node.Name)
+			}
+		}
+		return nil
+	})
 }

@@ -18,8 +18,9 @@ import (
 	"picot.dev/picot/k8s/apitest"
 )
 
-// healLimit is far above the time in which picot follows a host, and below the 100 s after which it probes a silent one.
-const healLimit = 40 * time.Second
+// noRoutineProbes are settings with which an agent neither probes a silent host by itself, nor expires its binding.
+// Both would repair a wrong binding in the end, and so hide that picot has not followed the host.
+var noRoutineProbes = []string{"--learn-probe=1h", "--learn-expiry=2h"}
 
 // pair returns the addresses 10.0.0.N and fd00:10::N.
 func pair(n int) []netip.Addr {
@@ -42,7 +43,7 @@ func (c *cluster) change(p *lab.Pod, verb string, addresses ...netip.Addr) {
 func (c *cluster) bound(mac string, addresses ...netip.Addr) {
 	c.t.Helper()
 	for _, a := range addresses {
-		c.eventually(healLimit, fmt.Sprint(a, " is at ", mac), func() error {
+		c.eventually(0, fmt.Sprint(a, " is at ", mac), func() error {
 			if n := c.neighbor(a); n == nil || string(n.Status.MAC) != mac {
 				return fmt.Errorf("the Neighbor is %+v", n)
 			}
@@ -57,8 +58,8 @@ func (c *cluster) answers(what string, client *lab.Pod, addresses ...netip.Addr)
 	began := time.Now()
 	for _, a := range addresses {
 		group.Go(func() {
-			_, err := client.Run(testnet.Within(c.t, 2*healLimit), "timeout", fmt.Sprint(healLimit.Seconds()), "sh", "-c",
-				"until ping -n -c1 -W0.2 "+a.String()+" >/dev/null; do sleep 0.05; done")
+			_, err := client.Run(c.t.Context(), "timeout", fmt.Sprint(testnet.Patience.Seconds()), "sh", "-c",
+				"until ping -n -c1 -i0.25 -w5 "+a.String()+" >/dev/null; do sleep 0.05; done")
 			if err != nil {
 				c.t.Errorf("%s: %s does not reach %s: %v", what, client.Name, a, err)
 				return
@@ -103,7 +104,7 @@ func TestAddressReturnsWhenTheBackupStepsBackInSilence(t *testing.T) {
 	t.Parallel()
 	testnet.RequireRoot(t)
 	testnet.RequireTool(t, "keepalived", "nft")
-	c := newCluster(t)
+	c := newClusterWith(t, apitest.Options{}, noRoutineProbes...)
 	testnet.Must(t, c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, "portSecurity: mac"))
 	lists := func(o *lab.PodOptions) {
 		o.Spec = `virtualAddresses: [10.0.0.100, "fd00:10::100", 10.0.0.102, "fd00:10::102"]`
@@ -141,7 +142,7 @@ func TestAddressReturnsWhenTheBackupStepsBackInSilence(t *testing.T) {
 // An address goes from one host to another, which says nothing. Then one client needs it.
 func TestClientFindsTheHostThatTookAnAddressInSilence(t *testing.T) {
 	t.Parallel()
-	l := newOutsideLab(newClusterOn(t, underlayFor(model.UDP), apitest.Options{}),
+	l := newOutsideLab(newClusterOn(t, underlayFor(model.UDP), apitest.Options{}, noRoutineProbes...),
 		`gateway: {addresses: [10.0.0.1, "fd00:10::1"]}`)
 	old, spare, visitor := l.host(201), l.host(202), l.host(203)
 	guest1, guest2, routed := l.addPod(l.n1, "c"), l.addPod(l.n2, "d"), l.addPod(l.n2, "e")
@@ -201,7 +202,7 @@ func TestGuestAndPhysicalHostTakeEachOthersPlace(t *testing.T) {
 	t.Parallel()
 	testnet.RequireRoot(t)
 	testnet.RequireTool(t, "keepalived", "dnsmasq", "dhclient")
-	l := newOutsideLab(newCluster(t), "portSecurity: \"off\"\ndhcp: {server: network}")
+	l := newOutsideLab(newClusterWith(t, apitest.Options{}, noRoutineProbes...), "portSecurity: \"off\"\ndhcp: {server: network}")
 	server, physical := l.host(201), l.host(202)
 	guest := l.addPod(l.n2, "c")
 	l.begin()

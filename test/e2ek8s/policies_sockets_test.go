@@ -221,7 +221,7 @@ func (c *cluster) chat(client, server stack, to []netip.Addr, port uint16) (end 
 	}
 	stop := repeatedly(c.t, func() (err error) {
 		for _, v := range flows {
-			err = errors.Join(err, say(v.client, v.server, 8, 20*time.Second), say(v.server, v.client, 8, 20*time.Second))
+			err = errors.Join(err, say(v.client, v.server, 8, testnet.Patience), say(v.server, v.client, 8, testnet.Patience))
 		}
 		return err
 	})

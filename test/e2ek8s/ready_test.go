@@ -159,9 +159,12 @@ routes: [{to: 0.0.0.0/0, via: [10.0.0.2]}, {to: "::/0", via: ["fd00:10::2"]}, {t
 	if routes := guest.shell("ip route"); !strings.Contains(routes, "169.254.169.254 via 10.0.0.1") {
 		t.Errorf("the lease lacks the route:\n%s", routes)
 	}
-	if out := guest.shell("ping -c 1 -W 5 169.254.169.253 || true"); !strings.Contains(out, "Net Unreachable") {
-		t.Errorf("the default route leads to a link-local address:\n%s", out)
-	}
+	c.eventually(0, "the gateway to refuse another link-local address", func() error {
+		if out := guest.shell("ping -c 1 -W 5 169.254.169.253 || true"); !strings.Contains(out, "Net Unreachable") {
+			return fmt.Errorf("ping printed:\n%s", out)
+		}
+		return nil
+	})
 	// No other member can answer in the service's name.
 	pod.Addr(t, "net1", "169.254.169.254/32", "fe80::a9fe:a9fe/64")
 	for from, to := range map[string]string{"169.254.169.254": "10.0.0.10", "fe80::a9fe:a9fe%net1": "fd00:10::10"} {

@@ -89,7 +89,7 @@ func (d *deletes) ran(object string) bool {
 // does.
 func TestRefreshedAgainstSweep(t *testing.T) {
 	t.Parallel()
-	l := newLearnLab(t, mortal...)
+	l := newLearnLab(t, append([]string{"--learn-expiry=6s"}, mortal...)...)
 	l.wantAlive(l.n2, l.n1, true)
 	d := l.newDeletes()
 	for i, tt := range []struct {

@@ -27,7 +27,7 @@ func (c *cluster) powerOff(n *lab.Node) {
 }
 
 // The node that dies holds the external port and a virtual address, and also ran the API server that the others use.
-// The deadline is below the 45 s that client-go needs by itself. TestSilentConnectionIsReplaced has the exact times.
+// client-go's own check of connections is off (see run), so picot's must act. TestSilentConnectionIsReplaced has the exact times.
 func TestNodeDiesWithTheAPIServerOfTheOthers(t *testing.T) {
 	t.Parallel()
 	l := newHolderLab(t)
@@ -61,9 +61,6 @@ func TestNodeDiesWithTheAPIServerOfTheOthers(t *testing.T) {
 	l.holder(survivor, l.pod.Node)
 	l.reaches(l.pod, l.server)
 	t.Logf("the external port moved after %v", time.Since(began).Round(100*time.Millisecond))
-	if time.Since(began) > 40*time.Second {
-		t.Error("the failover has waited for the silent connections")
-	}
 }
 
 // One of three nodes is off for repair, and a second one dies, with both replicas of the controller between them. The
