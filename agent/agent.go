@@ -118,12 +118,10 @@ func New(c Config) (*Agent, error) {
 	queues := c.UplinkQueues()
 	u := c.ownership()
 	u.Instance, u.Engine = rand.Text(), engineConfig(&c, queues)
-	u.OneQueueSuffices = c.Transport == model.UDP
 	owner, err := upgrade.Acquire(u)
 	if err != nil {
 		return nil, err
 	}
-	queues = owner.UplinkQueues()
 	kernel, err := routes.Open(nil)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("rtnetlink: %w", err), owner.Close())

@@ -25,7 +25,7 @@ func TestCleanupRemovesOnlyOwnFiles(t *testing.T) {
 	for _, path := range []string{
 		c.ControlPath(), c.ownership().SocketPath(), checkpoint.Path(c.RunDir), filepath.Join(c.RunDir, ".checkpoint-1"),
 		nexthop.QueuePath(c.RunDir), learner.ClaimsPath(c.RunDir),
-		external.HoldersPath(c.RunDir), external.HoldersPath(c.RunDir) + ".new", LastSettings(c.StateDir, "n1"), LastSettings(c.StateDir, "n1") + ".new",
+		external.HoldersPath(c.RunDir), LastSettings(c.StateDir, "n1"),
 		filepath.Join(c.RunDir, ".external-ports-json-1"), filepath.Join(c.StateDir, ".n1-yaml-1"),
 		filepath.Join(control.GatewayDir(c.RunDir), "state"), filepath.Join(cniapi.LeaseDir(c.RunDir), "red"), filepath.Join(cniserver.RecordDir(c.RunDir), "pod"),
 	} {

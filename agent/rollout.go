@@ -86,10 +86,7 @@ func (a *Agent) admitTrial(old *status.Status) error {
 	}
 	a.trial = &trial{began: time.Now(), oldStandsBy: a.config.InCluster && old.Ready}
 	for _, n := range old.Nodes {
-		// An agent without a public key is too old to answer this one by UDP, and waits for this rollout.
-		node := a.node.State().Nodes[n.Node]
-		tooOld := n.Transport == string(model.UDP) && node.Receives != nil && node.Key().IsZero()
-		if n.Alive && n.Answered > 0 && n.Error == "" && !tooOld {
+		if n.Alive && n.Answered > 0 && n.Error == "" {
 			a.trial.nodes = append(a.trial.nodes, n.Node)
 		}
 	}

@@ -69,8 +69,8 @@ func Run(c Config, dryRun bool, report func(string)) error {
 		remove("incomplete checkpoint", path, os.Remove)
 	}
 	removeSaved := func(what, path string) {
-		// An agent that dies during a write leaves a temporary file, which earlier versions named PATH.new.
-		for _, file := range append(atomicfile.Incomplete(path), path+".new", path) {
+		// An agent that dies during a write leaves a temporary file.
+		for _, file := range append(atomicfile.Incomplete(path), path) {
 			remove(what, file, os.Remove)
 		}
 	}

@@ -264,7 +264,7 @@ func (x *networkHops) reason(h *nextHop) string {
 		}
 		return why
 	case hopNotThere:
-		return "its node " + h.check.node + " does not check it, because that agent is older or has other routes"
+		return "its node " + h.check.node + " does not check it, because that agent has other routes"
 	case hopRefused:
 		return "NetworkEndpoint " + h.owner.String() + " has the address, and may not be a next hop"
 	}

@@ -150,8 +150,8 @@ func (r *round) queue(x *networkHops) {
 func (r *round) copyTicket(h *nextHop) {
 	own, hadPlace := r.ask(h.check.node, srv6.AskTicket, h), h.ticket().valid()
 	if h.check.unheard == 0 && own.Received && own.Missed == 0 {
-		// An agent of an earlier version gives no tickets.
-		h.setTicket(cmp.Or(ticket(own.Value), h.place.Ticket, ticketNone))
+		// A new holder of the external port answers ticketUnknown at first, so this node keeps its copy.
+		h.setTicket(cmp.Or(ticket(own.Value), h.place.Ticket))
 		if h.place.Verdict == bypassed || h.place.Ticket == ticketNone {
 			h.place.Verdict = kept
 		}

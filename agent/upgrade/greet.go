@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"slices"
 	"sync"
 	"time"
 
@@ -50,9 +49,6 @@ func takeOverOrLock(c *Config) (older *takeover, pins *os.File, err error) {
 			// Wait briefly, and contact whichever agent runs then.
 			time.Sleep(PollInterval)
 		}
-		if errors.As(err, new(*refusal)) && c.OneQueueSuffices {
-			older = requestWithOneQueue(c, build)
-		}
 	}
 	switch {
 	case older != nil:
@@ -79,18 +75,6 @@ func takeOverOrLock(c *Config) (older *takeover, pins *os.File, err error) {
 		pins, err = lockPins(c, exitTimeout)
 	}
 	return nil, pins, err
-}
-
-// requestWithOneQueue repeats a refused request with one queue for each uplink. If the old agent agrees, it changes
-// c to match. Otherwise it returns nil.
-func requestWithOneQueue(c *Config, build func() string) *takeover {
-	smaller := *c
-	smaller.Engine.UplinkQueues = slices.Repeat([]int{1}, len(c.Engine.UplinkQueues))
-	t, _ := requestTakeover(&smaller, build) // the caller reports the first refusal
-	if t != nil {
-		*c = smaller
-	}
-	return t
 }
 
 // stopOldAndLock locks the pin directory. If an agent holds the lock, it first asks that agent to stop.

@@ -25,9 +25,6 @@ type Config struct {
 	Takeover                Mode
 	Engine                  fastpath.Config
 	Log                     *slog.Logger
-	// OneQueueSuffices allows a takeover from an agent that has memory for only one queue of each uplink, as
-	// earlier builds had with the UDP transport. This agent then has no more either.
-	OneQueueSuffices bool
 }
 
 // Mode selects in which cases a new agent takes over from a running agent.
@@ -126,9 +123,6 @@ func (a *Owner) Announce() {
 		go control.RunningAgent{Node: a.config.NodeName, BPFFS: a.config.BPFFS, RunDir: a.config.RunDir, PID: os.Getpid()}.Answer(a.claim)
 	}
 }
-
-// UplinkQueues returns the number of queues of each uplink that the data path must have.
-func (a *Owner) UplinkQueues() []int { return a.config.Engine.UplinkQueues }
 
 // Cold reports whether this agent starts without a takeover: no old agent was running, or StartCold was
 // called.

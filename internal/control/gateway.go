@@ -45,17 +45,13 @@ func ReadGatewayHealth(ctx context.Context, runDir, node string) *finding.Report
 	if _, err := os.Lstat(Socket(GatewayDir(runDir))); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	var h struct {
-		finding.Report
-		finding.Older
-	}
+	var h finding.Report
 	body, err := getGateway(ctx, runDir, "/gateway/health", healthTimeout)
 	if err == nil {
 		err = json.Unmarshal(body, &h)
 	}
 	if err == nil {
-		h.Findings = append(h.Findings, h.About(finding.Node(node))...)
-		return &h.Report
+		return &h
 	}
 	f := finding.Finding{
 		Code: finding.GatewayDown, Object: finding.Node(node), Severity: finding.Unready,

@@ -31,6 +31,4 @@ const (
 	SettingsFallback Code = "SettingsFallback"
 	// RestartNeeded means that the configuration file changes a setting that the agent reads only at its start.
 	RestartNeeded Code = "RestartNeeded"
-	// OlderBuild means that a build of picot without codes reports a fault. This occurs only during an upgrade.
-	OlderBuild Code = "OlderBuild"
 )

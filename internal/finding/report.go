@@ -5,8 +5,6 @@ package finding
 import (
 	"slices"
 	"sync/atomic"
-
-	"picot.dev/picot/internal/model"
 )
 
 // Report is a program's answer to a readiness probe.
@@ -30,23 +28,4 @@ func (l *Latest) Get() List {
 		return *list
 	}
 	return nil
-}
-
-// Older holds the JSON fields in which builds without findings report their faults. Such a build still runs
-// during an upgrade.
-type Older struct {
-	Waiting  []string `json:"waiting"`
-	Problems []string `json:"problems"`
-}
-
-// About returns the faults as findings about the object.
-func (o Older) About(object model.Ref) (l List) {
-	for i, text := range slices.Concat(o.Waiting, o.Problems) {
-		f := Finding{Code: OlderBuild, Object: object, Severity: Problem, Cause: text}
-		if i < len(o.Waiting) {
-			f.Severity = Unready
-		}
-		l = append(l, f)
-	}
-	return l
 }

@@ -166,19 +166,6 @@ func TestBlockedNativeIsAFindingWithoutFallback(t *testing.T) {
 	p.carriesTCP()
 }
 
-// An agent that has memory for only one queue of its uplink hands over to one that would reserve more.
-func TestUDPUpgradeKeepsTheQueuesOfTheOldAgent(t *testing.T) {
-	t.Parallel()
-	p := newPair(t, lab.Options{Transport: model.UDP, Discover: true})
-	p.start(1)
-	p.on(p.n1, "ip link add wide numrxqueues 4 type veth peer name other", "ip addr add 198.51.100.1/24 dev wide")
-	p.must(p.n1.TakeOver(p.ctx))
-	if log := p.n1.Log(); strings.Contains(log, "cold start") {
-		t.Errorf("the new agent did not take over:\n%s", log)
-	}
-	p.carriesTCP()
-}
-
 // Agents without --uplink find their uplinks. With UDP any device will do, and they leave it as it is.
 func TestAgentsFindTheirUplinks(t *testing.T) {
 	t.Parallel()

@@ -117,7 +117,7 @@ func TestOnlySelectedNamespacesJoin(t *testing.T) {
 	c.wantProblemWith(c.n1, "stays connected")
 	c.reaches(a, b)
 
-	// As an earlier version stored it.
+	// A stored Network may be older than a rule of the CRD.
 	const crd, required = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/networks.picot.dev", "/spec/versions/0/schema/openAPIV3Schema/properties/spec/required"
 	c.server.JSONPatch(t, crd, `[{"op": "remove", "path": "`+required+`"}]`)
 	c.eventually(0, "a Network without a selector", func() error { return c.patchRed(`{"spec": {"namespaceSelector": null}}`) })

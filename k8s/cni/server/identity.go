@@ -96,8 +96,7 @@ func (s *Server) readParts(ctx context.Context, res *reservation, pod *metav1.Ob
 	for _, selector := range []string{"spec.instanceID=" + string(vm.InstanceUID), "spec.reservedFor=" + vm.Owner.Kind + "/" + vm.Name} {
 		list, err := s.o.Client.Endpoints(pod.Namespace).List(ctx, metav1.ListOptions{FieldSelector: selector})
 		if err != nil {
-			// The error is not wrapped: the pod must try again if the CRD is that of an earlier version.
-			return nil, retryLater("list the NetworkEndpoints with %s: %v", selector, err)
+			return nil, fmt.Errorf("list the NetworkEndpoints with %s: %w", selector, err)
 		}
 		for i := range list.Items {
 			e := &list.Items[i]
