@@ -54,10 +54,7 @@ func (a *Agent) traceInputs() trace.Node {
 	if a.node.UsesUDP() {
 		n.Uplinks, n.UDPUplink = slices.Concat(n.Uplinks, []string{underlay.UDPUplinkName}), underlay.UDPUplinkName
 	}
-	n.Closed, n.IngressPolicies = map[string]bool{}, map[string]bool{}
-	for _, network := range a.node.State().Networks {
-		n.Closed[network.Name] = network.Isolation.Closed
-	}
+	n.IngressPolicies = map[string]bool{}
 	for _, p := range a.node.State().Policies {
 		for _, network := range p.Networks {
 			n.IngressPolicies[network] = n.IngressPolicies[network] || p.Ingress.Isolates

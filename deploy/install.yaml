@@ -1108,33 +1108,6 @@ spec:
     messageExpression: "'gateway address ' + variables.lostGateways[0] + ' is in use: ' + variables.advice"
 ---
 # Source: picot/templates/rbac/policy.yaml
-# picot-isolation refuses a peer of an isolation rule that is incomplete or contradicts itself. In
-# the CRD this rule would fail on the segment numbers that earlier versions stored, and so block
-# the status and the deletion of those Networks.
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
-metadata:
-  name: picot-isolation
-spec:
-  failurePolicy: Ignore
-  matchConstraints:
-    resourceRules:
-    - apiGroups: [picot.dev]
-      apiVersions: ["*"]
-      resources: [networks]
-      operations: [CREATE, UPDATE]
-  matchConditions:
-  - name: changed
-    expression: oldObject == null || object.spec.?isolation != oldObject.spec.?isolation
-  validations:
-  - expression: >-
-      object.spec.?isolation.?rules.orValue([]).all(r, (r.from + r.to).all(p,
-      p.?outside.orValue(false) != (has(p.namespaceSelector) || p.?sameNamespace.orValue(false)) &&
-      !(p.?outside.orValue(false) && has(p.podSelector))))
-    message: >-
-      spec.isolation.rules: each peer needs namespaceSelector or sameNamespace, with or without podSelector, or only outside
----
-# Source: picot/templates/rbac/policy.yaml
 # picot-routes refuses routes that contradict the rest of their Network. The CRD cannot hold
 # these rules: the API server would estimate their cost for 10,000 routes, and refuse the CRD.
 # A long list would cost the API server seconds, so only the agents check it.
@@ -1341,15 +1314,6 @@ metadata:
   name: picot-in-use
 spec:
   policyName: picot-in-use
-  validationActions: [Deny]
----
-# Source: picot/templates/rbac/policy.yaml
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: picot-isolation
-spec:
-  policyName: picot-isolation
   validationActions: [Deny]
 ---
 # Source: picot/templates/rbac/policy.yaml

@@ -84,16 +84,3 @@ func TestLabelsOfNamespaces(t *testing.T) {
 		}
 	}
 }
-
-func TestSegmentNumbersCloseTheNetwork(t *testing.T) {
-	dir := t.TempDir()
-	r := newReader(dir)
-	write(t, dir, "lab.yaml", lab)
-	r.read()
-	write(t, dir, "lab.yaml", strings.Replace(lab, "mtu: 1446", "isolation: {default: allow, rules: [{from: [1], to: [2]}]}", 1))
-	s, errs := r.read()
-	wantErrors(t, dir, errs, "lab.yaml:5 segment numbers")
-	if i := s.Networks["red"].Isolation; !i.DefaultDeny || len(i.Rules) > 0 {
-		t.Errorf("isolation %+v", i)
-	}
-}

@@ -37,8 +37,6 @@ func (x *run) explainIsolation(net table.NetIndex, to table.Target) {
 	switch {
 	case v.Allowed:
 		d.Text = fmt.Sprintf("%s of Network %s allows it", d.Rule, n.Name)
-	case x.node.Closed[n.Name]:
-		d.Rule, d.Text = "", fmt.Sprintf("Network %s is closed until its spec.isolation is rewritten with selectors", n.Name)
 	case t.Beyond != 0:
 		d.Text += ", also through a router outside"
 	}

@@ -34,8 +34,8 @@ type Node struct {
 	Via         []netip.Addr
 	FixedSource bool
 
-	// Closed has the Networks whose isolation rules still have numbers, and IngressPolicies those with such a policy.
-	Closed, IngressPolicies map[string]bool
+	// IngressPolicies holds the Networks in which a policy restricts ingress.
+	IngressPolicies map[string]bool
 
 	// LastMinute has the recent frame counters of each port and uplink.
 	LastMinute   []status.Recent

@@ -9,8 +9,6 @@ import "slices"
 type Isolation struct {
 	DefaultDeny bool
 	Rules       []IsolationRule
-	// Closed is true if the Network's rules still name segment numbers. DefaultDeny is then true, without rules.
-	Closed bool
 }
 
 // IsolationRule matches the frames from any peer in From to any peer in To.

@@ -13,7 +13,6 @@ import (
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/client"
-	"picot.dev/picot/k8s/controller"
 )
 
 const crdPath = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/"
@@ -98,46 +97,4 @@ func TestPoliciesFollowTheirCRD(t *testing.T) {
 	if _, gates := c.source.Take(); gates.Open() || c.source.PoliciesCurrent() {
 		t.Errorf("the gates are open: %+v", gates)
 	}
-}
-
-// The rules of an earlier version stay in etcd when the CRD changes. They must neither open the network nor break
-// the watch of the others.
-func TestNetworkWithSegmentNumbersStaysClosed(t *testing.T) {
-	t.Parallel()
-	const (
-		crd     = crdPath + "networks.picot.dev"
-		binding = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings/picot-isolation"
-		red     = "/apis/picot.dev/v1alpha1/networks/red"
-		spec    = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/"
-		old     = `{"type": "object", "x-kubernetes-preserve-unknown-fields": true}`
-		object  = "{apiVersion: picot.dev/v1alpha1, kind: Network, metadata: {name: %s}, spec: {namespaceSelector: {}, isolation: {default: allow, rules: [{from: [1], to: [2]}]}}}"
-	)
-	s := server(t)
-	s.Patch(t, binding, `{"spec": {"validationActions": ["Audit"]}}`)
-	s.JSONPatch(t, crd, `[{"op": "move", "from": "`+spec+`isolation", "path": "`+spec+`next"}, {"op": "add", "path": "`+spec+`isolation", "value": `+old+`}]`)
-	testnet.Eventually(t, 0, "the old CRD", func() error { return s.TryApply(t, fmt.Sprintf(object, "red")) })
-	s.JSONPatch(t, crd, `[{"op": "move", "from": "`+spec+`next", "path": "`+spec+`isolation"}]`)
-	testnet.Until(t, "the new CRD", func() bool { return s.TryApply(t, fmt.Sprintf(object, unique("late"))) != nil })
-	s.Patch(t, binding, `{"spec": {"validationActions": ["Deny"]}}`)
-
-	startController(t, s, controller.Options{})
-	a, c := startNode(t, s, "node-a", config{}), s.Client(t)
-	a.until(t, "the network to be closed", func(s *model.State) bool {
-		i := s.Networks["red"].Isolation
-		return i.Closed && i.DefaultDeny && len(i.Rules) == 0
-	})
-	testnet.Must(t, create(c, endpoint("member", "red", "node-a", "")))
-	testnet.Eventually(t, 0, "the controller to report and protect the Network", func() error {
-		n, err := c.Networks().Get(ctx(), "red", metav1.GetOptions{})
-		if err == nil && (!strings.Contains(fmt.Sprint(n.Status.Conditions), "segment numbers") || len(n.Finalizers) == 0) {
-			return fmt.Errorf("conditions %v, finalizers %v", n.Status.Conditions, n.Finalizers)
-		}
-		return err
-	})
-	s.Patch(t, red, `{"metadata": {"finalizers": null}}`)
-	s.Patch(t, red, `{"spec": {"isolation": {"rules": [{"from": [{"outside": true}], "to": [{"namespaceSelector": {"matchLabels": {"team": "a"}}}]}]}}}`)
-	a.until(t, "the rewritten rules and the labels that they need", func(s *model.State) bool {
-		i := s.Networks["red"].Isolation
-		return !i.DefaultDeny && len(i.Rules) == 1 && len(s.Namespaces) > 0
-	})
 }

@@ -42,11 +42,6 @@ func (r *Resolver) SetNetwork(name string, o *v1alpha1.Network) {
 		return
 	}
 	v, list := ParseNetwork(o)
-	var closed []model.Problem
-	if i := slices.IndexFunc(list, func(p model.Problem) bool { return p.Kept }); i >= 0 {
-		closed = append(closed, list[i])
-		list = slices.Delete(list, i, i+1)
-	}
 	n := &networkRow{Network: v, age: AgeOf(&o.ObjectMeta), statusID: uint32(o.Status.ID), valid: len(list) == 0}
 	n.deleting = o.DeletionTimestamp != nil
 	if e := o.Status.External; e != nil {
@@ -57,13 +52,10 @@ func (r *Resolver) SetNetwork(name string, o *v1alpha1.Network) {
 	} else if !n.valid && apimeta.IsStatusConditionTrue(o.Status.Conditions, v1alpha1.ConditionInUse) {
 		n.valid = keepWithoutRoutes(list)
 	}
-	if v.Isolation.Closed {
-		n.Isolation = v.Isolation
-	}
 	// A Network without an ID is not reported as a problem, because the controller is about to allocate an
 	// ID for it.
 	list = slices.DeleteFunc(list, func(p model.Problem) bool { return errors.Is(p.Is, model.ErrNoID) })
-	n.problems = slices.Concat(list, closed, n.parseSelector(o))
+	n.problems = slices.Concat(list, n.parseSelector(o))
 	if c := apimeta.FindStatusCondition(o.Status.Conditions, v1alpha1.ConditionOverlap); c != nil && c.Status == metav1.ConditionTrue {
 		n.problems = append(n.problems, model.Problem{Object: networkRef(name), Field: "spec.prefixes", Reason: c.Message, Is: model.ErrOverlap, Kept: true})
 	}

@@ -4,7 +4,6 @@ package resolve
 
 import (
 	"fmt"
-	"slices"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -26,12 +25,6 @@ func (p *problems) isolation(i *v1alpha1.Isolation) (out model.Isolation) {
 	}
 	for n, r := range i.Rules {
 		field := fmt.Sprintf("spec.isolation.rules[%d]", n)
-		if slices.ContainsFunc(slices.Concat(r.From, r.To), func(x v1alpha1.IsolationPeer) bool { return x.Numbered }) {
-			p.list = append(p.list, model.Problem{Object: p.object, Field: field, Is: model.ErrInvalid, Kept: true,
-				Reason: "picot no longer supports segment numbers in rules, so the network drops all frames between its hosts",
-				Remedy: "rewrite the rules with namespaceSelector, podSelector, sameNamespace and outside"})
-			return model.Isolation{DefaultDeny: true, Closed: true}
-		}
 		out.Rules = append(out.Rules, model.IsolationRule{From: p.peers(field+".from", r.From), To: p.peers(field+".to", r.To)})
 	}
 	return out
@@ -44,8 +37,6 @@ func (p *problems) peers(field string, in []v1alpha1.IsolationPeer) (out []model
 	for i, x := range in {
 		field := fmt.Sprintf("%s[%d]", field, i)
 		switch members := x.NamespaceSelector != nil || x.SameNamespace; {
-		case x.Mistake != "":
-			p.invalid(field, "write namespaceSelector, sameNamespace, podSelector or outside", "%s", x.Mistake)
 		case x.Outside && (members || x.PodSelector != nil):
 			p.invalid(field, "write them as two peers", "the peer selects both outside hosts and members")
 		case !x.Outside && !members:

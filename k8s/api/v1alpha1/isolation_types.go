@@ -2,12 +2,6 @@
 
 package v1alpha1
 
-import (
-	gojson "encoding/json"
-
-	"sigs.k8s.io/json"
-)
-
 // IsolationDefault sets whether traffic is allowed between two hosts for which there is no isolation rule.
 // +kubebuilder:validation:Enum=allow;deny
 type IsolationDefault string
@@ -50,6 +44,7 @@ type IsolationRule struct {
 
 // IsolationPeer selects the members that meet all of its fields, or the outside hosts. It needs
 // namespaceSelector, sameNamespace or outside.
+// +kubebuilder:validation:XValidation:rule="(has(self.outside) && self.outside) != (has(self.namespaceSelector) || (has(self.sameNamespace) && self.sameNamespace)) && !(has(self.outside) && self.outside && has(self.podSelector))",message="a peer needs namespaceSelector or sameNamespace, with or without podSelector, or only outside"
 type IsolationPeer struct {
 	// namespaceSelector selects the members in these namespaces; {} selects all members. Select
 	// by kubernetes.io/metadata.name if tenants may edit their Namespace.
@@ -66,25 +61,4 @@ type IsolationPeer struct {
 	// outside selects the hosts behind the external port. It defaults to false.
 	// +optional
 	Outside bool `json:"outside,omitempty"`
-
-	// Numbered is true if the peer is a segment number, as in a Network that an earlier version of picot stored.
-	Numbered bool `json:"-"`
-	// Mistake is the error from decoding the peer, or empty.
-	Mistake string `json:"-"`
-}
-
-// UnmarshalJSON implements json.Unmarshaler. It never fails, because one old Network must not break the watch of all.
-func (p *IsolationPeer) UnmarshalJSON(text []byte) error {
-	type fields IsolationPeer
-	var number int64
-	if *p = (IsolationPeer{}); gojson.Unmarshal(text, &number) == nil {
-		p.Numbered = number != 0
-		return nil
-	}
-	if unknown, err := json.UnmarshalStrict(text, (*fields)(p)); err != nil {
-		p.Mistake = err.Error()
-	} else if len(unknown) > 0 {
-		p.Mistake = unknown[0].Error()
-	}
-	return nil
 }

@@ -609,6 +609,12 @@ spec:
                                   to false.
                                 type: boolean
                             type: object
+                            x-kubernetes-validations:
+                            - message: a peer needs namespaceSelector or sameNamespace,
+                                with or without podSelector, or only outside
+                              rule: (has(self.outside) && self.outside) != (has(self.namespaceSelector)
+                                || (has(self.sameNamespace) && self.sameNamespace))
+                                && !(has(self.outside) && self.outside && has(self.podSelector))
                           maxItems: 16
                           minItems: 1
                           type: array
@@ -738,6 +744,12 @@ spec:
                                   to false.
                                 type: boolean
                             type: object
+                            x-kubernetes-validations:
+                            - message: a peer needs namespaceSelector or sameNamespace,
+                                with or without podSelector, or only outside
+                              rule: (has(self.outside) && self.outside) != (has(self.namespaceSelector)
+                                || (has(self.sameNamespace) && self.sameNamespace))
+                                && !(has(self.outside) && self.outside && has(self.podSelector))
                           maxItems: 16
                           minItems: 1
                           type: array

@@ -283,40 +283,6 @@ spec:
   policyName: picot-in-use
   validationActions: [Deny]
 ---
-# picot-isolation refuses a peer of an isolation rule that is incomplete or contradicts itself. In
-# the CRD this rule would fail on the segment numbers that earlier versions stored, and so block
-# the status and the deletion of those Networks.
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
-metadata:
-  name: picot-isolation
-spec:
-  failurePolicy: Ignore
-  matchConstraints:
-    resourceRules:
-    - apiGroups: [picot.dev]
-      apiVersions: ["*"]
-      resources: [networks]
-      operations: [CREATE, UPDATE]
-  matchConditions:
-  - name: changed
-    expression: oldObject == null || object.spec.?isolation != oldObject.spec.?isolation
-  validations:
-  - expression: >-
-      object.spec.?isolation.?rules.orValue([]).all(r, (r.from + r.to).all(p,
-      p.?outside.orValue(false) != (has(p.namespaceSelector) || p.?sameNamespace.orValue(false)) &&
-      !(p.?outside.orValue(false) && has(p.podSelector))))
-    message: >-
-      spec.isolation.rules: each peer needs namespaceSelector or sameNamespace, with or without podSelector, or only outside
----
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: picot-isolation
-spec:
-  policyName: picot-isolation
-  validationActions: [Deny]
----
 # picot-routes refuses routes that contradict the rest of their Network. The CRD cannot hold
 # these rules: the API server would estimate their cost for 10,000 routes, and refuse the CRD.
 # A long list would cost the API server seconds, so only the agents check it.
