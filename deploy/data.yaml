@@ -2615,22 +2615,22 @@ spec:
 apiVersion: coordination.k8s.io/v1
 kind: Lease
 metadata:
-  name: picot-reclaimer
+  name: picot-controller
   namespace: picot-system
   annotations:
     helm.sh/resource-policy: keep
 ---
 # Source: picot/templates/rbac/policy.yaml
-# picot-interface: an endpoint names a device of a node and an identity in a network, and its status
-# says that it has joined. So no right within one namespace is enough to write any part of it, not
+# picot-endpoint-writers lets an account write a NetworkEndpoint only if it has that right in all
+# namespaces. An endpoint names a device of a node and an identity in a network, and its status
+# shows that it has joined. So no right within one namespace is enough to write any part of it, not
 # even a RoleBinding to cluster-admin. Tenants ask by their pods, and may release a reservation.
 #
 # An uninstall keeps this policy with the CRDs, because the next agents trust all endpoints that exist.
-# It has the name of an earlier policy, which would refuse every new pod unless an upgrade replaced it.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
-  name: picot-interface
+  name: picot-endpoint-writers
   annotations:
     helm.sh/resource-policy: keep
 spec:
@@ -2688,11 +2688,11 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
-  name: picot-interface
+  name: picot-endpoint-writers
   annotations:
     helm.sh/resource-policy: keep
 spec:
-  policyName: picot-interface
+  policyName: picot-endpoint-writers
   validationActions: [Deny]
 ---
 # Source: picot/templates/uninstall-warning.yaml

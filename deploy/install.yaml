@@ -25,10 +25,6 @@ metadata:
 ---
 # Source: picot/templates/rbac/controller.yaml
 # The account and the rights of the controller.
-#
-# Do not rename the objects called picot-reclaimer. Earlier versions granted these roles to the
-# agents, and kubectl apply deletes nothing, so only overwriting the bindings revokes them. Those
-# agents also used this Lease, which keeps them from acting at the same time as the controller.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -113,7 +109,7 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
-  name: picot-reclaimer
+  name: picot-controller
 rules:
 - apiGroups: [picot.dev]
   resources: [networks]
@@ -147,11 +143,6 @@ rules:
 - apiGroups: [networking.k8s.io]
   resources: [servicecidrs]
   verbs: [list]
-# This rule is here so that a controller which loses this role, as in a rollback, also loses its Lease.
-- apiGroups: [coordination.k8s.io]
-  resources: [leases]
-  resourceNames: [picot-reclaimer]
-  verbs: [get, update]
 # These kinds own reservations. The controller reads their metadata when a backup has dropped that reference.
 # It reads the interfaces of a VM to find the reservations that the VM no longer needs.
 - apiGroups: [apps]
@@ -181,7 +172,7 @@ rules:
   verbs: [get, list, watch]
 ---
 # Source: picot/templates/users.yaml
-# A user who may edit a namespace may release its reservations. The policy picot-interface protects
+# A user who may edit a namespace may release its reservations. The policy picot-endpoint-writers protects
 # the other endpoints. That user may also write MultiNetworkPolicies, like NetworkPolicies.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -253,11 +244,11 @@ subjects:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
-  name: picot-reclaimer
+  name: picot-controller
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
-  name: picot-reclaimer
+  name: picot-controller
 subjects:
 - kind: ServiceAccount
   name: picot-controller
@@ -289,7 +280,7 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: picot-reclaimer
+  name: picot-controller
   namespace: picot-nodes
 rules:
 - apiGroups: [coordination.k8s.io]
@@ -306,6 +297,10 @@ rules:
 - apiGroups: [coordination.k8s.io]
   resources: [leases] # it watches those of the external ports, and recreates its own
   verbs: [list, watch, create]
+- apiGroups: [coordination.k8s.io]
+  resources: [leases]
+  resourceNames: [picot-controller]
+  verbs: [get, update]
 - apiGroups: [""]
   resources: [pods] # the agents' pods show which nodes have picot
   verbs: [watch]
@@ -344,12 +339,12 @@ subjects:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: picot-reclaimer
+  name: picot-controller
   namespace: picot-nodes
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: picot-reclaimer
+  name: picot-controller
 subjects:
 - kind: ServiceAccount
   name: picot-controller

@@ -152,7 +152,7 @@ func TestAgentCanNeitherActAsControllerNorHarmAnotherNode(t *testing.T) {
 		a.wantRefused(t, s.Config(), agent)
 	}
 	s.Delete(t, lease)
-	for _, a := range append(agentAttacks(), attack{"POST", systemLeases, `{"metadata":{"name":"picot-reclaimer"},"spec":{"holderIdentity":"node-a"}}`}) {
+	for _, a := range append(agentAttacks(), attack{"POST", systemLeases, `{"metadata":{"name":"picot-controller"},"spec":{"holderIdentity":"node-a"}}`}) {
 		a.wantRefused(t, s.Config(), agent)
 	}
 }

@@ -10,14 +10,11 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -28,7 +25,6 @@ import (
 	"picot.dev/picot/k8s/apitest"
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/controller"
-	"picot.dev/picot/k8s/lease"
 )
 
 // replica is a running replica of the controller, with only the rights of its service account.
@@ -125,56 +121,6 @@ func TestElectionSurvivesTheServer(t *testing.T) {
 	untilActive(t, a, b)
 }
 
-// In earlier versions one of the agents did the controller's work. Applying install.yaml over such an installation
-// deletes no object. It must still take the rights from the agents, and pass the Lease to the controller.
-func TestUpgradeTakesRightsAndLeaseFromTheAgents(t *testing.T) {
-	t.Parallel()
-	s := server(t)
-	rights, err := os.ReadFile("testdata/rights-before-controller.yaml")
-	testnet.Must(t, err)
-	s.Overwrite(t, string(rights))
-	s.Delete(t, "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings/picot-lease")
-	agent := agentClient(t, s, "node-a")
-	// RBAC is checked first, so a request that it allows fails only because its object does not exist.
-	allowed := func() (count int) {
-		for _, err := range []error{
-			agent.SRv6Nodes().Delete(ctx(), "none", metav1.DeleteOptions{}),
-			agent.Leases(v1alpha1.NodesNamespace).Delete(ctx(), "none", metav1.DeleteOptions{}),
-			agent.Patch(ctx(), resource(&v1alpha1.Network{}), "none", "status", []byte("{}"), &v1alpha1.Network{}),
-		} {
-			if !apierrors.IsForbidden(err) {
-				count++
-			}
-		}
-		return count
-	}
-	testnet.Until(t, "the agent to have its former rights", func() bool { return allowed() == 3 })
-
-	former, err := lease.New(lease.Options{Client: agent, Namespace: "picot-system", Name: "picot-reclaimer",
-		Identity: "node-a", Times: lease.TimesOf(9 * time.Second)})
-	testnet.Must(t, err)
-	var acting atomic.Bool
-	var group sync.WaitGroup
-	t.Cleanup(group.Wait)
-	group.Go(func() {
-		former.Run(t.Context(), func(term context.Context) {
-			acting.Store(true)
-			<-term.Done()
-			acting.Store(false)
-		})
-	})
-	testnet.Until(t, "the agent to hold the Lease", acting.Load)
-
-	r := startController(t, s, controller.Options{})
-	for _, file := range []string{"agent.yaml", "controller.yaml", "policy.yaml"} {
-		s.Overwrite(t, apitest.Rendered(t, "rbac/"+file))
-	}
-	testnet.Until(t, "the controller to be active", r.Active)
-	if acting.Load() || allowed() != 0 {
-		t.Errorf("the agent still acts: %t; it has %d of its former rights", acting.Load(), allowed())
-	}
-}
-
 func TestMissingRightOfTheControllerIsOneFinding(t *testing.T) {
 	t.Parallel()
 	s := server(t)
@@ -185,9 +131,9 @@ func TestMissingRightOfTheControllerIsOneFinding(t *testing.T) {
 		verbs string
 		want  finding.Code
 	}{
-		{"namespaces/picot-nodes/roles/picot-reclaimer", 0, `["delete"]`, finding.ControllerWatchFailed},
-		{"clusterroles/picot-reclaimer", 0, `["get"]`, finding.ControllerWatchFailed},
-		{"clusterroles/picot-reclaimer", 10, `["get"]`, finding.ControllerWithoutLease},
+		{"namespaces/picot-nodes/roles/picot-controller", 0, `["delete"]`, finding.ControllerWatchFailed},
+		{"clusterroles/picot-controller", 0, `["get"]`, finding.ControllerWatchFailed},
+		{"namespaces/picot-system/roles/picot-controller", 1, `["get"]`, finding.ControllerWithoutLease},
 	} {
 		s.JSONPatch(t, rbac+c.role, fmt.Sprintf(`[{"op":"replace","path":"/rules/%d/verbs","value":%s}]`, c.rule, c.verbs))
 		r := startController(t, s, controller.Options{})

@@ -167,7 +167,7 @@ func TestOthersWriteWithoutTheLease(t *testing.T) {
 		remove func()
 	}{
 		{"the Lease", func() {
-			s.Delete(t, "/apis/coordination.k8s.io/v1/namespaces/picot-system/leases/picot-reclaimer")
+			s.Delete(t, "/apis/coordination.k8s.io/v1/namespaces/picot-system/leases/picot-controller")
 		}},
 		{"the namespace", func() { s.DeleteNamespace(t, "picot-system") }},
 	} {

@@ -41,7 +41,7 @@ func testPriority(t *testing.T, s *apitest.Server) {
 		{agent, systemLeases, "picot-leases"},
 		{agent, nodeLeases + "/flow", "picot-leases"},
 		{agent, picotAPI + "fdbentries", "picot-agents"},
-		{replica, systemLeases + "/picot-reclaimer", "picot-controller-lease"},
+		{replica, systemLeases + "/picot-controller", "picot-controller-lease"},
 		{replica, picotAPI + "fdbentries", "picot-controller"},
 	} {
 		_, want, err := get(s.Config(), "/apis/flowcontrol.apiserver.k8s.io/v1/flowschemas/"+c.schema)

@@ -107,7 +107,7 @@ func TestControllerIsDownAndItsNodeDies(t *testing.T) {
 		t.Fatalf("the replicas run on %q, want two nodes", on)
 	}
 
-	active, _, _ := strings.Cut(c.run(t, k+"get lease picot-reclaimer -o jsonpath={.spec.holderIdentity}"), "/")
+	active, _, _ := strings.Cut(c.run(t, k+"get lease picot-controller -o jsonpath={.spec.holderIdentity}"), "/")
 	c.run(t, "test/lab/cluster/cluster off "+active)
 	defer c.run(t, "test/lab/cluster/cluster on "+active+"; kubectl picot status --wait 4m")
 	c.run(t, "kubectl wait --for=condition=Alive=false srv6node/"+active+" --timeout=3m")

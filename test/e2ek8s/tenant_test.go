@@ -43,7 +43,7 @@ func TestCreatorOfEndpointsTakesNothingOfANode(t *testing.T) {
 			t.Errorf("%s: %v, want a refusal that says %q", d.Name, err, refusal)
 		}
 	}
-	c.server.Delete(t, "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings/picot-interface")
+	c.server.Delete(t, "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings/picot-endpoint-writers")
 	for _, d := range devices {
 		c.eventually(0, "an endpoint on "+d.Name+" without the policy", func() error { return create("on-"+d.Name, d.Name) })
 	}

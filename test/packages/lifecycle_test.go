@@ -77,21 +77,10 @@ func TestHelmKeepsObjectsAndSettings(t *testing.T) {
 	})
 }
 
-// An earlier chart contained the namespace, and Helm deletes the objects that a new chart lacks.
-func TestUpgradeKeepsTheNamespaceOfAnEarlierChart(t *testing.T) {
-	s := newShell(t, "scripts/helm", "picot-system")
-	s.run(`mkdir -p $BIN/older/templates; cp deploy/chart/Chart.yaml $BIN/older
-		kubectl create namespace picot-system --dry-run=client -o yaml >$BIN/older/templates/namespace.yaml
-		helm install picot $BIN/older --create-namespace
-		helm upgrade picot deploy/chart
-		helm uninstall picot`)
-	s.want("kubectl get namespace picot-system", "Active")
-}
-
 func TestKubectlKeepsObjectsAndSettings(t *testing.T) {
 	s := newShell(t, "scripts/helm", "picot-system")
 	const apply = "kubectl apply --namespace= -f deploy/data.yaml -f deploy/install.yaml"
-	// An earlier install.yaml contained this ConfigMap, and kubectl apply remembers its keys.
+	// An install.yaml that was rendered with settings contains this ConfigMap, and kubectl apply remembers its keys.
 	s.run(apply + `
 		kubectl create configmap picot --from-literal=agent.yaml='log-level: info' --dry-run=client -o yaml | kubectl apply -f -
 		kubectl patch configmap picot -p '{"data": {"agent.yaml": "max-ports: 77"}}'`)

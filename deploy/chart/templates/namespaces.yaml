@@ -13,20 +13,3 @@ metadata:
   name: picot-nodes
   annotations:
     helm.sh/resource-policy: keep
-
-{{- /* An earlier chart owned the namespace picot-system. An upgrade would delete it, with the settings. */}}
-{{- $owner := lookup "v1" "Namespace" "" "picot-system" | dig "metadata" "annotations" dict }}
-{{- if and (eq (get $owner "meta.helm.sh/release-name") .Release.Name) (eq (get $owner "meta.helm.sh/release-namespace") .Release.Namespace) }}
-{{- if ne .Release.Namespace "picot-system" }}
-{{- fail (printf "this release has its objects in picot-system: move it there by helm install --namespace picot-system --take-ownership with your values, then run kubectl -n %s delete secrets -l owner=helm,name=%s" .Release.Namespace .Release.Name) }}
-{{- end }}
----
-apiVersion: v1
-kind: Namespace
-metadata:
-  name: picot-system
-  labels:
-    pod-security.kubernetes.io/enforce: privileged
-  annotations:
-    helm.sh/resource-policy: keep
-{{- end }}

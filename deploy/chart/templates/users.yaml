@@ -13,7 +13,7 @@ rules:
   resources: [multi-networkpolicies]
   verbs: [get, list, watch]
 ---
-# A user who may edit a namespace may release its reservations. The policy picot-interface protects
+# A user who may edit a namespace may release its reservations. The policy picot-endpoint-writers protects
 # the other endpoints. That user may also write MultiNetworkPolicies, like NetworkPolicies.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

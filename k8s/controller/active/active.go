@@ -25,8 +25,8 @@ import (
 )
 
 const (
-	// LeaseName is the Lease that the active replica holds. The chart's rbac/controller.yaml explains the name.
-	LeaseName = "picot-reclaimer"
+	// LeaseName is the Lease that the active replica holds.
+	LeaseName = "picot-controller"
 	// findingsAnnotation holds the findings of the active replica, as JSON, on the controller's Lease.
 	findingsAnnotation = "picot.dev/findings"
 	// maxStoredBytes limits that annotation, which each renewal writes.
