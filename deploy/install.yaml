@@ -95,11 +95,8 @@ rules:
   resources: [pods/status]
   verbs: [patch]
 - apiGroups: [k8s.cni.cncf.io]
-  resources: [network-attachment-definitions, ipamclaims]
+  resources: [network-attachment-definitions]
   verbs: [get]
-- apiGroups: [k8s.cni.cncf.io]
-  resources: [ipamclaims/status]
-  verbs: [patch]
 # The agent checks that the VM which a pod names as its owner exists.
 - apiGroups: [kubevirt.io]
   resources: [virtualmachines, virtualmachineinstances]
@@ -150,9 +147,6 @@ rules:
   verbs: [get]
 - apiGroups: [kubevirt.io]
   resources: [virtualmachines, virtualmachineinstances]
-  verbs: [get]
-- apiGroups: [k8s.cni.cncf.io]
-  resources: [ipamclaims]
   verbs: [get]
 ---
 # Source: picot/templates/users.yaml
@@ -765,28 +759,6 @@ spec:
       k in variables.before && variables.after[k] == variables.before[k])
     message: an agent writes only the annotation k8s.v1.cni.cncf.io/network-status of a pod
 ---
-# Source: picot/templates/rbac/cni.yaml
-# picot-ipamclaims keeps an agent from changing the addresses of an IPAMClaim, which may belong to
-# another CNI plugin. It is evaluated for no other client.
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
-metadata:
-  name: picot-ipamclaims
-spec:
-  failurePolicy: Fail
-  matchConstraints:
-    resourceRules:
-    - apiGroups: [k8s.cni.cncf.io]
-      apiVersions: ["*"]
-      resources: [ipamclaims/status]
-      operations: [UPDATE]
-  matchConditions:
-  - name: agent
-    expression: request.userInfo.username == 'system:serviceaccount:picot-system:picot-agent'
-  validations:
-  - expression: oldObject.?status.?ips.orValue([]).size() == 0 || object.?status.?ips == oldObject.?status.?ips
-    message: an agent does not change the addresses of an IPAMClaim
----
 # Source: picot/templates/rbac/controller.yaml
 # picot-controller narrows the controller's rights to the fields and objects that it manages.
 apiVersion: admissionregistration.k8s.io/v1
@@ -1246,15 +1218,6 @@ metadata:
   name: picot-pods
 spec:
   policyName: picot-pods
-  validationActions: [Deny]
----
-# Source: picot/templates/rbac/cni.yaml
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: picot-ipamclaims
-spec:
-  policyName: picot-ipamclaims
   validationActions: [Deny]
 ---
 # Source: picot/templates/rbac/controller.yaml

@@ -25,7 +25,7 @@ const (
 	// groups, or its endpoint comes from a manifest and does not list the group.
 	GroupNotJoined Code = "GroupNotJoined"
 	// RequestIgnored means that an annotation of a pod or a VM has no effect: it is misspelt, is in the wrong place,
-	// or was changed after the VM started.
+	// has a field that picot ignores, or was changed after the VM started.
 	RequestIgnored Code = "RequestIgnored"
 	// RouteMissing means that a Network has no route for a pod's default route or a guest's name server, or has more
 	// routes than a guest can be sent.

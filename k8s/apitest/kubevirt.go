@@ -15,15 +15,14 @@ import (
 	"picot.dev/picot/internal/lab/testnet"
 )
 
-// These are the API paths of KubeVirt's objects and of the IPAMClaims in the default namespace.
+// These are the API paths of KubeVirt's objects in the default namespace.
 const (
 	VirtualMachines = "/apis/kubevirt.io/v1/namespaces/default/virtualmachines/"
 	Instances       = "/apis/kubevirt.io/v1/namespaces/default/virtualmachineinstances/"
 	Migrations      = "/apis/kubevirt.io/v1/namespaces/default/virtualmachineinstancemigrations/"
-	IPAMClaims      = "/apis/k8s.cni.cncf.io/v1alpha1/namespaces/default/ipamclaims/"
 )
 
-// KubeVirtCRDs returns the path of a manifest with stubs of KubeVirt's CRDs and of IPAMClaim.
+// KubeVirtCRDs returns the path of a manifest with stubs of KubeVirt's CRDs.
 func KubeVirtCRDs() string {
 	return filepath.Join(Root(), "k8s", "apitest", "testdata", "kubevirt.yaml")
 }
@@ -34,7 +33,7 @@ func (s *Server) InstallKubeVirt(t testing.TB) {
 	text, err := os.ReadFile(KubeVirtCRDs())
 	testnet.Must(t, err)
 	s.Apply(t, string(text))
-	s.waitServed(t, VirtualMachines, Instances, Migrations, IPAMClaims)
+	s.waitServed(t, VirtualMachines, Instances, Migrations)
 }
 
 // UID returns the UID of the object at an API path.

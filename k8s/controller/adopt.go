@@ -41,7 +41,6 @@ func (r *reservations) adopt(ctx context.Context, e *v1alpha1.NetworkEndpoint) e
 		"VirtualMachine":         {Group: "kubevirt.io", Version: "v1"},
 		"VirtualMachineInstance": {Group: "kubevirt.io", Version: "v1"},
 		"StatefulSet":            {Group: "apps", Version: "v1"},
-		"IPAMClaim":              {Group: "k8s.cni.cncf.io", Version: "v1alpha1"},
 	}[kind]
 	if !known || len(validation.IsDNS1123Subdomain(name)) > 0 {
 		return nil

@@ -115,7 +115,7 @@ func rarelyUsed(program string) []string {
 			"get pods",                                        // for a pod on a dead node
 			"list pods", "get network-attachment-definitions", // for a node without picot
 			"create events", "patch events", // for findings
-			"delete networkendpoints", "get statefulsets", "get ipamclaims", "get virtualmachines", "get virtualmachineinstances", // after a restore
+			"delete networkendpoints", "get statefulsets", "get virtualmachines", "get virtualmachineinstances", // after a restore
 		},
 	}[program]
 	for _, r := range []string{"networks", "srv6nodes", "networkendpoints", "fdbentries", "neighbors", "nodes", "leases", "namespaces"} {

@@ -20,6 +20,7 @@ import (
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apitest"
+	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/ipam"
 )
 
@@ -294,67 +295,8 @@ func TestWhoGetsAReservation(t *testing.T) {
 	c.wantOwner("statefulset.web-0.red", "StatefulSet/web", "2")
 	c.wantReserved("statefulset.web-0.red", id)
 
-	c.checkIPAMClaims(launcher)
-}
-
-// checkIPAMClaims is the part of TestWhoGetsAReservation for IPAMClaims. The argument is the metadata for the
-// pods of the VM db.
-func (c *cluster) checkIPAMClaims(launcher string) {
-	t := c.t
-	claiming := func(m *member, claim string) *member {
-		c.server.Patch(t, podsPath+m.name, fmt.Sprintf(`{"metadata": {"annotations": {"k8s.v1.cni.cncf.io/networks": %q}}}`,
-			`[{"name": "other", "interface": "net2", "ipam-claim-reference": "none"}, {"name": "lab", "interface": "net1", "ipam-claim-reference": "`+claim+`"}]`))
-		return m
-	}
-	create := func(name, network, metadata string) {
-		c.server.Apply(t, fmt.Sprintf("{apiVersion: k8s.cni.cncf.io/v1alpha1, kind: IPAMClaim, metadata: {name: %s, %s}, spec: {network: %s}}", name, metadata, network))
-	}
-	wantStatus := func(name, pod string, ips ...string) {
-		t.Helper()
-		var claim struct {
-			Status struct {
-				IPs      []string
-				OwnerPod struct{ Name string }
-			}
-		}
-		if c.read(apitest.IPAMClaims+name, &claim); !slices.Equal(claim.Status.IPs, ips) || claim.Status.OwnerPod.Name != pod {
-			t.Errorf("IPAMClaim %s has %+v, want %v and %s", name, claim.Status, ips, pod)
-		}
-	}
-
-	t.Log("a pod waits for its IPAMClaim, and the next pod gets the same addresses")
-	one := claiming(c.ownedPod(c.n1, "one", "{}"), "data")
-	c.wantRefused(one, types.ErrTryAgainLater, "IPAMClaim default/data does not exist")
-	create("data", "lab", "")
-	id := c.identityOf(one)
-	c.stopPod(one)
-	c.wantReserved("ipamclaim.data.red", id)
-	c.wantOwner("ipamclaim.data.red", "IPAMClaim/data", c.server.UID(t, apitest.IPAMClaims+"data"))
-	c.wantRefused(claiming(c.ownedPod(c.n2, "changes", "{}"), "data").asking("", "fd00:10::77"), types.ErrInvalidNetworkConfig, "but not fd00:10::77")
-	c.wantIdentity(claiming(c.ownedPod(c.n2, "two", "{}"), "data"), id)
-	wantStatus("data", "two", id.v4+"/24", id.v6+"/64")
-	if _, text := c.request(c.server.AgentConfig(t, "node1"), http.MethodPatch, apitest.IPAMClaims+"data/status", `{"status": {"ips": []}}`); !strings.Contains(text, "does not change") {
-		t.Errorf("an agent changes the addresses of a claim: %s", text)
-	}
-
-	t.Log("a claim's addresses and network are binding")
-	create("restored", "lab", "")
-	c.server.Patch(t, apitest.IPAMClaims+"restored/status", `{"status": {"ips": ["fd00:10::78/64"]}}`)
-	if got := c.identityOf(claiming(c.ownedPod(c.n1, "three", "{}"), "restored")); got.v4 != "fd00:10::78" || got.v6 != got.v4 {
-		t.Errorf("got %v, want only the claim's address", got)
-	}
-	create("foreign", "ovn", "")
-	c.wantRefused(claiming(c.ownedPod(c.n1, "four", "{}"), "foreign"), types.ErrInvalidNetworkConfig, `is for the network "ovn"`)
-
-	t.Log("a VM that gets a claim keeps its addresses, and no other pod gets them through that claim")
-	before := c.ownedPod(c.n1, "before", launcher)
-	id = c.identityOf(before)
-	c.stopPod(before)
-	create("db.lan", "lab", fmt.Sprintf("ownerReferences: [{apiVersion: kubevirt.io/v1, kind: VirtualMachine, name: db, uid: %q}]", c.server.UID(t, apitest.VirtualMachines+"db")))
-	after := claiming(c.ownedPod(c.n2, "after", launcher), "db.lan")
-	c.wantIdentity(after, id)
-	c.stopPod(after)
-	wantStatus("db.lan", "after", id.v4+"/24", id.v6+"/64")
-	c.wantOwner("vm.db.red", "IPAMClaim/db.lan", c.server.UID(t, apitest.IPAMClaims+"db.lan"))
-	c.wantRefused(claiming(c.ownedPod(c.n1, "poser", "{}"), "db.lan"), types.ErrTryAgainLater, "belongs to endpoint default/vm.db.red")
+	t.Log("a pod starts although it has a field that picot ignores")
+	list := `[{"name": "lab", "` + cniapi.IgnoredField + `": "data"}]`
+	c.identityOf(c.ownedPod(c.n1, "ignoring", fmt.Sprintf(`{"metadata": {"annotations": {"k8s.v1.cni.cncf.io/networks": %q}}}`, list)))
+	c.wantPodEvent("ignoring", "RequestIgnored", cniapi.IgnoredField)
 }

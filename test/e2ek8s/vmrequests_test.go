@@ -151,5 +151,5 @@ func TestVMGetsItsRequestOrAnEvent(t *testing.T) {
 	target.list, target.conf.IfName = target.cri.list("1.1.0", `"network": "blue"`), "pod7f5d1618e7d"
 	wantAddress(target, "10.0.1.50/24")
 	c.setRunning("target")
-	good.wantEvents("interface lan has another MAC, address or IPAMClaim")
+	good.wantEvents("interface lan has another MAC or address")
 }

@@ -1,4 +1,4 @@
-# Stubs of KubeVirt's CRDs and of IPAMClaim: the real names and versions, without schemas or controllers.
+# Stubs of KubeVirt's CRDs: the real names and versions, without schemas or controllers.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: virtualmachines.kubevirt.io}
@@ -36,18 +36,4 @@ spec:
   - name: v1
     served: true
     storage: true
-    schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
----
-apiVersion: apiextensions.k8s.io/v1
-kind: CustomResourceDefinition
-metadata: {name: ipamclaims.k8s.cni.cncf.io}
-spec:
-  group: k8s.cni.cncf.io
-  scope: Namespaced
-  names: {plural: ipamclaims, kind: IPAMClaim}
-  versions:
-  - name: v1alpha1
-    served: true
-    storage: true
-    subresources: {status: {}}
     schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}

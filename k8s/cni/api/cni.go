@@ -130,8 +130,6 @@ type Attachment struct {
 	Guest bool `json:"guest,omitempty"`
 	// Bandwidth holds the rate limits that the pod requested.
 	Bandwidth Bandwidth `json:"bandwidth,omitzero"`
-	// IPAMClaim names the IPAMClaim that the pod requested in [NetworksAnnotation].
-	IPAMClaim string `json:"ipamClaim,omitempty"`
 	// Tap applies if the network configuration asks for a tap device.
 	Tap Tap `json:"tap,omitzero"`
 }

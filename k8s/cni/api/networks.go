@@ -42,9 +42,13 @@ type Selection struct {
 	// default routes via the network's gateway.
 	DefaultRoute []netip.Addr `json:"default-route"`
 	Bandwidth    Bandwidth    `json:"bandwidth"`
-	// IPAMClaim names an IPAMClaim in the pod's namespace that keeps the interface's addresses.
-	IPAMClaim string `json:"ipam-claim-reference"`
+	// Ignored holds the value of [IgnoredField].
+	Ignored string `json:"ipam-claim-reference"`
 }
+
+// IgnoredField is a field of the standard list of networks that picot does not implement. Other programs add it to
+// pods, so it must not keep a pod from starting.
+const IgnoredField = "ipam-claim-reference"
 
 // Route is a route that a pod asks for.
 type Route struct {
@@ -101,7 +105,7 @@ func decodeNetworks(text string) (list []Selection, err error) {
 	if text[0] == '[' || text[0] == '{' {
 		unknown, err := json.UnmarshalStrict([]byte(text), &list)
 		if err = cmp.Or(err, cmp.Or(unknown...)); err != nil {
-			return nil, fmt.Errorf(`%w: want a list such as [{"name": "red", "ips": ["10.0.0.5"]}], with the fields name, interface, mac, ips, routes, default-route, ipam-claim-reference and bandwidth (ingressRate, egressRate)`, err)
+			return nil, fmt.Errorf(`%w: want a list such as [{"name": "red", "ips": ["10.0.0.5"]}], with the fields name, interface, mac, ips, routes, default-route and bandwidth (ingressRate, egressRate)`, err)
 		}
 		if len(list) > MaxInterfaces {
 			return nil, tooMany(len(list))

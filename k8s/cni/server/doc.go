@@ -14,7 +14,7 @@
 // whether a pod may use an existing device of the node, and rights.go what else it may ask for.
 //
 // The MAC and addresses of some workloads outlive their pods, and reservation.go stores them. These are
-// KubeVirt's VMs (vm.go), pods that name an IPAMClaim (ipamclaim.go), and StatefulSets that ask for it.
+// KubeVirt's VMs (vm.go), and StatefulSets that ask for it.
 //
 // [Server.Run] compares the node's Pods with the interfaces that they were given:
 //

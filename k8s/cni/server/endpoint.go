@@ -205,7 +205,7 @@ func (s *Server) allocate(ctx context.Context, r *cniapi.Request, o *podObjects,
 	}
 	routes, err := nextHopRoutes(o.pod, a.Network, s.o.Source.Network)
 	if err == nil && a.Assigned {
-		err = checkCovered(routes, addrs(a.Addresses), "the IPAM plugin")
+		err = checkCovered(routes, addrs(a.Addresses))
 	}
 	if err != nil {
 		return err
@@ -215,8 +215,8 @@ func (s *Server) allocate(ctx context.Context, r *cniapi.Request, o *podObjects,
 		err = s.checkMACRights(ctx, o.pod, &network, res, a)
 	}
 	if err == nil {
-		// A tenant can configure the IPAM plugin and write the IPAMClaim, so their addresses count as its choice.
-		err = checkChosenAddresses(o.pod, &network, res, append(addrs(a.Addresses), res.claimed()...))
+		// A tenant can configure the IPAM plugin, so its addresses count as the tenant's choice.
+		err = checkChosenAddresses(o.pod, &network, res, addrs(a.Addresses))
 	}
 	switch {
 	case err != nil:

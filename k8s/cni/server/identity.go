@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/model"
@@ -64,19 +63,6 @@ func (s *Server) identify(ctx context.Context, res *reservation, pod *metav1.Obj
 	parts, err := s.readParts(ctx, res, pod, a)
 	if err != nil {
 		return err
-	}
-	// A reservation that an IPAMClaim owns is found only by its name.
-	for _, name := range res.namesIn(a.Network) {
-		if slices.ContainsFunc(parts, func(p part) bool {
-			return p.Name == name || p.iface == res.iface && string(p.Spec.Network) == a.Network
-		}) {
-			continue
-		}
-		if e, err := s.o.Client.Endpoints(pod.Namespace).Get(ctx, name, metav1.GetOptions{}); err == nil {
-			parts = append(parts, part{e, e.Spec.Interface})
-		} else if !apierrors.IsNotFound(err) {
-			return fmt.Errorf("read NetworkEndpoint %s/%s: %w", pod.Namespace, name, err)
-		}
 	}
 	res.choose(parts, a.Network)
 	if pod.Labels[migrationLabel] == "" || slices.ContainsFunc(parts, func(p part) bool { return p.iface == res.iface && p.Spec.ReservedFor == "" }) {

@@ -3,6 +3,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -99,7 +100,28 @@ func ignored(pod *corev1.Pod, vm *virtualMachine, has []attached) (found finding
 	}); keys != "" {
 		add(fmt.Sprintf("%s in %s is a label", keys, place), "make it an annotation")
 	}
+	// An entry of Multus' annotation may be meant for another plugin.
+	inMultus := slices.ContainsFunc(interfacesWith(pod.Annotations[multusNetworksKey], cniapi.IgnoredField), func(ifname string) bool {
+		return slices.ContainsFunc(has, func(a attached) bool { return a.Interface == ifname })
+	})
+	if inMultus || len(interfacesWith(written[cniapi.NetworksAnnotation], cniapi.IgnoredField)) > 0 {
+		add("picot ignores the field "+cniapi.IgnoredField+" in the list of networks",
+			"remove the field: a VM keeps its addresses without it, and a StatefulSet needs the annotation "+keepKey)
+	}
 	return found
+}
+
+// interfacesWith returns the interfaces whose entries in a list of networks have a field.
+func interfacesWith(text, field string) (names []string) {
+	var list []map[string]any
+	_ = json.Unmarshal([]byte(text), &list) // only the JSON form has fields
+	for i, entry := range list {
+		if entry[field] != nil {
+			name, _ := entry["interface"].(string)
+			names = append(names, cmp.Or(name, fmt.Sprintf("net%d", i+1)))
+		}
+	}
+	return names
 }
 
 // ignoredByVM calls add for each kind of request that KubeVirt has not passed on to a VM's pod.
@@ -138,7 +160,7 @@ func ignoredByVM(pod *corev1.Pod, vm *virtualMachine, usesPicot bool, add func(c
 func settingsIn(text string) string {
 	var list []map[string]json.RawMessage
 	_ = json.Unmarshal([]byte(text), &list) // only the JSON form has such fields
-	fields := slices.DeleteFunc([]string{"ips", "mac", "default-route", "bandwidth", "ipam-claim-reference"}, func(field string) bool {
+	fields := slices.DeleteFunc([]string{"ips", "mac", "default-route", "bandwidth"}, func(field string) bool {
 		return !slices.ContainsFunc(list, func(entry map[string]json.RawMessage) bool { return entry[field] != nil })
 	})
 	return strings.Join(fields, ", ")

@@ -65,7 +65,7 @@ func copyRequest(a *cniapi.Attachment, w *cniapi.Selection, n *model.Network) er
 		}
 		a.Addresses = append(a.Addresses, p)
 	}
-	a.Bandwidth, a.IPAMClaim = w.Bandwidth, w.IPAMClaim
+	a.Bandwidth = w.Bandwidth
 	a.Routes, a.DefaultRoute = w.Routes, w.DefaultRoute != nil && len(w.DefaultRoute) == 0
 	for _, gw := range w.DefaultRoute {
 		a.Routes = append(a.Routes, cniapi.Route{Dst: netip.PrefixFrom(gw, 0).Masked(), GW: gw})

@@ -63,13 +63,12 @@ func nextHopRoutes(pod *metav1.ObjectMeta, network string, lookUp func(string) (
 	return routes, nil
 }
 
-// checkCovered returns an error unless the addresses, which the allocator did not choose, include a next hop of
-// each route. The argument source names where they come from.
-func checkCovered(routes []model.NetworkRoute, addresses []netip.Addr, source string) error {
+// checkCovered returns an error unless the addresses that an IPAM plugin has chosen include a next hop of each route.
+func checkCovered(routes []model.NetworkRoute, addresses []netip.Addr) error {
 	for _, r := range routes {
 		if !slices.ContainsFunc(addresses, func(ip netip.Addr) bool { return slices.Contains(r.Via, ip) }) {
-			return refuse("annotation %s: %s has chosen the addresses %v, and none is a next hop of the route to %s: let picot allocate the addresses",
-				nextHopKey, source, addresses, r.To)
+			return refuse("annotation %s: the IPAM plugin has chosen the addresses %v, and none is a next hop of the route to %s: let picot allocate the addresses",
+				nextHopKey, addresses, r.To)
 		}
 	}
 	return nil

@@ -32,8 +32,7 @@ type reservation struct {
 	key   types.NamespacedName
 	owner metav1.OwnerReference
 	// seed is the name from which the first MAC and addresses are derived.
-	seed  string
-	claim *ipamClaim // claim is nil unless the pod names an IPAMClaim for the interface.
+	seed string
 	// routes are those for which the pod asks to be a next hop.
 	routes []model.NetworkRoute
 
@@ -59,37 +58,24 @@ func (s *Server) reservationOf(ctx context.Context, r *cniapi.Request, o *podObj
 	if err != nil {
 		return nil, err
 	}
-	claim, err := s.readClaim(ctx, r, o.pod, a)
-	if err != nil {
-		return nil, err
-	}
-	res := &reservation{claim: claim}
+	res := &reservation{}
 	var prefix, name string
-	switch {
-	// A VM's reservation has the same name with and without an IPAMClaim, so that the VM keeps its addresses
-	// when the cluster begins to create such claims.
-	case vm != nil && (claim == nil || claim.ownedBy(vm)):
-		prefix, name, res.owner = "vm", vm.Name, vm.Owner
+	if vm != nil {
+		prefix, name = "vm", vm.Name
 		if vm.Owner.Kind == kindInstance {
 			prefix = "vmi"
 		}
+		res.owner = vm.Owner
 		res.vm, res.prefix = vm, prefix
-	case vm != nil && claim.DeletionTimestamp != nil:
-		// The claim belongs to a deleted VM of the same name. With it, this VM would get a MAC and addresses
-		// that the target of its first migration does not get.
-		return nil, retryLater("IPAMClaim %s/%s is being deleted: wait until it is created again", claim.Namespace, claim.Name)
-	case claim != nil:
-		prefix, name = "ipamclaim", claim.Name
-	default:
+	} else {
 		set, err := keepingStatefulSet(o.pod)
 		if set == nil {
 			return nil, err
 		}
+		prefix, name = "statefulset", o.pod.Name
+		res.owner = *set
 		// The seed is that of an ordinary pod, so that adding the annotation changes no address.
-		prefix, name, res.owner, res.seed = "statefulset", o.pod.Name, *set, a.Endpoint
-	}
-	if claim != nil {
-		res.owner = metav1.OwnerReference{APIVersion: claimVersion, Kind: claimKind, Name: claim.Name, UID: claim.UID}
+		res.seed = a.Endpoint
 	}
 	// Kubernetes limits no field of an owner reference, and the controller keeps all reservations in memory.
 	if max(len(res.owner.APIVersion), len(res.owner.Name), len(res.owner.UID)) > cniapi.MaxName {
@@ -222,9 +208,6 @@ func (s *Server) reserve(ctx context.Context, res *reservation, pod *metav1.Obje
 		// A ResourceQuota has refused the reservation. Its addresses count in no quota, so they must not stay.
 		return errors.Join(err, s.o.Allocator.Release(context.WithoutCancel(ctx), a.Network, res.key))
 	}
-	if err == nil && res.claim != nil {
-		err = s.writeClaim(ctx, res.claim, pod, a.Addresses)
-	}
 	return err
 }
 
@@ -252,28 +235,13 @@ func (s *Server) shareAddresses(e *v1alpha1.NetworkEndpoint, a *cniapi.Attachmen
 	return nil
 }
 
-// reserveAddresses sets the addresses of an attachment whose reservation no other pod uses. The addresses of
-// an IPAMClaim never change. Otherwise the allocator keeps the stored ones, unless the pod asks for others or
-// their prefix was removed from the network.
+// reserveAddresses sets the addresses of an attachment whose reservation no other pod uses. The allocator
+// keeps the stored ones, unless the pod asks for others or their prefix was removed from the network.
 func (s *Server) reserveAddresses(ctx context.Context, res *reservation, pod *metav1.ObjectMeta, a *cniapi.Attachment) (err error) {
 	wanted := addrs(a.Addresses)
-	switch {
-	case res.claim != nil && len(res.claim.Status.IPs) > maxClaimed:
-		return refuse("IPAMClaim %s/%s has %d addresses: list at most %d", res.claim.Namespace, res.claim.Name, len(res.claim.Status.IPs), maxClaimed)
-	case res.claim != nil && len(res.claim.Status.IPs) > 0:
-		fixed := addrs(res.claim.Status.IPs)
-		if i := slices.IndexFunc(wanted, func(ip netip.Addr) bool { return !slices.Contains(fixed, ip) }); i >= 0 {
-			return refuse("IPAMClaim %s/%s has the addresses %v but not %s: ask for no address, or delete the claim", res.claim.Namespace, res.claim.Name, fixed, wanted[i])
-		}
-		if err := checkCovered(res.routes, fixed, "IPAMClaim "+res.claim.Name); err != nil {
-			return err
-		}
-		if a.Addresses, err = s.o.Allocator.Reserve(ctx, a.Network, res.key, fixed); err != nil {
-			return retryLater("%v; the address is that of IPAMClaim %s, so delete the claim to get another", err, res.claim.Name)
-		}
-	case a.Assigned:
+	if a.Assigned {
 		_, err = s.o.Allocator.Reserve(ctx, a.Network, res.key, wanted)
-	default:
+	} else {
 		a.Addresses, err = s.o.Allocator.Allocate(ctx, a.Network, res.key, res.seed, wanted, res.routes...)
 	}
 	switch {

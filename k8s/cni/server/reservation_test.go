@@ -4,7 +4,6 @@ package server
 
 import (
 	"context"
-	"io"
 	"net/http"
 	"net/netip"
 	"strings"
@@ -39,36 +38,15 @@ func TestReservationNamesAreValidAndDistinct(t *testing.T) {
 	}
 }
 
-func TestClaimReferenceBelongsToOneInterface(t *testing.T) {
-	for text, want := range map[string]string{
-		`[{"name": "a"}, {"name": "b", "ipam-claim-reference": "c"}]`:                      "c",
-		`[{"name": "a", "interface": "net2", "ipam-claim-reference": "c"}]`:                "c",
-		`[{"name": "a", "ipam-claim-reference": "c"}, {"name": "b"}]`:                      "",
-		`[{"name": "a"}, {"name": "b", "interface": "data", "ipam-claim-reference": "c"}]`: "",
-		`a, b`: "",
-	} {
-		for _, key := range []string{multusNetworksKey, cniapi.NetworksAnnotation} {
-			if got := claimReference(map[string]string{key: text}, "net2"); got != want {
-				t.Errorf("%s: %s gives net2 the claim %q, want %q", key, text, got, want)
-			}
-		}
-		if _, err := cniapi.ParseNetworks(text); err != nil {
-			t.Errorf("%s: %v", text, err)
-		}
-	}
-}
+// overQuota is an API server that has no objects, and refuses every write.
+type overQuota struct{}
 
-// overQuota is an API server that refuses every write. Its only object is an IPAMClaim, given as JSON.
-type overQuota struct{ claim string }
-
-func (s overQuota) RoundTrip(r *http.Request) (*http.Response, error) {
-	code, body := http.StatusNotFound, ""
+func (overQuota) RoundTrip(r *http.Request) (*http.Response, error) {
+	code := http.StatusNotFound
 	if r.Method != http.MethodGet {
 		code = http.StatusForbidden
-	} else if strings.Contains(r.URL.Path, "/ipamclaims/") {
-		code, body = http.StatusOK, s.claim
 	}
-	return &http.Response{StatusCode: code, Header: http.Header{"Content-Type": {"application/json"}}, Body: io.NopCloser(strings.NewReader(body))}, nil
+	return &http.Response{StatusCode: code, Header: http.Header{"Content-Type": {"application/json"}}, Body: http.NoBody}, nil
 }
 
 // holdingAddresses is an Allocator that records whether any address is reserved.
@@ -88,32 +66,18 @@ func (h *holdingAddresses) Release(context.Context, string, types.NamespacedName
 }
 
 func TestRefusedReservationHoldsNoAddress(t *testing.T) {
-	for _, c := range []struct {
-		name, metadata string
-		addresses      int
-		refusal        string
-	}{
-		{"the quota is used up", "", 1, "store the MAC and addresses"},
-		{"the claim has too many addresses", "", maxClaimed + 1, "list at most"},
-		{"the claim is that of a deleted VM", `"deletionTimestamp": "2026-01-01T00:00:00Z"`, 1, "is being deleted"},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			ips := strings.Repeat(`, "10.0.0.1/24"`, c.addresses)[1:]
-			api, err := client.New(&rest.Config{Host: "http://api.test", Transport: overQuota{
-				`{"metadata": {` + c.metadata + `}, "spec": {"network": "red"}, "status": {"ips": [` + ips + `]}}`}})
-			testnet.Must(t, err)
-			allocator := &holdingAddresses{}
-			s := &Server{o: Options{Client: api, Allocator: allocator}}
-			pod := &metav1.ObjectMeta{Namespace: "default", Annotations: map[string]string{multusNetworksKey: `[{"ipam-claim-reference": "db"}]`}}
-			a := &cniapi.Attachment{Network: "red", Interface: "net1", MAC: "02:00:00:00:00:01"}
-			res, err := s.reservationOf(t.Context(), &cniapi.Request{}, &podObjects{pod: pod, vm: &virtualMachine{Name: "db"}}, a)
-			if err == nil {
-				err = s.reserve(t.Context(), res, pod, a)
-			}
-			if err == nil || !strings.Contains(err.Error(), c.refusal) || allocator.held {
-				t.Errorf("got %v, want %q; addresses are reserved: %t", err, c.refusal, allocator.held)
-			}
-		})
+	api, err := client.New(&rest.Config{Host: "http://api.test", Transport: overQuota{}})
+	testnet.Must(t, err)
+	allocator := &holdingAddresses{}
+	s := &Server{o: Options{Client: api, Allocator: allocator}}
+	pod := &metav1.ObjectMeta{Namespace: "default"}
+	a := &cniapi.Attachment{Network: "red", Interface: "net1", MAC: "02:00:00:00:00:01",
+		Assigned: true, Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.1/24")}}
+	res, err := s.reservationOf(t.Context(), &cniapi.Request{}, &podObjects{pod: pod, vm: &virtualMachine{Name: "db"}}, a)
+	testnet.Must(t, err)
+	err = s.reserve(t.Context(), res, pod, a)
+	if err == nil || !strings.Contains(err.Error(), "store the MAC and addresses") || allocator.held {
+		t.Errorf("got %v, want a refusal to store the reservation; addresses are reserved: %t", err, allocator.held)
 	}
 }
 

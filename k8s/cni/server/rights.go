@@ -68,11 +68,3 @@ func (res *reservation) held() *v1alpha1.NetworkEndpointSpec {
 	}
 	return &v1alpha1.NetworkEndpointSpec{}
 }
-
-// claimed returns the addresses in the status of the reservation's IPAMClaim, if there is one.
-func (res *reservation) claimed() []netip.Addr {
-	if res == nil || res.claim == nil {
-		return nil
-	}
-	return addrs(res.claim.Status.IPs)
-}

@@ -55,7 +55,7 @@ func (vm *virtualMachine) entryFor(list []cniapi.Selection, network, ifname stri
 		case !vm.selects(&w, network, ifname):
 		case found.Network != "" || found.Interface != "":
 			return found, fmt.Errorf("the entries for %s and for %s select the same interface: merge them", found.Target(), w.Target())
-		case w.Interface == "" && (w.MAC != "" || len(w.IPs) > 0 || w.IPAMClaim != "") && vm.sharesDefinition(ifname):
+		case w.Interface == "" && (w.MAC != "" || len(w.IPs) > 0) && vm.sharesDefinition(ifname):
 			return found, fmt.Errorf(`the VM has several interfaces in Network %s: add "interface" with the name of one`, network)
 		default:
 			found = w
@@ -99,8 +99,7 @@ func selectionsOf(r *cniapi.Request, pod *metav1.ObjectMeta, vm *virtualMachine)
 		return nil, refuse("annotation %s in %s asks for the MAC %s, but the interface has the macAddress %s: remove one of the two",
 			cniapi.NetworksAnnotation, place, w.MAC, r.MAC)
 	}
-	// The claim selects the reservation, so it must be the same in all pods of an instance.
-	w.Network, w.Interface, w.IPAMClaim = r.Network, r.Interface, first.IPAMClaim
+	w.Network, w.Interface = r.Network, r.Interface
 	w.MAC, w.Bandwidth = cmp.Or(w.MAC, r.MAC), cmp.Or(w.Bandwidth, r.Bandwidth)
 	if len(w.IPs) == 0 {
 		w.IPs = r.Addresses
@@ -138,9 +137,9 @@ func (c *checker) absentFromVM(ctx context.Context, vm *virtualMachine, pod *cor
 		}
 		e, target := &has[i].Endpoint.Spec, w.Target()
 		w.Network = string(e.Network)
-		if first, _ := vm.entryFor(atStart, w.Network, has[i].Interface); !satisfies(e, &w) || w.IPAMClaim != first.IPAMClaim {
+		if !satisfies(e, &w) {
 			found = append(found, defect{missing: true, remedy: restartVM, cause: fmt.Sprintf(
-				"%s has another MAC, address or IPAMClaim than the annotation %s in %s asks for", target, cniapi.NetworksAnnotation, place)})
+				"%s has another MAC or address than the annotation %s in %s asks for", target, cniapi.NetworksAnnotation, place)})
 		}
 	}
 	return found

@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/yaml"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab/testnet"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/multus"
@@ -50,8 +51,6 @@ func TestVMEntryAppliesToTheInterfaceThatItSelects(t *testing.T) {
 		"the default network":   {"default-network.yaml", "eth0", "", `"interface": "lan", ` + ips, "", "[10.20.0.50]"},
 		"hot-plugged":           {"hotplug-before-migration.yaml", "pod7f5d1618e7d", "", "", `"interface": "hot", ` + ips, "[10.20.0.50]"},
 		"an invalid edit":       {fixed, lanInPod, "", `"interface": "lan", ` + ips, `"ip": 1`, "[10.20.0.50]"},
-		"a claim added later":   {fixed, lanInPod, "", "", `"interface": "lan", "ipam-claim-reference": "c"`, `claim ""`},
-		"a claim":               {fixed, lanInPod, "", `"interface": "lan", "ipam-claim-reference": "c"`, "", `claim "c"`},
 		"macAddress agrees":     {fixed, lanInPod, "02-AB-00-00-00-07", `"interface": "lan", "mac": "02:ab:00:00:00:07", ` + ips, "", "[10.20.0.50]"},
 		"macAddress differs":    {fixed, lanInPod, "02-AB-00-00-00-07", `"interface": "lan", "mac": "02:ab:00:00:00:08"`, "", "remove one of the two"},
 		"invalid at the start":  {fixed, lanInPod, "", `"ip": 1`, "", "spec.template.metadata"},
@@ -67,7 +66,7 @@ func TestVMEntryAppliesToTheInterfaceThatItSelects(t *testing.T) {
 		list, err := selectionsOf(&cniapi.Request{Network: "machines", Interface: c.ifname, MAC: c.mac}, &pod.ObjectMeta, vm)
 		got := fmt.Sprint(err)
 		if err == nil {
-			got = fmt.Sprintf("ips %v, claim %q", list[0].IPs, list[0].IPAMClaim)
+			got = fmt.Sprintf("ips %v", list[0].IPs)
 		}
 		if !strings.Contains(got, c.want) {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)
@@ -104,6 +103,33 @@ func TestRequestWithoutEffectIsReported(t *testing.T) {
 		if len(got) != min(len(c.want), 1) || !strings.Contains(strings.Join(got, ""), c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
+	}
+}
+
+func TestIgnoredFieldIsAcceptedAndReported(t *testing.T) {
+	const field = `"` + cniapi.IgnoredField + `": "data"`
+	for name, c := range map[string]struct {
+		key, list string
+		findings  int
+	}{
+		"picot's annotation":         {cniapi.NetworksAnnotation, `[{"name": "red", ` + field + `}]`, 1},
+		"Multus, by position":        {multusNetworksKey, `[{"name": "red", ` + field + `}]`, 1},
+		"Multus, by name":            {multusNetworksKey, `[{"name": "a", "interface": "x"}, {"name": "red", "interface": "net1", ` + field + `}]`, 1},
+		"another plugin's interface": {multusNetworksKey, `[{"name": "red"}, {"name": "other", ` + field + `}]`, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, pod := recordedVM(t, "tap.yaml")
+			pod.Annotations = map[string]string{c.key: c.list}
+			if _, err := selections(&cniapi.Request{}, &pod.ObjectMeta); err != nil {
+				t.Errorf("the pod cannot start: %v", err)
+			}
+			var net1 attached
+			net1.Interface = "net1"
+			got := ignored(stripPod(pod), nil, []attached{net1})
+			if len(got) != c.findings || len(got.WithCode(finding.RequestIgnored)) != c.findings {
+				t.Errorf("got %q, want %d findings RequestIgnored", got.Strings(), c.findings)
+			}
+		})
 	}
 }
 

@@ -20,11 +20,8 @@ rules:
   resources: [pods/status]
   verbs: [patch]
 - apiGroups: [k8s.cni.cncf.io]
-  resources: [network-attachment-definitions, ipamclaims]
+  resources: [network-attachment-definitions]
   verbs: [get]
-- apiGroups: [k8s.cni.cncf.io]
-  resources: [ipamclaims/status]
-  verbs: [patch]
 # The agent checks that the VM which a pod names as its owner exists.
 - apiGroups: [kubevirt.io]
   resources: [virtualmachines, virtualmachineinstances]
@@ -86,33 +83,4 @@ metadata:
   name: picot-pods
 spec:
   policyName: picot-pods
-  validationActions: [Deny]
----
-# picot-ipamclaims keeps an agent from changing the addresses of an IPAMClaim, which may belong to
-# another CNI plugin. It is evaluated for no other client.
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
-metadata:
-  name: picot-ipamclaims
-spec:
-  failurePolicy: Fail
-  matchConstraints:
-    resourceRules:
-    - apiGroups: [k8s.cni.cncf.io]
-      apiVersions: ["*"]
-      resources: [ipamclaims/status]
-      operations: [UPDATE]
-  matchConditions:
-  - name: agent
-    expression: request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:picot-agent'
-  validations:
-  - expression: oldObject.?status.?ips.orValue([]).size() == 0 || object.?status.?ips == oldObject.?status.?ips
-    message: an agent does not change the addresses of an IPAMClaim
----
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: picot-ipamclaims
-spec:
-  policyName: picot-ipamclaims
   validationActions: [Deny]

@@ -50,9 +50,6 @@ rules:
 - apiGroups: [kubevirt.io]
   resources: [virtualmachines, virtualmachineinstances]
   verbs: [get]
-- apiGroups: [k8s.cni.cncf.io]
-  resources: [ipamclaims]
-  verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
