@@ -4,6 +4,7 @@ package agent
 
 import (
 	"context"
+	"os"
 	"path/filepath"
 	"sync"
 	"testing"
@@ -32,5 +33,25 @@ func TestAgentDoesNotStartWithoutABrokenPolicy(t *testing.T) {
 	write(valid)
 	if u := <-a.desired; !u.synced || len(u.delta.Policies) != 1 {
 		t.Errorf("after the correction: %+v", u)
+	}
+}
+
+// Any file may hold a policy, so its name does not matter.
+func TestAgentDoesNotStartWhileAFileIsUnreadable(t *testing.T) {
+	a := &Agent{desired: make(chan update)}
+	a.config.Manifests = t.TempDir()
+	path := filepath.Join(a.config.Manifests, "db.yaml")
+	testnet.Must(t, os.Symlink("missing", path))
+	var group sync.WaitGroup
+	defer group.Wait()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	group.Go(func() { _ = a.follow(ctx) })
+	if u := <-a.desired; u.synced || u.findings.Ready() {
+		t.Fatalf("synced %t, findings %v", u.synced, u.findings)
+	}
+	testnet.Must(t, os.Remove(path))
+	if u := <-a.desired; !u.synced {
+		t.Errorf("after the file was removed: %+v", u)
 	}
 }

@@ -55,18 +55,13 @@ func TestNoMistakeInAManifestLiftsAPolicy(t *testing.T) {
 }
 
 func TestAnUnreadableFileMayHidePolicies(t *testing.T) {
-	for _, c := range []struct {
-		unreadable, other string
-		hidden            int
-	}{{"db.yaml", dbPolicy, 1}, {"Policies.yaml", "", 1}, {"db.yaml", "", 0}} {
-		dir := t.TempDir()
-		write(t, dir, "lab.yaml", lab, "other-policy.yaml", c.other)
-		if err := os.Symlink("missing", filepath.Join(dir, c.unreadable)); err != nil {
-			t.Fatal(err)
-		}
-		if s, errs := Load(dir); len(s.HiddenPolicies) != c.hidden || len(errs) != 1 {
-			t.Errorf("%+v: hidden %v, errors %v", c, s.HiddenPolicies, errs)
-		}
+	dir := t.TempDir()
+	write(t, dir, "lab.yaml", lab)
+	if err := os.Symlink("missing", filepath.Join(dir, "db.yaml")); err != nil {
+		t.Fatal(err)
+	}
+	if s, errs := Load(dir); len(s.HiddenPolicies) != 1 || len(errs) != 1 {
+		t.Errorf("files that may hide policies: %v, errors: %v; want one of each", s.HiddenPolicies, errs)
 	}
 }
 

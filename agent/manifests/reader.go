@@ -33,7 +33,7 @@ type State struct {
 	// are not listed.
 	Cut []string
 	// HiddenPolicies lists the files with a policy that is too broken to tell whom it isolates, and the
-	// files that could never be read and may hold policies.
+	// files that could never be read, because any file may hold a policy.
 	HiddenPolicies []string
 }
 
@@ -87,7 +87,7 @@ func (r *reader) read() (State, []Error) {
 		if cut {
 			shorter = append(shorter, path)
 		}
-		if r.files[name].content.hidesPolicy {
+		if r.files[name].text == nil || r.files[name].content.hidesPolicy {
 			hidden = append(hidden, path)
 		}
 		if err != nil && dirErr == nil { // an unreadable directory explains its files
@@ -98,12 +98,6 @@ func (r *reader) read() (State, []Error) {
 	objects, clashes := r.unique()
 	errs = append(errs, clashes...)
 	state, problems := r.resolve(objects)
-	for _, name := range r.names() {
-		// Without any sign of policies, an unreadable file must not stop a node.
-		if r.files[name].text == nil && (len(state.Policies) > 0 || strings.Contains(strings.ToLower(name), "polic")) {
-			hidden = append(hidden, filepath.Join(r.dir, name))
-		}
-	}
 	state.Cut, state.HiddenPolicies = shorter, hidden
 	r.last = state
 	for _, p := range problems {
