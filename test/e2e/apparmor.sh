@@ -4,7 +4,7 @@
 # with the mounts and capabilities of the manifests. It changes the machine, so scripts/test-kernels runs it in
 # test/lab/vm, from the root of the repository.
 #
-#   apparmor.sh PICOT
+#   apparmor.sh PICOT PICOT-PROBE
 set -euo pipefail
 [ "$(hostname)" = picot-vm ] || { echo "apparmor.sh: run it by test/lab/vm/run" >&2 && exit 2; }
 trap '[ $? = 0 ] || tail -n 20 /tmp/*.log' EXIT
@@ -21,6 +21,7 @@ ip link set switch up
 mkdir -p /image/manifests /run/picot /var/lib/picot /etc/apparmor.d
 install -D /dev/null /etc/apparmor/parser.conf # without it the parser prints a warning that containerd cannot parse
 scripts/add-program "$1" /image
+install "$2" /image/picot-probe
 cat >/image/manifests/all.yaml <<YAML
 ---
 {apiVersion: picot.dev/v1alpha1, kind: SRv6Node, metadata: {name: node1}, spec: {locator: "fd70:6963:6f74:1::/64"}}
@@ -48,7 +49,7 @@ confined() {
 for name in old new; do
 	confined $name deploy/chart/templates/daemonset.yaml agent --node-name=node1 --manifests=/manifests --max-ports=4 \
 		--transport=native --uplink=uplink --takeover=always &
-	await "ctr task exec --exec-id ready $name /picot probe ready"
+	await "ctr task exec --exec-id ready $name /picot-probe ready"
 	grep -F '(enforce)' "/proc/$(ctr task ls | awk -v name=$name '$1 == name { print $2 }')/attr/current"
 	ls /sys/fs/bpf/picot/node1/pod
 done
