@@ -119,7 +119,7 @@ func (m *Manager) guard(x *port, ifindex int) {
 	m.unguard(x)
 	use, err := m.config.Devices.NodeUse(ifindex, nil)
 	if use.SLAAC.IsValid() {
-		g.missing = Autoconfigured(x.network, x.spec.Device, use.SLAAC)
+		g.missing = autoconfigured(x.network, x.spec.Device, use.SLAAC)
 		return
 	}
 	if err == nil {

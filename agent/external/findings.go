@@ -43,7 +43,7 @@ func (m *Manager) updateFindings() (changed bool) {
 func (m *Manager) findingsOf(x *port) (list finding.List) {
 	self := m.config.NodeName
 	if x.fault != nil {
-		list = append(list, Unusable(x.network, self, x.fault))
+		list = append(list, unusableFinding(x.network, self, x.fault))
 	} else if x.guard.missing.Code != "" {
 		list = append(list, x.guard.missing)
 	}
@@ -68,9 +68,8 @@ func (m *Manager) findingsOf(x *port) (list finding.List) {
 	return list
 }
 
-// Unusable returns the finding for an error that keeps a node from holding a network's port. Any goroutine may
-// call it.
-func Unusable(network, node string, err error) finding.Finding {
+// unusableFinding returns the finding for an error that keeps a node from holding a network's port.
+func unusableFinding(network, node string, err error) finding.Finding {
 	if refusal, ok := errors.AsType[*device.ExternalError](err); ok {
 		return problem(finding.ExternalPortUnusable, network,
 			fmt.Sprintf("node %s cannot hold the external port on %s: %s", node, refusal.External, refusal.Reason), refusal.Remedy)
@@ -83,9 +82,9 @@ func Unusable(network, node string, err error) finding.Finding {
 		remedy+", or exclude this node by spec.external.nodeSelector")
 }
 
-// Autoconfigured returns the finding for a device that gets no guard, because the node may use its address from
-// SLAAC. Any goroutine may call it.
-func Autoconfigured(network, name string, address netip.Addr) finding.Finding {
+// autoconfigured returns the finding for a device that gets no guard, because the node may use its address from
+// SLAAC.
+func autoconfigured(network, name string, address netip.Addr) finding.Finding {
 	return unguarded(network, name, "it has taken the address "+address.String()+" from a Router Advertisement", device.SLAACRemedy(name))
 }
 

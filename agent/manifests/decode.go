@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -229,7 +228,7 @@ func (d *decoder) object(raw []byte, node *yaml.Node, line int, tm metav1.TypeMe
 	for _, p := range problems {
 		d.fail(at(p.Field), p)
 	}
-	if slices.ContainsFunc(problems, func(p model.Problem) bool { return !p.Kept }) {
+	if len(problems) > 0 {
 		d.c.refused[ref] = true
 		if o.policy != nil && len(o.policy.For) > 0 {
 			d.c.closed = append(d.c.closed, o)

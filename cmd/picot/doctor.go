@@ -25,8 +25,9 @@ limits, CPUs, bpffs, devices, and the programs, ports and routing tables of othe
 It changes nothing.
 
 If the agent runs, doctor needs no flags, and prints the agent's findings too. Before the agent
-starts, give doctor the agent's flags: it then also checks the objects and the devices that they
-name. Only a running agent checks the paths to other nodes and their MTUs.
+starts, give doctor the agent's flags: it then also checks the manifests and the devices that they
+name. Only a running agent checks the paths to other nodes and their MTUs. For the objects in an
+API server, run kubectl picot status.
 
 The exit status is 1 if there is a problem, and otherwise 0. Notes do not count.`,
 		Args: cobra.NoArgs,
@@ -57,8 +58,6 @@ The exit status is 1 if there is a problem, and otherwise 0. Notes do not count.
 	f.StringSliceVar(&s.Uplinks, "uplink", nil, "uplinks of the agent, `DEV[,DEV]`; a pattern or a CIDR may replace a name (default: those of the running agent)")
 	f.StringSliceVar(&workloads, "workload", nil, "workload devices, `DEV[,DEV]` (default: ports of the running agent and devices of this node's endpoints)")
 	f.StringVar(&s.Manifests, "manifests", "", "`DIR` with the agent's manifests, to check the objects while no agent runs")
-	f.StringVar(&s.Kubeconfig, "kubeconfig", "", "kubeconfig `FILE` of the agent's API server, to check the objects while no agent runs")
-	f.BoolVar(&s.InCluster, "in-cluster", false, "while no agent runs, check the objects in the API server of the cluster that this pod runs in")
 	f.BoolVarP(&quiet, "quiet", "q", false, "show only the findings")
 	f.StringVarP(&output, "output", "o", output, "table, json or yaml")
 	// "picot doctor" accepts even the agent flags that it does not use, so that a user can pass it the

@@ -33,20 +33,17 @@ func doctorSays(t *testing.T, line string) (out string, err error) {
 // What is wrong on the command line is one clear error, and nothing is checked.
 func TestDoctorRefusesWrongInput(t *testing.T) {
 	for line, say := range map[string]string{
-		"-o xml":                           "--output \"xml\": give table, json or yaml",
-		"--node-name Not_A_Name":           "invalid DNS name",
-		"--uplink up0,up0":                 "--uplink: up0 is given twice",
-		"--uplink a/b":                     "invalid device name \"a/b\"",
-		"--uplink up0 --workload up0":      "is also an uplink",
-		"--workers 0":                      "--workers: 0: give 1 to 64",
-		"--workers 2 --cpus 0":             "1 CPUs for 2 workers",
-		"--max-ports 0":                    "--max-ports: 0: give 1 to 16384",
-		"--manifests /nonexistent":         "--manifests: stat /nonexistent",
-		"--kubeconfig /nonexistent":        "--kubeconfig: stat /nonexistent",
-		"--manifests /tmp --in-cluster":    "2 given",
-		"--manifests /tmp --kubeconfig /x": "2 given",
-		"now":                              "unknown command \"now\"",
-		"--bogus":                          "unknown flag: --bogus",
+		"-o xml":                      "--output \"xml\": give table, json or yaml",
+		"--node-name Not_A_Name":      "invalid DNS name",
+		"--uplink up0,up0":            "--uplink: up0 is given twice",
+		"--uplink a/b":                "invalid device name \"a/b\"",
+		"--uplink up0 --workload up0": "is also an uplink",
+		"--workers 0":                 "--workers: 0: give 1 to 64",
+		"--workers 2 --cpus 0":        "1 CPUs for 2 workers",
+		"--max-ports 0":               "--max-ports: 0: give 1 to 16384",
+		"--manifests /nonexistent":    "--manifests: stat /nonexistent",
+		"now":                         "unknown command \"now\"",
+		"--bogus":                     "unknown flag: --bogus",
 	} {
 		t.Run(line, func(t *testing.T) {
 			out, err := doctorSays(t, "doctor "+line)

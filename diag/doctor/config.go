@@ -41,11 +41,6 @@ func NewConfig(ctx context.Context, a agent.Config, workloads []string, given fu
 	}
 	c.Node, c.Uplinks, c.BPFFS, c.RunDir, c.Owner = a.NodeName, a.Uplinks, a.BPFFS, a.RunDir, a.Owner
 	c.Manifests, c.uplinkQueues = a.Manifests, a.UplinkQueues()
-	if c.Living == nil && (a.Kubeconfig != "" || a.InCluster) {
-		if c.api, err = newClient(a.Kubeconfig); err != nil {
-			return nil, fmt.Errorf("configure the client of the API server: %w", err)
-		}
-	}
 	c.MaxPorts, c.HugePages, c.Polling, c.FixedSource = a.MaxPorts, a.HugePages, a.Polling, a.FixedSource
 	c.AllowGeneric, c.Transport, c.UDPPort = a.AllowGeneric, a.Transport, a.UDPPort
 	if a.StateDir != "" {
@@ -149,9 +144,9 @@ func validate(a *agent.Config, workloads []string) error {
 			return fmt.Errorf("--workload: %s is also an uplink: remove it from one of them", name)
 		}
 	}
-	for flag, path := range map[string]string{"--manifests": a.Manifests, "--kubeconfig": a.Kubeconfig} {
-		if _, err := os.Stat(path); path != "" && err != nil {
-			return fmt.Errorf("%s: %w", flag, err)
+	if a.Manifests != "" {
+		if _, err := os.Stat(a.Manifests); err != nil {
+			return fmt.Errorf("--manifests: %w", err)
 		}
 	}
 	return nil

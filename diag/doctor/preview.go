@@ -4,7 +4,6 @@ package doctor
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -13,12 +12,11 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
-	"k8s.io/apimachinery/pkg/labels"
 
 	"picot.dev/picot/agent/device"
-	"picot.dev/picot/agent/external"
 	"picot.dev/picot/agent/keys"
 	"picot.dev/picot/agent/linkmon"
+	"picot.dev/picot/agent/manifests"
 	"picot.dev/picot/agent/ports"
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/agent/underlay"
@@ -31,6 +29,25 @@ import (
 // This file applies the agent's own rules while no agent runs. It only gathers their inputs: the packages of the
 // agent decide, and make the findings.
 
+// desired is the state that an agent would compute from the manifests.
+type desired struct {
+	model.State
+	findings finding.List // about rejected objects, or about the failure to read any
+}
+
+// readManifests reads the objects in a directory. It returns none if dir is empty.
+func readManifests(dir string) desired {
+	if dir == "" {
+		return desired{}
+	}
+	state, errs := manifests.Load(dir)
+	d := desired{State: state.State}
+	for _, e := range errs {
+		d.findings = append(d.findings, e.Finding())
+	}
+	return d
+}
+
 // previewer holds the inputs that several rules need.
 type previewer struct {
 	*Facts
@@ -41,8 +58,8 @@ type previewer struct {
 
 // preview sets f.Reported to the findings that an agent would report when it starts, and adds the devices that the
 // settings and the objects name.
-func (f *Facts) preview(ctx context.Context, c *Config) {
-	p := previewer{Facts: f, config: c, objects: readDesired(ctx, c), links: map[string]linkmon.Link{}}
+func (f *Facts) preview(c *Config) {
+	p := previewer{Facts: f, config: c, objects: readManifests(c.Manifests), links: map[string]linkmon.Link{}}
 	f.Reported = slices.Concat(p.objects.findings, c.Throttled)
 	f.Native = cmp.Or(p.objects.Nodes[c.Node].Transport, c.Transport) == model.Native
 	all, err := netlink.LinkList()
@@ -62,7 +79,6 @@ func (f *Facts) preview(ctx context.Context, c *Config) {
 	p.checkKey()
 	p.checkUplinks()
 	p.checkPorts()
-	p.checkExternalPorts()
 }
 
 func (p *previewer) report(f finding.Finding) { p.Reported = append(p.Reported, f) }
@@ -71,9 +87,9 @@ func (p *previewer) report(f finding.Finding) { p.Reported = append(p.Reported, 
 func (p *previewer) checkNodes() error {
 	c, nodes := p.config, p.objects.Nodes
 	_, exists := nodes[c.Node]
-	missing := underlay.OwnNodeMissing(c.Node, c.api != nil)
-	needed := len(c.Uplinks) > 0 || len(nodes) > 0 || p.Native || c.api != nil
-	if p.objects.known && !exists && needed && len(p.Reported.About(missing.Object)) == 0 {
+	missing := underlay.OwnNodeMissing(c.Node, false)
+	needed := len(c.Uplinks) > 0 || len(nodes) > 0 || p.Native
+	if c.Manifests != "" && !exists && needed && len(p.Reported.About(missing.Object)) == 0 {
 		p.report(missing)
 	}
 	k, err := routes.Open(nil)
@@ -93,12 +109,11 @@ func (p *previewer) checkNodes() error {
 	return err
 }
 
-// checkKey checks that spec.publicKey is this node's key, if the node needs the UDP transport. With an API server the
-// field may be empty.
+// checkKey checks that spec.publicKey is this node's key, if the node needs the UDP transport.
 func (p *previewer) checkKey() {
 	c := p.config
 	self, exists := p.objects.Nodes[c.Node]
-	if !exists || c.keyFile == "" || c.Manifests == "" && self.PublicKey.IsZero() {
+	if !exists || c.keyFile == "" {
 		return
 	}
 	id, err := keys.ReadIdentity(c.keyFile)
@@ -214,26 +229,4 @@ func (p *previewer) portFault(name string, e model.Endpoint) (_ finding.Finding,
 
 func (p *previewer) isUplink(name string) bool {
 	return slices.ContainsFunc(p.Devices, func(d Device) bool { return d.Name == name && d.Uplink })
-}
-
-func (p *previewer) isPort(name string) bool {
-	return slices.ContainsFunc(p.Devices, func(d Device) bool { return d.Name == name && !d.Uplink })
-}
-
-// checkExternalPorts checks the devices of the external ports that select this node.
-func (p *previewer) checkExternalPorts() {
-	var k device.Netlink
-	node := device.Node{Links: p.links, Addresses: p.objects.Nodes[p.config.Node].Addresses, IsUplink: p.isUplink, IsPort: p.isPort}
-	for name, n := range p.objects.Networks {
-		selector, err := labels.Parse(n.External.NodeSelector)
-		if !n.External.Enabled() || err != nil || !selector.Matches(labels.Set(p.objects.nodeLabels)) {
-			continue
-		}
-		x := device.External{Device: n.External.Device, VLAN: int(n.External.VLAN)}
-		if err := x.Check(k, node); err != nil {
-			p.report(external.Unusable(name, p.config.Node, err))
-		} else if use, err := k.NodeUse(p.links[x.Device].Index, nil); err == nil && x.VLAN == 0 && use.SLAAC.IsValid() {
-			p.report(external.Autoconfigured(name, x.Device, use.SLAAC))
-		}
-	}
 }

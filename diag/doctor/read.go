@@ -37,7 +37,7 @@ func read(ctx context.Context, c *Config, try func(routes.Owner) []Step) *Facts 
 	case g.Runs && g.Status.Node == c.Node:
 		f.useStatus(c)
 	case !g.Runs && !g.Denied && !g.elsewhere() && c.Silent == nil:
-		f.preview(ctx, c)
+		f.preview(c)
 	}
 	f.Routing = readRouting(c.Owner)
 	f.Steps = try(c.Owner)

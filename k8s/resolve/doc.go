@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package resolve decides which API objects take effect on a node, and reports why the others do
-// not. The agent uses it for the Kubernetes API (k8s/source) and for manifests (agent/manifests),
-// and so does picot doctor.
+// not. The agent uses it for the Kubernetes API (k8s/source) and for manifests (agent/manifests).
 //
 //	v1alpha1 object --Parse*--> one validated value --Resolver--> model.Delta and Problems
 //
@@ -26,9 +25,8 @@
 // a change does not depend on the number of objects that the change leaves alone.
 //
 // In a cluster the API server records the age of each object, and the agents write the static
-// bindings. Two types supply these facts to a Resolver elsewhere: a [Snapshot] adds the bindings
-// that no agent has written yet, and a [Standalone] also records ages, for manifests.
+// bindings. For manifests, a [Standalone] supplies both to a Resolver.
 //
-// The package does no I/O and takes no locks. Only one goroutine at a time may use a Resolver,
-// Snapshot or Standalone. The values that they return are immutable and may be shared.
+// The package does no I/O and takes no locks. Only one goroutine at a time may use a Resolver
+// or a Standalone. The values that they return are immutable and may be shared.
 package resolve

@@ -24,7 +24,7 @@ func withPort(name string, id, vlan int32) *v1alpha1.Network {
 func TestOneNetworkOwnsALink(t *testing.T) {
 	inUse := withPort("young", 2, 100)
 	inUse.Status.External = &v1alpha1.ExternalStatus{ExternalLink: inUse.Spec.External.ExternalLink}
-	r := NewSnapshot("")
+	r := newSnapshot("")
 	for _, step := range []struct {
 		what, name string
 		object     *v1alpha1.Network

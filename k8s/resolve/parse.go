@@ -17,8 +17,8 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
-// ParseNetwork validates a Network without regard to other objects. If it returns a problem that is not
-// Kept, the returned network is incomplete.
+// ParseNetwork validates a Network without regard to other objects. If it returns a problem, the returned
+// network is incomplete.
 func ParseNetwork(o *v1alpha1.Network) (model.Network, []model.Problem) {
 	p := problems{object: model.Ref{Kind: v1alpha1.KindNetwork, Name: o.Name}}
 	s := &o.Spec

@@ -38,7 +38,7 @@ func TestWhereAPolicyHolds(t *testing.T) {
 	}
 	undefine := do(func(r *Resolver) { r.SetDefinition("shop", "net", "", false) })
 	restart := func(old *Resolver) *Resolver {
-		r := NewSnapshot("n1").Resolver
+		r := newSnapshot("n1").Resolver
 		r.Remember(old.State())
 		return r
 	}
@@ -75,7 +75,7 @@ func TestWhereAPolicyHolds(t *testing.T) {
 		{"deleted", []step{typo, do(func(r *Resolver) { r.SetPolicy(key, nil) })}, "[] 0", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r, state := network("red")(network("blue")(NewSnapshot("n1").Resolver)), model.NewState()
+			r, state := network("red")(network("blue")(newSnapshot("n1").Resolver)), model.NewState()
 			for _, step := range c.steps {
 				r = step(r)
 				state.Apply(r.Take())
@@ -93,7 +93,7 @@ func TestWhereAPolicyHolds(t *testing.T) {
 
 // Every node sorts and logs these problems, and one records their Events at a rate that all tenants share.
 func TestNamespaceHasFewReportedPolicies(t *testing.T) {
-	r := NewSnapshot("n1").Resolver
+	r := newSnapshot("n1").Resolver
 	key := func(namespace string, i int) model.PolicyKey {
 		return model.PolicyKey{Namespace: namespace, Name: fmt.Sprintf("p%03d", i)}
 	}

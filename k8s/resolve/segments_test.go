@@ -122,7 +122,7 @@ func TestNodesAgreeOnTheSegmentsOfManifests(t *testing.T) {
 }
 
 func TestPodHasItsLatestKnownLabels(t *testing.T) {
-	k, s := podKey("a"), NewSnapshot("n1")
+	k, s := podKey("a"), newSnapshot("n1")
 	s.SetNetwork("red", &v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red"}, Spec: v1alpha1.NetworkSpec{ID: 1, NamespaceSelector: &v1alpha1.NamespaceSelector{}}})
 	set := func() { s.SetEndpoint(k, podEndpoint("a", 9)) }
 	entry := func(segment uint32, p model.Profile) func() {
@@ -135,7 +135,7 @@ func TestPodHasItsLatestKnownLabels(t *testing.T) {
 		want model.Profile // unknown if the endpoint must not be in effect
 	}{
 		{"at its start", set, "app=old;"},
-		{"an entry from before labels existed", entry(7, ""), "app=old;"},
+		{"an entry with another segment", entry(7, ""), "app=old;"},
 		{"the entry of the previous agent", entry(9, "app=stored;"), "app=stored;"},
 		{"a later pod of the same name", func() { s.SetPodProfile(k, "other", "app=other;") }, "app=stored;"},
 		{"the Pod", func() { s.SetPodProfile(k, "id", "app=new;") }, "app=new;"},

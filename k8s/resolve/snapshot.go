@@ -12,18 +12,18 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
-// Snapshot is a Resolver for objects that are read only once. It stores the bindings itself, and
+// snapshot is a Resolver for objects that are read only once. It stores the bindings itself, and
 // adds the static bindings that the agent would write for the endpoints. Set the objects, then call
-// Result once.
-type Snapshot struct {
+// bindEndpoints and result once.
+type snapshot struct {
 	*Resolver
 	store bindingMap
 }
 
-// NewSnapshot returns an empty Snapshot for the endpoints of one node.
-func NewSnapshot(node string) *Snapshot {
+// newSnapshot returns an empty snapshot for the endpoints of one node.
+func newSnapshot(node string) *snapshot {
 	store := bindingMap{}
-	return &Snapshot{New(node, store), store}
+	return &snapshot{New(node, store), store}
 }
 
 // bindingMap stores bindings by network and key. It implements [Bindings].
@@ -32,36 +32,17 @@ type bindingMap map[string]map[model.Key]*model.Binding
 func (m bindingMap) Binding(k model.Key) *model.Binding      { return m[k.Network][k] }
 func (m bindingMap) Keys(network string) iter.Seq[model.Key] { return maps.Keys(m[network]) }
 
-// NeededBindings returns the keys of the bindings that the caller must pass to SetBinding, so that conflicts
-// can be resolved. These are the MACs and addresses of the endpoints, and the gateway addresses of their
-// networks. Call it after setting the Networks, Namespaces and NetworkEndpoints.
-func (s *Snapshot) NeededBindings() []model.Key {
-	s.ResolveNetworks()
-	keys := slices.Collect(maps.Keys(s.claimed))
-	for name := range s.Hosted() {
-		for _, a := range s.networks[name].Gateway.Addresses {
-			keys = append(keys, model.AddrKey(name, a))
-		}
-	}
-	return keys
-}
-
 // SetBinding stores a binding. It must be either a valid, complete binding or a Neighbor that reserves an
 // address for an endpoint.
-func (s *Snapshot) SetBinding(k model.Key, b model.Binding) {
+func (s *snapshot) SetBinding(k model.Key, b model.Binding) {
 	if s.store[k.Network] == nil {
 		s.store[k.Network] = map[model.Key]*model.Binding{}
 	}
 	s.ChangeBinding(k, func() { s.store[k.Network][k] = &b })
 }
 
-// Result returns the desired state, and the problems sorted by object.
-func (s *Snapshot) Result() (model.State, []model.Problem) {
-	s.bindEndpoints(nil)
-	return s.result()
-}
-
-func (s *Snapshot) result() (model.State, []model.Problem) {
+// result returns the desired state, and the problems sorted by object.
+func (s *snapshot) result() (model.State, []model.Problem) {
 	s.ForgetPrevious(v1alpha1.KindSRv6Node)
 	state := model.NewState()
 	state.Apply(s.Take())
@@ -76,7 +57,7 @@ func (s *Snapshot) result() (model.State, []model.Problem) {
 //
 // The argument "previous" holds the Neighbors of the last result, so that endpoints keep the addresses that
 // they already have.
-func (s *Snapshot) bindEndpoints(previous map[model.Key]*model.Binding) {
+func (s *snapshot) bindEndpoints(previous map[model.Key]*model.Binding) {
 	s.ResolveNetworks()
 	var holders []*Endpoint
 	for _, e := range s.oldestFirst(slices.Collect(maps.Keys(s.endpoints))) {
@@ -108,7 +89,7 @@ func (s *Snapshot) bindEndpoints(previous map[model.Key]*model.Binding) {
 
 // bind creates a static binding of the MAC or address k for the endpoint e, and returns true. It returns
 // false if a static binding of another owner already exists.
-func (s *Snapshot) bind(e *Endpoint, k model.Key) bool {
+func (s *snapshot) bind(e *Endpoint, k model.Key) bool {
 	if s.blockingBinding(e, k) != nil {
 		return false
 	}

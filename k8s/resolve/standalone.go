@@ -77,7 +77,7 @@ func (s *Standalone) Resolve(c Candidates) (model.State, []model.Problem) {
 		}
 		return Age{Created: s.created[x]}
 	}
-	r := NewSnapshot("")
+	r := newSnapshot("")
 	r.previous.Nodes = s.fallbackNodes(c.Nodes)
 	for _, n := range c.Networks {
 		r.putNetwork(n.Name, &networkRow{Network: n, age: age(identity{object: networkRef(n.Name), id: n.ID}), valid: true, selector: labels.Everything()})
@@ -113,7 +113,7 @@ func (s *Standalone) Resolve(c Candidates) (model.State, []model.Problem) {
 }
 
 // addNamespaces stores the labels of all namespaces that the candidates mention.
-func (s *Snapshot) addNamespaces(c *Candidates) {
+func (s *snapshot) addNamespaces(c *Candidates) {
 	add := func(name string) {
 		n, written := c.Namespaces[name]
 		if !written && name != "" {
@@ -160,7 +160,7 @@ func (s *Standalone) fallbackNodes(nodes []model.Node) map[string]model.Node {
 // addExplicit stores the binding of an FDBEntry or Neighbor manifest, or returns why it cannot.
 // The binding of an endpoint takes precedence, just as an API server refuses to create a second
 // object for one key.
-func (s *Snapshot) addExplicit(k model.Key, b model.Binding) *model.Problem {
+func (s *snapshot) addExplicit(k model.Key, b model.Binding) *model.Problem {
 	self := model.Ref{Kind: k.Kind(), Name: k.Name()}
 	n, ok := s.Network(k.Network)
 	switch {

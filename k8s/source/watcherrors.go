@@ -63,7 +63,7 @@ func (s *Source) WatchFindings(listed bool) (all finding.List) {
 	}
 	for code, names := range resources {
 		slices.Sort(names)
-		f := ReadFailed(s.opts.Client, oldest[code].err)
+		f := readFailed(s.opts.Client, oldest[code].err)
 		f.Cause = strings.Join(slices.Compact(names), ", ") + ": " + f.Cause
 		if !listed || code == finding.CRDMissing || time.Since(oldest[code].since) >= WatchFailureTimeout {
 			f.Severity = finding.Unready
@@ -73,8 +73,8 @@ func (s *Source) WatchFindings(listed bool) (all finding.List) {
 	return all.Sorted()
 }
 
-// ReadFailed returns the finding for a failed attempt to read objects from an API server. Any goroutine may call it.
-func ReadFailed(api *client.Client, err error) finding.Finding {
+// readFailed returns the finding for a failed attempt to read objects from an API server.
+func readFailed(api *client.Client, err error) finding.Finding {
 	f := watchFinding(err)
 	f.Object, f.Severity = model.Ref{Kind: "APIServer", Name: api.Server()}, finding.Problem
 	return f

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package doctor
+package manifests_test
 
 import (
 	"encoding/json"
@@ -14,7 +14,6 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"picot.dev/picot/agent/checkpoint"
 	"picot.dev/picot/agent/manifests"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab/testnet"
@@ -102,9 +101,8 @@ func follow(t *testing.T, api *client.Client, node string) *source.Source {
 	return s
 }
 
-// inCluster makes the writes in a cluster, and returns the results of node1's agent and of doctor.
-func inCluster(t *testing.T, c conflict) (agent, doctor outcome) {
-	config := &Config{Node: "node1", RunDir: t.TempDir()}
+// inCluster makes the writes in a cluster, and returns the result of node1's agent.
+func inCluster(t *testing.T, c conflict) (agent outcome) {
 	apisim.Test(t, func(t *testing.T) {
 		server := apisim.New()
 		api, err := client.New(server.Link().Config())
@@ -123,22 +121,18 @@ func inCluster(t *testing.T, c conflict) (agent, doctor outcome) {
 		}
 		time.Sleep(10 * time.Second)
 
-		state, file := model.NewState(), checkpoint.New(config.RunDir, config.Node)
+		state := model.NewState()
 		delta, _ := s.Take()
 		state.Apply(delta)
-		file.Note(delta, &state)
-		testnet.Must(t, file.Flush(state))
 		var problems []string
 		for _, list := range s.Problems() {
 			for _, p := range list {
 				problems = append(problems, finding.Of(p).String())
 			}
 		}
-		w, err := resolveCluster(t.Context(), config, api)
-		testnet.Must(t, err)
-		agent, doctor = outcomeOf(state, problems), outcomeOf(w.State, w.findings.Strings())
+		agent = outcomeOf(state, problems)
 	})
-	return agent, doctor
+	return agent
 }
 
 // inManifests makes the writes in a directory that an agent watches, and returns the agent's result.
@@ -176,18 +170,6 @@ func wantLoser(t *testing.T, o outcome, want string) {
 	}
 }
 
-func TestDoctorNamesTheObjectThatTheAgentRejected(t *testing.T) {
-	for _, c := range conflicts() {
-		t.Run(c.name, func(t *testing.T) {
-			agent, doctor := inCluster(t, c)
-			wantLoser(t, agent, c.want)
-			if !reflect.DeepEqual(doctor, agent) {
-				t.Errorf("doctor has %+v\nthe agent  %+v", doctor, agent)
-			}
-		})
-	}
-}
-
 func TestManifestsResolveLikeTheAPI(t *testing.T) {
 	for i, c := range conflicts() {
 		t.Run(c.name, func(t *testing.T) {
@@ -197,7 +179,9 @@ func TestManifestsResolveLikeTheAPI(t *testing.T) {
 				problems = append(problems, finding.Of(e.Problem).String())
 			}
 			got := outcomeOf(state.State, problems)
-			if want, _ := inCluster(t, conflicts()[i]); !reflect.DeepEqual(got, want) {
+			want := inCluster(t, conflicts()[i])
+			wantLoser(t, want, c.want)
+			if !reflect.DeepEqual(got, want) {
 				t.Errorf("manifests give %+v\nthe API gives  %+v", got, want)
 			}
 		})
