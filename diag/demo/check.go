@@ -33,7 +33,7 @@ type Result struct {
 // Names returns the names of all checks, in the order in which they run.
 func Names() []string {
 	var names []string
-	for _, s := range steps() {
+	for _, s := range slices.Concat(steps(), nativeSteps()) {
 		names = append(names, s.name)
 	}
 	return names
@@ -44,6 +44,7 @@ type step struct {
 	run  func(*Cluster, context.Context) (detail string, err error)
 }
 
+// steps returns the checks of the cluster with the default transport.
 func steps() []step {
 	all := []step{{"agents-ready", (*Cluster).ready}}
 	for _, family := range []int{4, 6} {
@@ -62,6 +63,7 @@ func steps() []step {
 	}
 	return append(all,
 		step{"checksums", (*Cluster).checksums},
+		step{"underlay-encrypted", (*Cluster).encrypted},
 		step{"isolation-same-addresses", (*Cluster).sameAddresses},
 		step{"isolation-unreachable", (*Cluster).unreachable},
 		step{"isolation-ping-blue", (*Cluster).pingBlue},
@@ -69,6 +71,18 @@ func steps() []step {
 		step{"accounting-node1", func(c *Cluster, ctx context.Context) (string, error) { return c.account(ctx, c.Nodes[0]) }},
 		step{"accounting-node2", func(c *Cluster, ctx context.Context) (string, error) { return c.account(ctx, c.Nodes[1]) }},
 	)
+}
+
+// nativeSteps returns the checks of the cluster with native SRv6.
+func nativeSteps() []step {
+	return []step{
+		{"native-agents-ready", (*Cluster).ready},
+		{"native-srv6", (*Cluster).nativeSRv6},
+		{"native-tcp", func(c *Cluster, ctx context.Context) (string, error) { return bothWays(ctx, c.Red[0], c.Red[2], 6) }},
+		{"native-not-delivered", (*Cluster).notDelivered},
+		{"native-accounting-node1", func(c *Cluster, ctx context.Context) (string, error) { return c.account(ctx, c.Nodes[0]) }},
+		{"native-accounting-node2", func(c *Cluster, ctx context.Context) (string, error) { return c.account(ctx, c.Nodes[1]) }},
+	}
 }
 
 func where(cross bool) string {
@@ -90,14 +104,18 @@ func target(cross bool) int {
 // stepTimeout limits each check, in case a broken cluster makes the check hang. readyTimeout limits the wait
 // for each agent to become ready.
 const (
-	stepTimeout  = time.Minute
-	readyTimeout = 30 * time.Second
+	stepTimeout  = 4 * time.Minute
+	readyTimeout = time.Minute
 )
 
-// Check runs all checks, and calls report with each result unless report is nil. After a failed check it
-// continues only if at least one agent has a port that is up. If ctx ends, it stops and adds a failed check
+// Check runs the checks of the default transport, and calls report with each result unless report is nil. After a failed
+// check it continues only if at least one agent has a port that is up. If ctx ends, it stops and adds a failed check
 // named "interrupted".
 func (c *Cluster) Check(ctx context.Context, report func(Check)) Result {
+	return c.run(ctx, steps(), report)
+}
+
+func (c *Cluster) run(ctx context.Context, steps []step, report func(Check)) Result {
 	r := Result{OK: true, Checks: []Check{}}
 	add := func(check Check) {
 		r.Checks = append(r.Checks, check)
@@ -106,7 +124,7 @@ func (c *Cluster) Check(ctx context.Context, report func(Check)) Result {
 			report(check)
 		}
 	}
-	for _, step := range steps() {
+	for _, step := range steps {
 		bounded, cancel := context.WithTimeout(ctx, stepTimeout)
 		detail, err := step.run(c, bounded)
 		cancel()
@@ -278,7 +296,7 @@ func missingTools() error {
 func bothWays(ctx context.Context, a, b *lab.Pod, family int) (string, error) {
 	const mebibytes = 8
 	for _, p := range []pair{{a, b}, {b, a}} {
-		connecting, cancel := context.WithTimeout(ctx, 5*time.Second)
+		connecting, cancel := context.WithTimeout(ctx, time.Minute)
 		client, server, err := lab.Connect(connecting, p.from, p.to, address(p.to, family))
 		cancel()
 		if err == nil {

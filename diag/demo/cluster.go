@@ -8,6 +8,7 @@ import (
 	"os"
 
 	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/model"
 )
 
 // Cluster is the demo's two nodes and eight pods.
@@ -23,6 +24,9 @@ type Cluster struct {
 
 const portsPerNode = 4
 
+// podMTU is the MTU of the pods. It fits both transports on the lab's underlay, which has IPv6 and an MTU of 1500.
+const podMTU = 1500 - model.SRv6Overhead - model.UDPOverhead6
+
 var networks = []struct {
 	name string
 	id   int
@@ -32,20 +36,20 @@ var networks = []struct {
 func Build(l *lab.Lab) (*Cluster, error) {
 	c := &Cluster{Lab: l, OnlyBlue: "10.0.0.99"}
 	for range 2 {
-		n, err := l.AddNode(lab.NodeOptions{})
+		n, err := l.AddNode(lab.NodeOptions{Args: []string{"--max-ports=8"}}) // an agent with less memory starts faster
 		if err != nil {
 			return nil, err
 		}
 		c.Nodes = append(c.Nodes, n)
 	}
 	for _, net := range networks {
-		if err := l.AddNetwork(net.name, net.id, []string{"10.0.0.0/24", "fd00:10::/64"}, "mtu: 1446"); err != nil {
+		if err := l.AddNetwork(net.name, net.id, []string{"10.0.0.0/24", "fd00:10::/64"}, fmt.Sprint("mtu: ", podMTU)); err != nil {
 			return nil, err
 		}
 		for i := range 4 {
 			node, letter := i/2+1, string(rune('a'+i%2))
 			o := lab.PodOptions{
-				Name: fmt.Sprintf("%s-%d%s", net.name, node, letter), Node: c.Nodes[node-1], Network: net.name,
+				Name: fmt.Sprintf("%s-%d%s", net.name, node, letter), Node: c.Nodes[node-1], Network: net.name, MTU: podMTU,
 				MAC:       fmt.Sprintf("02:00:00:00:0%d:0%s", node, letter),
 				Addresses: []string{fmt.Sprintf("10.0.0.%d%d", node, i%2+1), fmt.Sprintf("fd00:10::%d%d", node, i%2+1)},
 			}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/labstore"
 )
 
@@ -25,14 +26,16 @@ type Options struct {
 	Kubeconfig string
 }
 
-// Run builds the demo cluster, checks it and removes it, also after a failure or when ctx ends. A failed
-// check only sets Result.OK to false; an error means that the cluster could not be built or removed. Run
-// returns the cluster only if Options.Keep left it running.
+// Run builds the demo cluster with the agents' default transport, and checks it. It then does the same with a second
+// cluster that uses native SRv6. It removes both, also after a failure or when ctx ends.
+//
+// A failed check only sets Result.OK to false; an error means that a cluster could not be built or removed. Run
+// returns the first cluster only if Options.Keep left it running.
 func Run(ctx context.Context, o Options) (r Result, kept *Cluster, err error) {
 	if err := missingTools(); err != nil {
 		return r, nil, err
 	}
-	options := lab.Options{Log: o.Log, ExtraMTU: lab.RoomForUDP}
+	options := lab.Options{Log: o.Log}
 	if options.Picot, err = lab.FindPicot(o.Picot); err != nil {
 		return r, nil, err
 	}
@@ -50,14 +53,19 @@ func Run(ctx context.Context, o Options) (r Result, kept *Cluster, err error) {
 			err = errors.Join(err, l.Close())
 		}
 	}()
-	c, err := Build(l)
-	if err == nil {
-		err = c.Start(ctx)
-	}
+	c, err := start(ctx, l)
 	if err != nil {
 		return r, nil, err
 	}
 	r = c.Check(ctx, o.OnCheck)
+	if ctx.Err() == nil {
+		native, err := runNative(ctx, options.Picot, o)
+		r.Checks = append(r.Checks, native.Checks...)
+		r.OK = r.OK && native.OK
+		if err != nil {
+			return r, nil, err
+		}
+	}
 	if o.Keep && ctx.Err() == nil {
 		if err := l.Keep(); err != nil {
 			return r, nil, err
@@ -65,6 +73,30 @@ func Run(ctx context.Context, o Options) (r Result, kept *Cluster, err error) {
 		return r, c, nil
 	}
 	return r, nil, nil
+}
+
+// start builds the demo's cluster in an empty lab, and starts its agents.
+func start(ctx context.Context, l *lab.Lab) (*Cluster, error) {
+	c, err := Build(l)
+	if err != nil {
+		return nil, err
+	}
+	return c, c.Start(ctx)
+}
+
+// runNative builds, checks and removes a cluster that uses native SRv6. That cluster always reads manifest files,
+// because its objects have the same names as those of the first.
+func runNative(ctx context.Context, picot string, o Options) (r Result, err error) {
+	l, err := lab.New(ctx, lab.Options{Picot: picot, Log: o.Log, Transport: model.Native})
+	if err != nil {
+		return r, err
+	}
+	defer func() { err = errors.Join(err, l.Close()) }()
+	c, err := start(ctx, l)
+	if err != nil {
+		return r, err
+	}
+	return c.run(ctx, nativeSteps(), o.OnCheck), nil
 }
 
 // Hints prints commands with which the user can explore a cluster that was left running. picotLab is the
@@ -80,7 +112,7 @@ func (c *Cluster) Hints(w io.Writer, picotLab string) {
                        %s show fdb --run-dir %s
                        %s show drops --run-dir %s
   frames on the wire   nsenter --net=%s tshark -i %s -V
-                       (while the ping above runs; its frames are SRv6 between the nodes)
+                       (while the ping above runs; the nodes send its frames encrypted, in UDP)
   manifests            %s/*.yaml  (edit them: the agents apply the changes)
   logs                 tail -f %s
 `, pod.Netns(), far.IP4(), pod.Netns(),
@@ -93,7 +125,7 @@ func (c *Cluster) Hints(w io.Writer, picotLab string) {
 	fmt.Fprintf(w, "\nTo remove it:\n\n  %s demo --down %s\n", picotLab, c.Lab.Tag())
 }
 
-const downTimeout = 30 * time.Second
+const downTimeout = 2 * time.Minute
 
 // Down removes the named clusters that earlier runs left running, or all of them if names is empty. It prints
 // a line to w for each cluster.

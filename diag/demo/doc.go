@@ -9,6 +9,8 @@
 //	blue-1a  same    ├                                        ┤ blue-2a
 //	blue-1b  as red  ┘                                        └ blue-2b
 //
+// The agents use their default transport, UDP. [Run] then checks native SRv6 in a second cluster of the same form.
+//
 // [Build] creates the cluster, [Cluster.Start] starts its agents, and [Cluster.Check] runs the checks. Call
 // them from one goroutine.
 package demo

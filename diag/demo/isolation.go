@@ -101,23 +101,28 @@ func (c *Cluster) unreachable(ctx context.Context) (string, error) {
 		return "", err
 	}
 	defer all.close()
-	for _, from := range []*lab.Pod{c.Red[1], c.Red[2]} {
+	err = inParallel([]*lab.Pod{c.Red[1], c.Red[2]}, func(from *lab.Pod) error {
 		// This ping must get no replies, so ignore the error that reports missing replies.
 		if got, _ := echoes(ctx, from, at, count, 2*time.Second, marker); got != 0 {
-			return "", fmt.Errorf("%s of network blue answered %d pings of %s", at, got, from.Name)
+			return fmt.Errorf("%s of network blue answered %d pings of %s", at, got, from.Name)
+		}
+		return nil
+	})
+	if err != nil {
+		return "", err
+	}
+	for _, from := range []*lab.Pod{c.Blue[1], c.Blue[2]} {
+		if _, err := echoes(ctx, from, at, count, pingWait, nil); err != nil {
+			return "", fmt.Errorf("%s does not reach %s in its own network: %w", from.Name, at, err)
 		}
 	}
+	// The blue pings were sent later than the red ones, so a misdirected red frame has arrived by now.
 	if err := all.drain(); err != nil {
 		return "", err
 	}
 	for _, w := range all {
 		if n := w.with(marker); n != 0 {
 			return "", fmt.Errorf("%s saw %d red frames", w.name, n)
-		}
-	}
-	for _, from := range []*lab.Pod{c.Blue[1], c.Blue[2]} {
-		if _, err := echoes(ctx, from, at, count, pingWait, nil); err != nil {
-			return "", fmt.Errorf("%s does not reach %s in its own network: %w", from.Name, at, err)
 		}
 	}
 	return fmt.Sprintf("%s, a blue pod's: answers blue pods on both nodes, no red one", at), nil

@@ -36,7 +36,10 @@ func address(p *lab.Pod, family int) netip.Addr {
 	return p.IP6()
 }
 
-const pingCount = 10
+const (
+	pingCount = 10
+	pingSize  = 100 // in bytes
+)
 
 // pings sends echo requests between all pairs of pods, and checks that each request gets exactly one reply.
 func pings(ctx context.Context, all []pair, family int) (string, error) {
@@ -51,15 +54,15 @@ func pings(ctx context.Context, all []pair, family int) (string, error) {
 }
 
 // pingWait is how long the demo waits for a reply that must arrive, even on a busy machine.
-const pingWait = 10 * time.Second
+const pingWait = time.Minute
 
 // echoes sends count echo requests whose data consists of the bytes in marker, and returns the number of
 // replies. It returns an error unless each request got exactly one reply within the duration "wait".
 func echoes(ctx context.Context, from *lab.Pod, to netip.Addr, count int, wait time.Duration, marker []byte) (answered int, err error) {
-	o := ping.Options{Count: count, Interval: 100 * time.Millisecond, Wait: wait, Pattern: marker}
+	o := ping.Options{Count: count, Interval: 20 * time.Millisecond, Wait: wait, Pattern: marker}
 	var r ping.Result
 	err = from.Do(func() error {
-		results, err := ping.Run(ctx, o, ping.Target{Addr: to, Size: 100})
+		results, err := ping.Run(ctx, o, ping.Target{Addr: to, Size: pingSize})
 		r = results[0]
 		return cmp.Or(err, r.SendErr)
 	})

@@ -12,6 +12,7 @@ import (
 
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -65,16 +66,26 @@ func kinds() []kind {
 }
 
 // notDelivered sends, from one pod, several frames of each type that a switch would flood. It checks that the
-// agent counts them under the right drop reason, and that neither the other pods nor the underlay see any of
-// them.
+// agent counts them under the right drop reason, and that no other pod sees any of them. With native SRv6, whose
+// packets a capture can read, it also checks the underlay.
 func (c *Cluster) notDelivered(ctx context.Context) (string, error) {
 	const count = 10
 	from := c.Red[0]
-	all, err := c.watchAll(from)
+	all, err := watchPods(from, c.Red, c.Blue)
 	if err != nil {
 		return "", err
 	}
 	defer all.close()
+	observers := "the 7 other pods"
+	if c.Lab.Transport() == model.Native {
+		underlay, err := c.watchUnderlay()
+		if err != nil {
+			return "", err
+		}
+		defer underlay.close()
+		all = slices.Concat(all, underlay)
+		observers += " and the underlay"
+	}
 	before, err := traffic(ctx, from)
 	if err != nil {
 		return "", err
@@ -115,25 +126,8 @@ func (c *Cluster) notDelivered(ctx context.Context) (string, error) {
 			}
 		}
 	}
-	return fmt.Sprintf("%d of each kind sent, ended at the port: %s; seen by the 7 other pods and the underlay: 0",
-		count, strings.Join(seen, ", ")), nil
-}
-
-func (c *Cluster) watchAll(but *lab.Pod) (watchers, error) {
-	all, err := watchPods(but, c.Red, c.Blue)
-	for _, n := range c.Nodes {
-		if err != nil {
-			break
-		}
-		var w *watcher
-		if w, err = watch("the underlay of "+n.Name, c.Lab.Underlay().Do, n.RouterIf); err == nil {
-			all = append(all, w)
-		}
-	}
-	if err != nil {
-		all.close()
-	}
-	return all, err
+	return fmt.Sprintf("%d of each kind sent, ended at the port: %s; seen by %s: 0",
+		count, strings.Join(seen, ", "), observers), nil
 }
 
 func traffic(ctx context.Context, p *lab.Pod) (status.Traffic, error) {

@@ -81,9 +81,12 @@ func (w *watcher) drain() error {
 
 // with counts the captured frames that contain marker. It searches the whole frame, so it also
 // finds the marker in encapsulated frames.
-func (w *watcher) with(marker []byte) int {
+func (w *watcher) with(marker []byte) int { return containing(w.frames, marker) }
+
+// containing counts the frames that contain marker.
+func containing(frames [][]byte, marker []byte) int {
 	n := 0
-	for _, f := range w.frames {
+	for _, f := range frames {
 		if bytes.Contains(f, marker) {
 			n++
 		}

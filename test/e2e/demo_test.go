@@ -20,9 +20,10 @@ import (
 	"picot.dev/picot/diag/demo"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
 )
 
-const demoTimeout = 3 * time.Minute // of a very busy machine
+const demoTimeout = 10 * time.Minute // only a demo that hangs takes that long
 
 // demoCommand returns the command "picot-lab demo" with further arguments.
 func demoCommand(t *testing.T, args ...string) *exec.Cmd {
@@ -109,9 +110,10 @@ func TestDemoEveryCheckHolds(t *testing.T) {
 	}
 	want := []string{
 		"agents-ready", "ping-v4-same-node", "ping-v4-cross-node", "ping-v6-same-node", "ping-v6-cross-node",
-		"tcp-v4-same-node", "tcp-v4-cross-node", "tcp-v6-same-node", "tcp-v6-cross-node", "checksums",
+		"tcp-v4-same-node", "tcp-v4-cross-node", "tcp-v6-same-node", "tcp-v6-cross-node", "checksums", "underlay-encrypted",
 		"isolation-same-addresses", "isolation-unreachable", "isolation-ping-blue", "not-delivered",
 		"accounting-node1", "accounting-node2",
+		"native-agents-ready", "native-srv6", "native-tcp", "native-not-delivered", "native-accounting-node1", "native-accounting-node2",
 	}
 	if got := names(r.Checks); !slices.Equal(got, want) || !slices.Equal(demo.Names(), want) {
 		t.Errorf("checks %q\nwant   %q", got, want)
@@ -119,33 +121,45 @@ func TestDemoEveryCheckHolds(t *testing.T) {
 	nothingLeft(t, cmd.Process.Pid)
 }
 
-// A pod no one declared fails exactly the checks that need it.
-func TestDemoSaysWhatIsBroken(t *testing.T) {
-	t.Parallel()
-	c, err := demo.Build(newLab(t, lab.Routed))
+// failedChecks builds the demo's cluster in a lab with the given transport, and calls prepare before the agents start.
+// It returns the checks that fail.
+func failedChecks(t *testing.T, transport model.Transport, prepare func(*demo.Cluster)) []demo.Check {
+	t.Helper()
+	c, err := demo.Build(newLabWith(t, lab.Options{Transport: transport}))
 	testnet.Must(t, err)
-	testnet.Must(t, c.Red[3].RemoveEndpoint())
+	prepare(c)
 	ctx := testnet.Within(t, demoTimeout)
 	testnet.Must(t, c.Start(ctx))
 	r := c.Check(ctx, nil)
 	if r.OK {
-		t.Error("ok without the endpoint of red-2b")
+		t.Error("the demo reports success")
 	}
-	var failed []string
-	for _, check := range r.Checks {
-		if !check.OK {
-			failed = append(failed, check.Name)
-			t.Logf("%s: %s", check.Name, check.Detail)
-		}
+	return slices.DeleteFunc(r.Checks, func(check demo.Check) bool { return check.OK })
+}
+
+// A pod without its IPv6 address fails exactly the checks that need that address.
+func TestDemoSaysWhatIsBroken(t *testing.T) {
+	t.Parallel()
+	failed := failedChecks(t, model.UDP, func(c *demo.Cluster) {
+		_, err := c.Red[3].Run(t.Context(), "ip", "-6", "address", "flush", "scope", "global")
+		testnet.Must(t, err)
+	})
+	if want := []string{"ping-v6-same-node", "ping-v6-cross-node"}; !slices.Equal(names(failed), want) {
+		t.Errorf("failed: %+v\nwant:   %q", failed, want)
 	}
-	want := []string{"agents-ready", "ping-v4-same-node", "ping-v4-cross-node", "ping-v6-same-node", "ping-v6-cross-node"}
-	if !slices.Equal(failed, want) {
-		t.Errorf("failed: %q\nwant:   %q", failed, want)
-	}
-	for _, check := range r.Checks {
-		if strings.HasPrefix(check.Name, "ping-") && !strings.Contains(check.Detail, "red-2b") {
+	for _, check := range failed {
+		if !strings.Contains(check.Detail, "red-2b") {
 			t.Errorf("%s does not name the pod: %s", check.Name, check.Detail)
 		}
+	}
+}
+
+// Native SRv6 is readable, so it must fail the demo's check of the encryption, and no other.
+func TestDemoNoticesAReadableUnderlay(t *testing.T) {
+	t.Parallel()
+	failed := failedChecks(t, model.Native, func(*demo.Cluster) {})
+	if len(failed) != 1 || failed[0].Name != "underlay-encrypted" || !strings.Contains(failed[0].Detail, "the router reads") {
+		t.Errorf("failed: %+v, want only underlay-encrypted", failed)
 	}
 }
 
@@ -189,6 +203,7 @@ func TestDemoInterrupted(t *testing.T) {
 		"while it pings":   {"agents-ready", syscall.SIGINT},
 		"in a TCP stream":  {"ping-v6-cross-node", syscall.SIGTERM},
 		"while it watches": {"checksums", syscall.SIGTERM},
+		"with native SRv6": {"native-agents-ready", syscall.SIGINT},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cmd := started(t, c.at)

@@ -46,7 +46,8 @@ func demoCommand() *cobra.Command {
 		Long: `Run a demo cluster on this machine, in network namespaces: two nodes with a router
 between them, and on each node two pods in network red and two in network blue with the
 same MACs and addresses. Two real agents connect them. The demo then checks ping and TCP,
-and that frames which must not arrive do not.
+that the router can read none of the traffic, and that frames which must not arrive do not.
+A second cluster then shows native SRv6 over AF_XDP.
 
 Everything is removed at the end, also after Ctrl-C or a failure. The exit status is 0 if
 all checks pass. Needs root.`,
