@@ -193,8 +193,8 @@ func (l *lane) run(ctx context.Context, load gen.Load) (s sample, err error) {
 	}
 	s.elapsed, s.offered = result.Elapsed, result.Frames
 	// Wait up to two seconds for the frames that are still in flight. They normally arrive within
-	// milliseconds.
-	deadline := time.Now().Add(2 * time.Second)
+	// milliseconds. On a busy machine the forwarder may not have run yet, so wait much longer for the first frame.
+	ended := time.Now()
 	for {
 		after, err := l.sink.Counts()
 		if err != nil {
@@ -207,7 +207,7 @@ func (l *lane) run(ctx context.Context, load gen.Load) (s sample, err error) {
 		if known {
 			s.lost = int64(sent-sentBefore) - int64(frames)
 		}
-		if settled && s.lost == 0 || time.Now().After(deadline) {
+		if (settled && s.lost == 0) || waitedEnough(ended, frames) {
 			break
 		}
 		time.Sleep(5 * time.Millisecond)
@@ -216,6 +216,14 @@ func (l *lane) run(ctx context.Context, load gen.Load) (s sample, err error) {
 		return s, fmt.Errorf("%s: %w, %d frames offered", l.name, errNothingArrived, s.offered)
 	}
 	return s, nil
+}
+
+// waitedEnough reports whether a benchmark may stop waiting for the frames that it has sent until the given time.
+func waitedEnough(since time.Time, arrived uint64) bool {
+	if arrived == 0 {
+		return time.Since(since) > patience
+	}
+	return time.Since(since) > 2*time.Second
 }
 
 // onCPU runs f on a new thread that is bound to one CPU.

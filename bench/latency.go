@@ -159,7 +159,7 @@ func (s *session) answerLatency(ctx context.Context) (err error) {
 	var st [2]*packetSocket
 	for i := range st {
 		// The timeout is long, because a late answer would count as the answer to the next request.
-		if st[i], err = newPacketSocket(ws[i].from, ws[i].sourceIfx, 10*time.Second); err != nil {
+		if st[i], err = newPacketSocket(ws[i].from, ws[i].sourceIfx, patience); err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, st[i].close()) }()

@@ -259,11 +259,12 @@ func (a *liveAgent) through(ctx context.Context, st *stream, send func() (gen.Re
 		return p, err
 	}
 	var after delivery
-	for deadline := time.Now().Add(2 * time.Second); ; time.Sleep(5 * time.Millisecond) {
+	for ended := time.Now(); ; time.Sleep(5 * time.Millisecond) {
 		if after, err = a.readCounters(ctx, st); err != nil {
 			return p, err
 		}
-		if after.arrived-before.arrived >= r.Frames || time.Now().After(deadline) {
+		arrived := after.arrived - before.arrived
+		if arrived >= r.Frames || waitedEnough(ended, arrived) {
 			break
 		}
 	}
