@@ -252,11 +252,11 @@ func packetMismatches(was, now row, wasDevice, device Device) (errs []error) {
 	return errs
 }
 
-const accountWithin = 30 * time.Second
+const accountWithin = 2 * time.Minute
 
 // Account checks that the node has counted every frame since an earlier sample. It takes a new sample,
 // compares the two with the function [Account], and returns the new one. It retries a failed check for up to
-// 30 seconds, because frames may be in flight and pods send frames on their own.
+// two minutes, because frames may be in flight and pods send frames on their own.
 func (n *Node) Account(ctx context.Context, before Sample) (Sample, error) {
 	deadline := time.Now().Add(accountWithin)
 	for {

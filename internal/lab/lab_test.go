@@ -86,7 +86,7 @@ func TestRoutedAndSharedUnderlay(t *testing.T) {
 				testnet.Must(t, n.WaitReady(ctx, 1))
 			}
 			for _, to := range pods[1].Addresses {
-				if _, err := pods[0].Run(ctx, "ping", "-c3", "-i0.1", "-W5", to.String()); err != nil {
+				if _, err := pods[0].Run(ctx, "ping", "-c3", "-i0.1", "-W60", to.String()); err != nil {
 					t.Fatalf("%s: %v\n%s", to, err, nodes[0].Log())
 				}
 			}

@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -12,7 +11,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"reflect"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,7 +18,6 @@ import (
 	"time"
 
 	"github.com/cilium/ebpf"
-	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/lab"
@@ -160,7 +157,7 @@ func (s *site) reach(from, to *lab.Pod) {
 			return err
 		})
 		before := s.samples(from.Node, to.Node)
-		if _, err := testnet.Echoes(s.ctx, from, 10, "-i", "0.01", a); err != nil {
+		if _, err := testnet.Echoes(s.ctx, from, 10, "-i", "0.01", "-w", pingPatience, a); err != nil {
 			s.t.Errorf("%s to %s, once it works: %v\nwhat counted meanwhile:", from.Name, to.Name, err)
 			s.counted(before)
 		}
@@ -264,67 +261,10 @@ func (s *site) cutOff(from, to *lab.Pod) {
 	}))
 }
 
-var echoes = regexp.MustCompile(`(\d+) packets transmitted, (\d+) received`)
-
-// flood is a ping that runs on and on.
-type flood struct {
-	s    *site
-	name string // its family and way
-	cmd  *exec.Cmd
-	out  bytes.Buffer
-}
-
-// flood starts an echo request a millisecond, with or without answers, with the
-// family's mark as payload.
+// flood starts a flood that may lose frames. Its payload is the family's mark.
 func (s *site) flood(by family, from, to *lab.Pod, marker string) *flood {
 	s.t.Helper()
-	f := &flood{s: s, name: by.name + " from " + from.Name + " to " + to.Name}
-	f.cmd = from.Command(s.ctx, "ping", "-q", "-i0.001", "-s64", "-p", fmt.Sprintf("%x", by.mark(marker)), by.of(to).String())
-	f.cmd.Stdout, f.cmd.Stderr = &f.out, &f.out
-	s.must(f.cmd.Start())
-	s.t.Cleanup(func() {
-		if f.cmd.ProcessState == nil {
-			_ = f.cmd.Process.Kill()
-			_ = f.cmd.Wait()
-		}
-	})
-	// It sleeps between two requests: by then it has its socket and route.
-	testnet.Eventually(s.t, patience, "the flood runs", func() error {
-		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", f.cmd.Process.Pid))
-		if err != nil {
-			return err
-		}
-		_, rest, _ := strings.Cut(string(text), "\nvoluntary_ctxt_switches:")
-		if n, _ := strconv.Atoi(strings.Fields(rest + " 0")[0]); n < 50 {
-			return fmt.Errorf("%d sleeps", n)
-		}
-		return nil
-	})
-	return f
-}
-
-// pause stops it for as long as f takes: what two places count can be compared.
-func (f *flood) pause(during func()) {
-	f.s.t.Helper()
-	defer testnet.Pause(f.s.t, f.cmd.Process.Pid)()
-	during()
-}
-
-// stop ends it and reports how many were sent and answered.
-func (f *flood) stop() (sent, answered int) {
-	f.s.t.Helper()
-	if err := f.cmd.Process.Signal(unix.SIGINT); err != nil {
-		f.s.t.Fatalf("flood %s: %v: %s", f.name, err, f.out.String())
-	}
-	_ = f.cmd.Wait() // its status speaks of losses
-	m := echoes.FindStringSubmatch(f.out.String())
-	if m == nil {
-		f.s.t.Fatalf("flood %s says %q", f.name, f.out.String())
-	}
-	sent, _ = strconv.Atoi(m[1])
-	answered, _ = strconv.Atoi(m[2])
-	f.s.t.Logf("flood %s: %d sent, %d answered", f.name, sent, answered)
-	return sent, answered
+	return startFlood(s.t, by, from, to, floodOptions{mark: by.mark(marker)})
 }
 
 // everywhere starts floods of both families over local and remote ways. The end

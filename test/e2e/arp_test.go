@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"fmt"
 	"net"
@@ -84,6 +85,27 @@ func (d *duo) fails(p *lab.Pod, args ...string) string {
 	return out
 }
 
+// arping runs arping(8) until it has printed so many replies with the MAC of the target. Its own limit of replies would
+// allow only one second for each.
+func (d *duo) arping(from, to *lab.Pod, replies int) {
+	d.t.Helper()
+	ctx, stop := context.WithCancel(d.t.Context())
+	var out lockedBuffer
+	cmd := from.Command(ctx, "arping", "-I", lab.PodDevice, to.IP4().String())
+	cmd.Stdout, cmd.Stderr = &out, &out
+	testnet.Must(d.t, cmd.Start())
+	defer func() {
+		stop()
+		_ = cmd.Wait() // it was killed
+	}()
+	testnet.Eventually(d.t, patience, "the replies to arping", func() error {
+		if strings.Count(strings.ToLower(out.String()), to.MAC) < replies {
+			return fmt.Errorf("it has printed:\n%s", &out)
+		}
+		return nil
+	})
+}
+
 func isARP(f []byte) bool { return len(f) >= 42 && f[12] == 8 && f[13] == 6 }
 
 // icmp6 is the ICMPv6 type of an untagged frame, 0 if it is none.
@@ -133,16 +155,13 @@ func TestAddressResolutionToolsAreAnswered(t *testing.T) {
 		v4, v6 := to.IP4().String(), to.IP6().String()
 		d.run(d.a, "ping", "-c", "2", "-W", pingPatience, v4)
 		d.run(d.a, "ping", "-6", "-c", "2", "-W", pingPatience, v6)
-		out := d.run(d.a, "arping", "-c", "3", "-w", "5", "-I", lab.PodDevice, v4)
-		if !strings.Contains(strings.ToLower(out), to.MAC) || !strings.Contains(out, "Received 3 response") {
-			t.Errorf("arping %s:\n%s", v4, out)
-		}
-		out = d.run(d.a, "ndisc6", "-1", "-w", "2000", v6, lab.PodDevice)
+		d.arping(d.a, to, 3)
+		out := d.run(d.a, "ndisc6", "-1", "-w", pingPatience+"000", v6, lab.PodDevice)
 		if !strings.Contains(strings.ToLower(out), to.MAC) {
 			t.Errorf("ndisc6 %s:\n%s", v6, out)
 		}
 		// -D: another process has it. arping reports it with status 1.
-		out = d.fails(d.a, "arping", "-D", "-c", "2", "-w", "3", "-I", lab.PodDevice, v4)
+		out = d.fails(d.a, "arping", "-D", "-w", pingPatience, "-I", lab.PodDevice, v4)
 		if !strings.Contains(strings.ToLower(out), to.MAC) {
 			t.Errorf("arping -D %s does not name the owner:\n%s", v4, out)
 		}
@@ -208,7 +227,10 @@ func TestReachabilityIsConfirmed(t *testing.T) {
 	d := newDuo(t, "", nil)
 	d.watchOthers()
 	for _, family := range []string{"ipv4", "ipv6"} {
-		for name, value := range map[string]string{"base_reachable_time_ms": "1500", "delay_first_probe_time": "1", "gc_stale_time": "5"} {
+		for name, value := range map[string]string{
+			"base_reachable_time_ms": "1500", "delay_first_probe_time": "1", "gc_stale_time": "5",
+			"ucast_solicit": "60", // the usual 3 would give a busy agent only three seconds
+		} {
 			d.run(d.a, "sysctl", "-qw", fmt.Sprintf("net.%s.neigh.%s.%s=%s", family, lab.PodDevice, name, value))
 		}
 	}
@@ -460,7 +482,9 @@ func TestUnicastRequestGetsExactlyTheOwnersReply(t *testing.T) {
 			}
 			return nil
 		})
-		time.Sleep(300 * time.Millisecond) // a second one would come by now
+		// This frame follows the replies, so a further reply would arrive before it.
+		sendRaw(t, to.Netns(), lab.PodDevice, probes(t, to, d.a, 0)[0])
+		testnet.Until(t, "the last frame arrives", func() bool { return len(arrived(c)) > 0 })
 		if n := len(c.all(replies)); n != 2 {
 			t.Errorf("%d replies from %s, want one each", n, to.Name)
 		}
@@ -475,7 +499,7 @@ func TestUnicastRequestGetsExactlyTheOwnersReply(t *testing.T) {
 func TestOwnerDownIsSilent(t *testing.T) {
 	t.Parallel()
 	d := newDuo(t, "", nil)
-	d.run(d.a, "arping", "-c", "1", "-w", "3", "-I", lab.PodDevice, d.b.IP4().String())
+	d.arping(d.a, d.b, 1)
 	d.run(d.b, "ip", "link", "set", lab.PodDevice, "down")
 	_, err := d.n1.WaitStatus(testnet.Within(t, 10*time.Second), func(s status.Status) error {
 		for _, p := range s.Ports {
@@ -488,10 +512,7 @@ func TestOwnerDownIsSilent(t *testing.T) {
 	testnet.Must(t, err)
 	d.fails(d.a, "arping", "-c", "2", "-w", "2", "-I", lab.PodDevice, d.b.IP4().String())
 	d.run(d.b, "ip", "link", "set", lab.PodDevice, "up")
-	testnet.Eventually(t, 10*time.Second, "b answers again", func() error {
-		_, err := d.a.Run(testnet.Within(t, 5*time.Second), "arping", "-c", "1", "-w", "1", "-I", lab.PodDevice, d.b.IP4().String())
-		return err
-	})
+	d.arping(d.a, d.b, 1)
 }
 
 // TestMovedAddressIsReachedThoughCachesHaveTheOldMAC: case row 13. The pod goes and its

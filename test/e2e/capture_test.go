@@ -3,11 +3,13 @@
 package e2e
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"sync"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -48,59 +50,73 @@ type captured struct {
 	outgoing bool
 }
 
-// capture records what passes a device until the test ends.
+// tap reads a packet socket until the test ends, and passes each frame to a function.
+type tap struct {
+	mu     sync.Mutex // guards the fields below, and the data that record changes
+	fd     int        // -1 once the test has ended
+	buffer []byte
+	record func(captured)
+}
+
+func (p *tap) start(t *testing.T, fd int, record func(captured)) {
+	p.fd = fd
+	p.buffer = make([]byte, 1<<16)
+	p.record = record
+	ctx, stop := context.WithCancel(context.Background())
+	var reader sync.WaitGroup
+	reader.Go(func() {
+		for ctx.Err() == nil {
+			_, _ = unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 50) // drain finds out whether a frame has come
+			p.drain(func() {})
+		}
+	})
+	t.Cleanup(func() {
+		stop()
+		reader.Wait()
+		p.drain(func() { p.fd = -1 })
+		_ = unix.Close(fd)
+	})
+}
+
+// drain records the frames that wait in the socket, and then calls a function with the lock held. So the function sees
+// every frame that the kernel has delivered, however little CPU time the reading goroutine has had.
+func (p *tap) drain(then func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	var oob [256]byte
+	for {
+		n, oobn, _, from, err := unix.Recvmsg(p.fd, p.buffer, oob[:], unix.MSG_DONTWAIT)
+		if errors.Is(err, unix.ENETDOWN) {
+			continue // the socket reports once that its device went down
+		}
+		if err != nil {
+			break
+		}
+		link, ok := from.(*unix.SockaddrLinklayer)
+		p.record(captured{data: testnet.WithTag(slices.Clone(p.buffer[:n]), oob[:oobn]), outgoing: ok && link.Pkttype == unix.PACKET_OUTGOING})
+	}
+	then()
+}
+
+// capture records the frames that pass a device until the test ends.
 type capture struct {
-	fd     int
-	ended  chan struct{}
-	mu     sync.Mutex
+	tap
 	frames []captured
 }
 
 // startCapture records frames of a device in the namespace at path.
 func startCapture(t *testing.T, path, device string) *capture {
 	t.Helper()
-	c := &capture{fd: packetSocket(t, path, device), ended: make(chan struct{})}
-	tv := unix.NsecToTimeval(int64(50 * time.Millisecond))
-	if err := unix.SetsockoptTimeval(c.fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &tv); err != nil {
-		t.Fatal(err)
-	}
-	stop := make(chan struct{})
-	go c.read(stop)
-	t.Cleanup(func() {
-		close(stop)
-		<-c.ended
-		_ = unix.Close(c.fd)
-	})
+	c := &capture{}
+	c.start(t, packetSocket(t, path, device), func(f captured) { c.frames = append(c.frames, f) })
 	return c
 }
 
-func (c *capture) read(stop <-chan struct{}) {
-	defer close(c.ended)
-	buf, oob := make([]byte, 1<<16), make([]byte, 256)
-	for {
-		select {
-		case <-stop:
-			return
-		default:
-		}
-		n, oobn, _, from, err := unix.Recvmsg(c.fd, buf, oob, 0)
-		if err != nil {
-			continue // the timeout, or the device is down
-		}
-		ll, ok := from.(*unix.SockaddrLinklayer)
-		f := captured{data: testnet.WithTag(append([]byte{}, buf[:n]...), oob[:oobn]), outgoing: ok && ll.Pkttype == unix.PACKET_OUTGOING}
-		c.mu.Lock()
-		c.frames = append(c.frames, f)
-		c.mu.Unlock()
-	}
-}
-
 // all returns the frames so far for which keep holds.
-func (c *capture) all(keep func(captured) bool) []captured {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	var out []captured
-	for _, f := range c.frames {
+func (c *capture) all(keep func(captured) bool) (out []captured) {
+	var frames []captured
+	c.drain(func() { frames = c.frames })
+	for _, f := range frames {
 		if keep(f) {
 			out = append(out, f)
 		}

@@ -23,7 +23,7 @@ func TestChecksumsOfJumboFrames(t *testing.T) {
 
 func checksumsOfJumboFrames(t *testing.T, underlay, mtu int) {
 	t.Parallel()
-	testnet.RequireTool(t, "iperf3", "nstat")
+	testnet.RequireTool(t, "nstat")
 	c := newCluster(t, lab.Routed)
 	c.must(c.AddNetwork("jumbo", 200, []string{"10.9.0.0/24", "fd00:9::/64"}, fmt.Sprintf("mtu: %d", mtu)))
 	for range 2 {
@@ -44,7 +44,7 @@ func checksumsOfJumboFrames(t *testing.T, underlay, mtu int) {
 			// Exactly what fits.
 			fits := min(mtu, fastpath.MaxMTU-srv6.BaseOverhead)
 			c.ping(pods[0], 5, "-i", "0.01", "-M", "do", "-s", fmt.Sprint(fits-28-20*i), a.String())
-			c.iperf(pods[0], to, a.String(), false)
+			c.transfer(pods[0], to, a, false)
 		}
 	}
 	for _, p := range pods[:3] {

@@ -4,8 +4,9 @@ package e2e
 
 import (
 	"bytes"
-	"encoding/json"
-	"fmt"
+	"crypto/rand"
+	"net"
+	"net/netip"
 	"regexp"
 	"strings"
 	"testing"
@@ -20,7 +21,7 @@ import (
 // checksum error in either stack.
 func TestChecksumsOfStacksAtDefaultOffloads(t *testing.T) {
 	t.Parallel()
-	testnet.RequireTool(t, "iperf3", "nstat", "ethtool")
+	testnet.RequireTool(t, "nstat", "ethtool")
 	c := fourPods(t)
 	pods := c.Pods()
 	from := pods[0]
@@ -32,7 +33,7 @@ func TestChecksumsOfStacksAtDefaultOffloads(t *testing.T) {
 	for _, to := range []*lab.Pod{pods[1], pods[2]} {
 		for _, a := range to.Addresses {
 			for _, udp := range []bool{false, true} {
-				c.iperf(from, to, a.String(), udp)
+				c.transfer(from, to, a, udp)
 			}
 		}
 	}
@@ -46,51 +47,40 @@ func TestChecksumsOfStacksAtDefaultOffloads(t *testing.T) {
 	c.account()
 }
 
-// iperf sends for a second and wants something to arrive.
-func (c *cluster) iperf(from, to *lab.Pod, address string, udp bool) {
+// transfer sends a TCP stream or UDP datagrams from one pod to an address of another, and checks that they arrive.
+func (c *cluster) transfer(from, to *lab.Pod, address netip.Addr, udp bool) {
 	c.t.Helper()
-	server := to.Command(c.ctx, "iperf3", "-s", "-1", "-B", address)
-	said := &lockedBuffer{}
-	server.Stdout, server.Stderr = said, said
-	c.must(server.Start())
-	defer func() {
-		_ = server.Process.Kill()
-		_ = server.Wait()
-	}()
-	testnet.Eventually(c.t, 10*time.Second, "iperf3 server", func() error {
-		out, err := to.Run(c.ctx, "ss", "-Htln", "sport = :5201")
-		if err == nil && !strings.Contains(out, "5201") {
-			err = fmt.Errorf("not listening: %s", said)
-		}
-		return err
-	})
-	args := []string{"-c", address, "-t", "1", "-J", "--connect-timeout", "5000"}
-	if udp {
-		args = append(args, "-u", "-b", "50M", "-l", "1200")
-	}
-	client := from.Command(c.ctx, "iperf3", args...)
-	var stdout bytes.Buffer
-	client.Stdout = &stdout
-	err := client.Run()
-	var result struct {
-		Error string
-		End   struct {
-			Received struct {
-				BPS float64 `json:"bits_per_second"`
-			} `json:"sum_received"`
-			Sum struct {
-				Packets float64
-				Lost    float64 `json:"lost_packets"`
-			}
-		}
-	}
-	if e := json.Unmarshal(stdout.Bytes(), &result); e != nil || err != nil || result.Error != "" {
-		c.t.Errorf("%s -> %s udp %t: %v %v %s", from.Name, address, udp, err, e, result.Error)
+	if !udp {
+		c.must(lab.Upload(from, to, address, 8<<20))
 		return
 	}
-	c.t.Logf("%s -> %s udp %t: %.0f Mbit/s", from.Name, address, udp, result.End.Received.BPS/1e6)
-	if udp && result.End.Sum.Packets-result.End.Sum.Lost <= 0 || !udp && result.End.Received.BPS <= 0 {
-		c.t.Errorf("%s -> %s udp %t: nothing arrived: %+v", from.Name, address, udp, result.End)
+	var in, out *net.UDPConn
+	c.must(to.Do(func() (err error) {
+		in, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(address, 0)))
+		return err
+	}))
+	defer in.Close()
+	c.must(from.Do(func() (err error) {
+		out, err = net.DialUDP("udp", nil, in.LocalAddr().(*net.UDPAddr))
+		return err
+	}))
+	defer out.Close()
+	c.must(in.SetReadDeadline(time.Now().Add(patience)))
+	// So few datagrams are on their way at once that no ring or socket buffer can overflow.
+	const rounds, atOnce = 20, 32
+	sent, got := make([]byte, 1200), make([]byte, 1500)
+	for range rounds {
+		_, _ = rand.Read(sent) // it never fails
+		for range atOnce {
+			_, err := out.Write(sent)
+			c.must(err)
+		}
+		for range atOnce {
+			n, err := in.Read(got)
+			if err != nil || !bytes.Equal(got[:n], sent) {
+				c.t.Fatalf("a datagram from %s to %s was lost or changed: %v", from.Name, address, err)
+			}
+		}
 	}
 }
 

@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
@@ -70,7 +69,7 @@ func (s *site) repaired(n *lab.Node, words ...string) {
 func (s *site) carries() {
 	s.t.Helper()
 	for _, to := range []*lab.Pod{s.a2, s.b1} {
-		if err := pingBoth(s.ctx, s.a1, to, "-c3", "-i0.02", "-W5"); err != nil {
+		if err := pingBoth(s.ctx, s.a1, to, "-c3", "-i0.02", "-W", pingPatience); err != nil {
 			s.t.Error(err)
 		}
 	}
@@ -183,7 +182,9 @@ func TestManifestWrittenInPlaceLosesNoFrame(t *testing.T) {
 		s.must(err)
 		s.must(os.Truncate(file, 0)) // : > f
 		s.told(s.n1, "deleted", name+".yaml shrank while it was being written")
-		time.Sleep(time.Second)
+		for _, f := range floods {
+			f.flows()
+		}
 		s.must(os.WriteFile(file, good, 0o600)) // cat > f: the inode stays
 		s.repaired(s.n1, "shrank while it was being written")
 		if after := s.status(s.n1).Snapshot; after != before {

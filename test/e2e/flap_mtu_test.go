@@ -29,7 +29,7 @@ func TestMTUChangeUnderTraffic(t *testing.T) {
 		to           *lab.Pod
 	}{
 		{"port", s.a2.Device, 1300, 1300, 1446, s.a2},
-		{"uplink", lab.UplinkDevice, 1400, 1400 - 54, 1500, s.b1},
+		{"uplink", lab.UplinkDevice, underlayMTU(s.Lab, 1400), 1400 - 54, underlayMTU(s.Lab, 1500), s.b1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := *s
@@ -53,7 +53,7 @@ func TestMTUChangeUnderTraffic(t *testing.T) {
 			headers := map[string]int{"v4": 28, "v6": 48} // of IP and ICMP
 			probe := func(f family, length int) (string, error) {
 				s.forget()
-				return s.a1.Run(s.ctx, "ping", "-c1", "-W5", "-M", "do", "-s", strconv.Itoa(length-headers[f.name]), f.of(c.to).String())
+				return s.a1.Run(s.ctx, "ping", "-c1", "-W", pingPatience, "-M", "do", "-s", strconv.Itoa(length-headers[f.name]), f.of(c.to).String())
 			}
 			for _, f := range families {
 				a := f.of(c.to).String()

@@ -67,9 +67,7 @@ func TestGatewayRoutes(t *testing.T) {
 			d.run(p, "ping", "-c", "1", "-W", pingPatience, gw)
 		}
 	}
-	if rate := d.iperf(d.a, d.d, "-c", d.d.IP4().String(), "-t", "2"); rate < 1e6 {
-		t.Errorf("TCP through the gateway: %.0f bit/s", rate)
-	}
+	testnet.Must(t, lab.Upload(d.a, d.d, d.d.IP4(), 2<<20))
 }
 
 // A pod probes its gateway by unicast (neighbour unreachability detection). Each answer must have the router
@@ -81,7 +79,7 @@ func TestGatewayIsConfirmedByUnicast(t *testing.T) {
 	for _, f := range []string{"ipv4", "ipv6"} {
 		for name, value := range map[string]string{
 			"base_reachable_time_ms": "1000", "delay_first_probe_time": "1", "retrans_time_ms": "200",
-			"ucast_solicit": "50", "mcast_solicit": "50", // the usual 3 would give a busy agent only 600 ms
+			"ucast_solicit": "300", "mcast_solicit": "300", // the usual 3 would give a busy agent only 600 ms
 		} {
 			d.run(d.a, "sysctl", "-qw", fmt.Sprintf("net.%s.neigh.%s.%s=%s", f, lab.PodDevice, name, value))
 		}

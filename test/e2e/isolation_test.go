@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"net/netip"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -58,6 +59,8 @@ func trials(from, to *lab.Pod, want outcome) (all []trial) {
 
 const trialPings = 3
 
+var echoes = regexp.MustCompile(`(\d+) packets transmitted, (\d+) received`)
+
 // run makes all trials at once and reports which came out otherwise. The number
 // makes their marks different from those of any other run. An expected frame has wait to arrive.
 func (c *cluster) run(number int, all []trial, wait time.Duration) error {
@@ -85,7 +88,7 @@ func (c *cluster) run(number int, all []trial, wait time.Duration) error {
 	for i, x := range all {
 		n, _ := watches[i].count(marks[i])
 		for end := time.Now().Add(wait); x.want.arrived && n == 0 && time.Now().Before(end); n, _ = watches[i].count(marks[i]) {
-			time.Sleep(10 * time.Millisecond) // the watcher is behind
+			time.Sleep(10 * time.Millisecond) // the frame may still be on its way
 		}
 		if got[i].arrived = n > 0; got[i] != x.want {
 			wrong = append(wrong, fmt.Sprintf("%s to %s at %s: %v, want %v", x.from.Name, x.to.Name, x.address, got[i], x.want))
@@ -147,8 +150,10 @@ func TestIsolationOnTheSendingSide(t *testing.T) {
 				t.Errorf("once it held: %v", err)
 			}
 			for p, want := range map[*lab.Pod]bool{one: policy.deniedAtOne, two: policy.deniedAtTwo, farTwo: policy.deniedAtFarTwo} {
-				if n := c.denied(p) - before[p]; (n > 0) != want {
-					t.Errorf("%s: %d denied, want any: %t", p.Name, n, want)
+				if want {
+					testnet.Until(t, "frames of "+p.Name+" are denied", func() bool { return c.denied(p) > before[p] })
+				} else if n := c.denied(p) - before[p]; n > 0 {
+					t.Errorf("%d frames of %s were denied, want none", n, p.Name)
 				}
 			}
 		})

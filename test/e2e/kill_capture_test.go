@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"bytes"
-	"sync"
 	"testing"
 	"time"
 
@@ -18,11 +17,8 @@ import (
 // watch checks every frame any device of a namespace shows to packet sockets,
 // which is what its stack sees or sends, for frames with one of some markers.
 type watch struct {
-	name string
-	fd   int
-	end  chan struct{}
-
-	mu    sync.Mutex
+	tap
+	name  string
 	seen  map[string]int
 	first map[string]time.Time
 }
@@ -30,55 +26,31 @@ type watch struct {
 // watchNetns starts to watch the namespace at path.
 func watchNetns(t *testing.T, name, path string, markers ...string) *watch {
 	t.Helper()
-	w := &watch{name: name, end: make(chan struct{}), seen: map[string]int{}, first: map[string]time.Time{}}
+	w := &watch{name: name, seen: map[string]int{}, first: map[string]time.Time{}}
+	var fd int
 	testnet.Must(t, netns.DoAt(path, func() (err error) {
-		w.fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, int(htons(unix.ETH_P_ALL)))
+		fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, int(htons(unix.ETH_P_ALL)))
 		return err
 	}))
-	tv := unix.NsecToTimeval(int64(50 * time.Millisecond))
-	testnet.Must(t, unix.SetsockoptTimeval(w.fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &tv))
-	testnet.Must(t, unix.SetsockoptInt(w.fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 32<<20))
-	stop := make(chan struct{})
-	go w.read(stop, markers)
-	t.Cleanup(func() {
-		close(stop)
-		<-w.end
-		_ = unix.Close(w.fd)
+	testnet.Must(t, unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 32<<20))
+	w.start(t, fd, func(f captured) {
+		for _, m := range markers {
+			if !bytes.Contains(f.data, []byte(m)) {
+				continue
+			}
+			w.seen[m]++
+			if w.seen[m] == 1 {
+				w.first[m] = time.Now()
+			}
+		}
 	})
 	return w
 }
 
-func (w *watch) read(stop <-chan struct{}, markers []string) {
-	defer close(w.end)
-	buf := make([]byte, 1<<16)
-	for {
-		select {
-		case <-stop:
-			return
-		default:
-		}
-		n, _, err := unix.Recvfrom(w.fd, buf, 0)
-		if err != nil {
-			continue // the timeout, or a device went down
-		}
-		now := time.Now()
-		for _, m := range markers {
-			if bytes.Contains(buf[:n], []byte(m)) {
-				w.mu.Lock()
-				if w.seen[m]++; w.seen[m] == 1 {
-					w.first[m] = now
-				}
-				w.mu.Unlock()
-			}
-		}
-	}
-}
-
-// count is how many frames with the marker there were, and when the first came.
-func (w *watch) count(marker string) (int, time.Time) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.seen[marker], w.first[marker]
+// count returns the number of frames with the marker so far, and the time of the first.
+func (w *watch) count(marker string) (n int, first time.Time) {
+	w.drain(func() { n, first = w.seen[marker], w.first[marker] })
+	return n, first
 }
 
 // watchAll watches everywhere a frame of a1 might come out: the node's stack and

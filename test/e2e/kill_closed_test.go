@@ -28,22 +28,17 @@ const (
 	dead  = "dead--marker-"
 )
 
-// sendDead sends frames of every kind until the program has dropped 500 more, by
-// its own count, or the sender has had 50 rounds.
-func (s *site) sendDead() (dropped uint64) {
+// sendDead sends many frames of every kind from pod a1, and waits until the program of its port has dropped them all.
+// It waits after each round, so that the device's ring cannot overflow.
+func (s *site) sendDead() {
 	s.t.Helper()
-	_, pinned := s.pinNames(s.n1)[s.a1.Device]
-	before := uint64(0)
-	if pinned {
-		before = s.pinnedCounters(s.n1, s.a1.Device).DroppedEmpty
+	frames := s.everyKind(dead)
+	dropped := func() uint64 { return s.pinnedCounters(s.n1, s.a1.Device).DroppedEmpty }
+	for range 20 {
+		want := dropped() + uint64(len(frames))
+		s.sendFromA1(frames)
+		testnet.Until(s.t, "the port's program drops the frames", func() bool { return dropped() >= want })
 	}
-	for range 50 {
-		s.sendFromA1(s.everyKind(dead))
-	}
-	if pinned {
-		dropped = s.pinnedCounters(s.n1, s.a1.Device).DroppedEmpty - before
-	}
-	return dropped
 }
 
 // ids are the kernel's IDs of link and program of every pin.
@@ -82,8 +77,7 @@ func TestDeadAgentIsClosed(t *testing.T) {
 				marks = append(marks, f.mark(alive))
 			}
 			watches := s.watchAll(marks...)
-			dropped := s.sendDead()
-			time.Sleep(300 * time.Millisecond) // let anything on its way arrive
+			s.sendDead()
 			for _, w := range watches {
 				for _, m := range marks {
 					// Node 2 is alive, and b1 may still answer what came before.
@@ -91,9 +85,6 @@ func TestDeadAgentIsClosed(t *testing.T) {
 						t.Errorf("%s: %d frames with %q while the agent is dead", w.name, n, m)
 					}
 				}
-			}
-			if dropped < 500 {
-				t.Errorf("the program dropped %d frames: they never got there", dropped)
 			}
 			if after := ids(s.pins(s.n1)); fmt.Sprint(after) != fmt.Sprint(before) {
 				t.Errorf("link and program IDs with a dead agent: %v, were %v", after, before)
@@ -215,7 +206,6 @@ func TestPortPluggedWhileAgentIsDownStaysShut(t *testing.T) {
 				}
 				s.cutOff(p, s.b1)
 			}
-			time.Sleep(200 * time.Millisecond)
 			if n, _ := w.count(dead); n > 0 {
 				t.Errorf("%d frames passed", n)
 			}

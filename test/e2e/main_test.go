@@ -52,13 +52,22 @@ func newLab(t *testing.T, underlay lab.Underlay) *lab.Lab {
 	return newLabWith(t, lab.Options{Underlay: underlay, ExtraMTU: lab.RoomForUDP})
 }
 
+// underlayMTU returns the MTU with which a lab's transport carries the packets that native SRv6 carries with the given
+// MTU, which must be a multiple of 4.
+func underlayMTU(l *lab.Lab, native int) int {
+	if l.Transport() == model.UDP {
+		return native + lab.RoomForUDP
+	}
+	return native
+}
+
 // nativeOnly matches the tests that examine native packets, the routes to the locators, or the XDP program
 // and the sockets of an uplink.
 var nativeOnly = regexp.MustCompile("^Test(" + strings.Join([]string{
-	"AgentComesUpOverLeftovers", "CleanupRemovesOurs", "EmptiedSlot", "FlowEntropy", "GuardKeeps",
-	"IsolationOnTheReceivingSide", "Kernel", "Locator", "MTUChangeUnderTraffic", "NoReorder", "ProbesName", "TooNarrow",
-	"TraceComesTrue", "TraceNames", "TroubleshootingPage", "TsharkReads", "UnderlayLowers", "UpgradeRepairs",
-	"UpgradeToWrongSettings", "Uplink", "ViaKernelEnd", "OverNative/",
+	"AgentComesUpOverLeftovers", "CleanupRemovesOurs", "EmptiedSlot", "FlowEntropy", "GuardKeeps", "IsolationOnTheReceivingSide",
+	"Kernel", "Locator", "NoReorder", "OverNative/", "ProbesName", "TraceComesTrue", "TraceNames", "TroubleshootingPage",
+	"TsharkReads", "UpgradeToWrongSettings", "UplinkTakesFrames", "UplinkThatStalls", "UplinkWithFewer", "UplinksThatAreNone",
+	"ViaKernelEnd",
 }, "|") + ")")
 
 // overNative reports whether a test that does not choose a transport uses native SRv6 instead of the agent's default,

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/packet"
 )
 
 // jsonLines parses a text with an object in each line.
@@ -42,7 +44,9 @@ func TestFlowLog(t *testing.T) {
 		c.must(err)
 		defer out.Close()
 		k := c.captureBy("flows", n, out, args...)
-		c.ping(a, pings, "-i", "0.002", far.IP4().String())
+		for range pings / 50 { // the rings hold so few, however late the agents run
+			c.ping(a, 50, "-i", "0.002", far.IP4().String())
+		}
 		_, _ = a.Run(c.ctx, "ping", "-c1", "-W0.1", "10.0.0.99")
 		c.ping(a, 1, far.IP6().String()) // follows the dropped one
 		c.must(k.cmd.Process.Signal(os.Interrupt))
@@ -86,10 +90,20 @@ func TestConfigurationIsReloaded(t *testing.T) {
 			return nil
 		})
 	}
+	// limited sends a burst of ARP requests, and reports whether the agent refused to answer any of them.
 	limited := func() bool {
-		before := portOf(t, s.status(s.n1), s.a1.Device).Drops["unanswered_rate_limit"]
-		_, _ = s.a1.Run(s.ctx, "sh", "-c", "for i in $(seq 10); do arping -c1 -w1 -I eth0 10.0.0.12 & done; wait")
-		return portOf(t, s.status(s.n1), s.a1.Device).Drops["unanswered_rate_limit"] > before
+		const requests, reason = 30, "unanswered_rate_limit"
+		request := arpMessage(t, s.a1, s.a2, packet.ARPRequest, s.a1.IP4(), s.a2.IP4())
+		copy(request, packet.Broadcast[:])
+		before := portOf(t, s.status(s.n1), s.a1.Device)
+		s.sendFromA1(slices.Repeat([][]byte{request}, requests))
+		var refused uint64
+		testnet.Until(t, "the requests are counted", func() bool {
+			now := portOf(t, s.status(s.n1), s.a1.Device)
+			refused = now.Drops[reason] - before.Drops[reason]
+			return refused+now.Answered-before.Answered >= requests
+		})
+		return refused > 0
 	}
 	if limited() || strings.Contains(s.n1.Log(), `"INFO"`) {
 		t.Fatal("the settings of the start do not apply")

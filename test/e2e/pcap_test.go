@@ -137,9 +137,9 @@ func TestPcapTellsWhatBecameOfFrames(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "all.pcapng")
 	all := c.pcap(n, nil, "-w", file)
 	for _, to := range []*lab.Pod{b, far} {
-		c.must(pingBoth(c.ctx, a, to, "-c", "5", "-i", "0.05", "-W", "2"))
+		c.must(pingBoth(c.ctx, a, to, "-c", "5", "-i", "0.05", "-W", pingPatience))
 	}
-	_, err := a.Run(c.ctx, "arping", "-c", "3", "-w", "5", "-I", lab.PodDevice, b.IP4().String())
+	_, err := a.Run(c.ctx, "arping", "-f", "-w", pingPatience, "-I", lab.PodDevice, b.IP4().String())
 	c.must(err)
 	// Addresses that are not the pod's: the kernel repeats its questions by itself.
 	for _, spoofed := range []struct{ address, to string }{{"10.0.0.99/24", b.IP4().String()}, {"fd00:10::99/64", b.IP6().String()}} {
@@ -149,6 +149,7 @@ func TestPcapTellsWhatBecameOfFrames(t *testing.T) {
 			t.Errorf("a ping from %s is answered:\n%s", spoofed.address, out)
 		}
 	}
+	c.ping(a, 1, b.IP4().String()) // follows the dropped frames
 	c.must(all.cmd.Process.Signal(os.Interrupt))
 	if err := all.cmd.Wait(); err != nil || !strings.Contains(all.stderr.String(), "frames captured, 0 missed (stopped)") {
 		t.Errorf("the capture's end: %v: %s", err, all.stderr)
@@ -268,7 +269,7 @@ func TestPcapEndsWithItsReader(t *testing.T) {
 	ctx, stop := context.WithCancel(c.ctx)
 	go func() {
 		for ctx.Err() == nil {
-			if err := pingBoth(c.ctx, a, far, "-c", "10", "-i", "0.05", "-W", "5", "-s", "1300"); err != nil {
+			if err := pingBoth(c.ctx, a, far, "-c", "10", "-i", "0.05", "-W", pingPatience, "-s", "1300"); err != nil {
 				pings <- err
 				return
 			}
@@ -302,7 +303,7 @@ func TestPcapEndsWithItsReader(t *testing.T) {
 	// A reader that takes nothing.
 	slow := c.pcap(n, reader())
 	testnet.Pause(t, slow.cmd.Process.Pid)
-	_, err = a.Run(c.ctx, "ping", "-q", "-f", "-c", "2000", "-s", "1300", "-W", "5", b.IP4().String())
+	_, err = a.Run(c.ctx, "ping", "-q", "-f", "-c", "2000", "-s", "1300", "-W", pingPatience, b.IP4().String())
 	c.must(err)
 	c.pcapOff(n, 60*time.Second)
 	c.must(slow.cmd.Process.Kill())

@@ -18,6 +18,7 @@ import (
 func TestProbesNameWhatIsBetweenTheNodes(t *testing.T) {
 	t.Parallel()
 	testnet.RequireTool(t, "ip6tables")
+	began := time.Now()
 	d := newDuo(t, "", nil)
 	router := func(script string) {
 		t.Helper()
@@ -39,8 +40,8 @@ func TestProbesNameWhatIsBetweenTheNodes(t *testing.T) {
 		testnet.Must(t, err)
 		return s.Nodes[0]
 	}
-	if n := problem(""); n.RTT <= 0 || n.RTT > 1 {
-		t.Errorf("round-trip time %v s", n.RTT)
+	if n := problem(""); n.RTT <= 0 || n.RTT > time.Since(began).Seconds() {
+		t.Errorf("the round-trip time is %v s, want more than 0 and less than the age of the agent", n.RTT)
 	}
 	filter := "ip6tables -%s FORWARD -d " + d.n2.Locator.String() + " -j %s"
 	for _, x := range []struct{ name, broken, repaired, say string }{

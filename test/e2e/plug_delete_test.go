@@ -10,6 +10,7 @@ import (
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
 )
 
 // remake makes a pod's device again, under the same names, as a CNI would.
@@ -73,13 +74,15 @@ func TestPodDeviceDeletedUnderTraffic(t *testing.T) {
 }
 
 // An uplink that is deleted under traffic leaves nothing behind either. Its successor has another MAC, and works
-// as soon as it has the node's address: the agent adds the routes, and accepts frames to the old MAC.
+// as soon as it has the node's address. With native SRv6, the agent adds the routes and accepts frames to the old MAC.
 func TestUplinkDeletedUnderTraffic(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	s.reachAll()
-	// After about half a minute node2's kernel would give up the old MAC, and frames are lost until it has the new one.
-	s.ip(s.n2.Netns(), fmt.Sprintf("neigh change %s dev %s nud permanent", s.n1.Address, lab.UplinkDevice))
+	if s.Transport() == model.Native {
+		// After about half a minute node2's kernel would give up the old MAC, and frames are lost until it has the new one.
+		s.ip(s.n2.Netns(), fmt.Sprintf("neigh change %s dev %s nud permanent", s.n1.Address, lab.UplinkDevice))
+	}
 	before := s.held(s.n1)
 	stop := s.everywhere()
 	for range 2 {
@@ -91,7 +94,8 @@ func TestUplinkDeletedUnderTraffic(t *testing.T) {
 			return nil
 		})
 		s.reach(s.a1, s.a2)
-		s.ip(s.n1.Netns(), fmt.Sprintf("link add %s type veth peer name %s netns %s", lab.UplinkDevice, s.n1.RouterIf, netnsOf(s.UnderlayNetns())))
+		s.ip(s.n1.Netns(), fmt.Sprintf("link add %s mtu %d type veth peer name %s mtu %[2]d netns %[4]s",
+			lab.UplinkDevice, underlayMTU(s.Lab, 1500), s.n1.RouterIf, netnsOf(s.UnderlayNetns())))
 		s.ip(s.UnderlayNetns(), fmt.Sprintf("link set %s master br0 up", s.n1.RouterIf))
 		s.ip(s.n1.Netns(), fmt.Sprintf("addr add %s/64 dev %s nodad", s.n1.Address, lab.UplinkDevice))
 		s.ip(s.n1.Netns(), "link set "+lab.UplinkDevice+" up")

@@ -3,8 +3,8 @@
 package e2e
 
 import (
-	"encoding/json"
 	"fmt"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -15,9 +15,8 @@ import (
 	"picot.dev/picot/internal/lab/testnet"
 )
 
-// iperf runs a short iperf3 transfer from one pod to another and returns bits
-// a second as the receiver saw them.
-func (d *duo) iperf(from, to *lab.Pod, args ...string) float64 {
+// iperf runs iperf3 from one pod to another, and checks that it succeeds.
+func (d *duo) iperf(from, to *lab.Pod, args ...string) {
 	d.t.Helper()
 	testnet.RequireTool(d.t, "iperf3")
 	ctx := testnet.Within(d.t, 60*time.Second)
@@ -34,26 +33,10 @@ func (d *duo) iperf(from, to *lab.Pod, args ...string) float64 {
 		}
 		return err
 	})
-	out, err := from.Run(ctx, "iperf3", append([]string{"-J"}, args...)...)
+	out, err := from.Run(ctx, "iperf3", args...)
 	if err != nil {
 		d.t.Fatalf("iperf3 %v: %v\n%s", args, err, out)
 	}
-	var r struct {
-		End struct {
-			Received struct {
-				BitsPerSecond float64 `json:"bits_per_second"`
-			} `json:"sum_received"`
-			Sum struct {
-				BitsPerSecond float64 `json:"bits_per_second"`
-				LostPercent   float64 `json:"lost_percent"`
-			} `json:"sum"`
-		} `json:"end"`
-	}
-	testnet.Must(d.t, json.Unmarshal([]byte(out), &r))
-	if r.End.Received.BitsPerSecond > 0 {
-		return r.End.Received.BitsPerSecond
-	}
-	return r.End.Sum.BitsPerSecond * (100 - r.End.Sum.LostPercent) / 100
 }
 
 func jumbo(o *lab.PodOptions) { o.MTU = 9000 }
@@ -88,15 +71,12 @@ func TestSendersSettleOnTheWaysMTU(t *testing.T) {
 			t.Errorf("tracepath:\n%s", out)
 		}
 		for _, to := range []*lab.Pod{d.b, d.c} {
-			rate := d.iperf(d.a, to, "-c", ip(to), "-t", "2")
-			t.Logf("TCP v6=%t to %s: %.0f Mbit/s", v6, to.Name, rate/1e6)
-			if rate < 1e6 {
-				t.Errorf("TCP v6=%t to %s: %.0f bit/s", v6, to.Name, rate)
-			}
+			testnet.Must(t, lab.Upload(d.a, to, netip.MustParseAddr(ip(to)), 2<<20))
 		}
-		rate := d.iperf(d.d, d.a, "-c", ip(d.a), "-u", "-b", "20M", "-l", "1300", "-t", "2")
-		if rate < 1e6 { // it flows; how fast is for benchmarks
-			t.Errorf("UDP v6=%t: %.0f bit/s of 20 M", v6, rate)
+		// The sender's stack fragments a datagram that is too long, once it knows the path MTU.
+		answerWithName(t, d.c, ip(d.c))
+		if got := d.whoAnswers(ip(d.c), 20000, 5000); got != d.c.Name {
+			t.Errorf("pod %s answered a datagram to %s", got, ip(d.c))
 		}
 	}
 }
@@ -106,7 +86,7 @@ func TestSendersSettleOnTheWaysMTU(t *testing.T) {
 func TestUnderlayLowersThePathMTU(t *testing.T) {
 	t.Parallel()
 	d := newDuo(t, "", nil)
-	out, err := d.Underlay().Run(testnet.Within(t, 10*time.Second), "ip", "link", "set", d.n2.RouterIf, "mtu", "1400")
+	out, err := d.Underlay().Run(testnet.Within(t, 10*time.Second), "ip", "link", "set", d.n2.RouterIf, "mtu", fmt.Sprint(underlayMTU(d.Lab, 1400)))
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
@@ -115,7 +95,7 @@ func TestUnderlayLowersThePathMTU(t *testing.T) {
 	_, _ = d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-M", "do", "-c", "3", "-i", "0.3", "-W", "1", "-s", full, d.c.IP4().String())
 	_, err = d.n1.WaitStatus(testnet.Within(t, patience), func(s status.Status) error {
 		for _, n := range s.Nodes {
-			if n.Node == d.n2.Name && n.PathMTU == 1400 {
+			if n.Node == d.n2.Name && n.PathMTU == underlayMTU(d.Lab, 1400) {
 				return nil
 			}
 		}
@@ -127,9 +107,7 @@ func TestUnderlayLowersThePathMTU(t *testing.T) {
 		t.Errorf("ping after the path MTU was lowered: %v\n%s", err, out)
 	}
 	d.run(d.a, "ping", "-M", "do", "-c", "2", "-W", pingPatience, "-s", fmt.Sprint(1346-28), d.c.IP4().String())
-	if rate := d.iperf(d.a, d.c, "-c", d.c.IP6().String(), "-t", "2"); rate < 1e6 {
-		t.Errorf("TCP over the narrow way: %.0f bit/s", rate)
-	}
+	testnet.Must(t, lab.Upload(d.a, d.c, d.c.IP6(), 2<<20))
 	// The other direction was never narrow on its first link.
 	d.run(d.c, "ping", "-M", "do", "-c", "2", "-W", pingPatience, "-s", fmt.Sprint(1346-28), d.a.IP4().String())
 }
@@ -140,14 +118,15 @@ func TestTooNarrowForIPv6IsACondition(t *testing.T) {
 	t.Parallel()
 	d := newDuo(t, "", nil)
 	for _, device := range []string{lab.UplinkDevice} {
-		out, err := d.n1.Run(testnet.Within(t, 10*time.Second), "ip", "link", "set", device, "mtu", "1320")
+		out, err := d.n1.Run(testnet.Within(t, 10*time.Second), "ip", "link", "set", device, "mtu", fmt.Sprint(underlayMTU(d.Lab, 1320)))
 		if err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}
 	}
 	_, err := d.n1.WaitStatus(testnet.Within(t, 40*time.Second), func(s status.Status) error {
 		for _, p := range s.Findings.Only(finding.Problem).Strings() {
-			if strings.Contains(p, "MTU 1320") && strings.Contains(p, "): raise the MTU of the underlay to 1500") {
+			if strings.Contains(p, fmt.Sprint("MTU ", underlayMTU(d.Lab, 1320))) &&
+				strings.Contains(p, fmt.Sprint("): raise the MTU of the underlay to ", underlayMTU(d.Lab, 1500))) {
 				return nil
 			}
 		}

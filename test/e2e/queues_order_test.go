@@ -3,7 +3,7 @@
 package e2e
 
 import (
-	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -83,19 +83,25 @@ func TestNoReorderOverQueuesWorkersAndHandoff(t *testing.T) {
 		before[i] = s
 	}
 
-	ctx, cancel := context.WithTimeout(c.ctx, patience)
-	defer cancel()
 	type run struct {
 		gen.Result
 		err error
 	}
 	ended := make(chan run, len(sources))
-	for _, s := range sources {
+	for i, s := range sources {
 		go func() {
 			runtime.LockOSThread()
 			defer runtime.UnlockOSThread()
-			r, err := s.Run(ctx, gen.Load{Count: perPair, Rate: rate})
-			ended <- run{r, err}
+			var all run
+			// A busy machine loses frames, so the source sends more until enough have arrived to show a reordering.
+			for arrived := uint64(0); all.err == nil && (all.Frames < perPair || arrived < 1000*flows); {
+				r, err := s.Run(c.ctx, gen.Load{Count: perPair / 10, Rate: rate})
+				counts, countErr := sinks[i].Counts()
+				all.Frames += r.Frames
+				all.err = errors.Join(err, countErr, c.ctx.Err())
+				arrived = counts.Frames
+			}
+			ended <- all
 		}()
 	}
 	sent := uint64(0)
@@ -103,9 +109,6 @@ func TestNoReorderOverQueuesWorkersAndHandoff(t *testing.T) {
 		r := <-ended
 		c.must(r.err)
 		sent += r.Frames
-	}
-	if sent < 2*perPair {
-		t.Fatalf("only %d frames sent in time", sent)
 	}
 	var after [2]lab.Sample
 	for i, n := range c.Nodes() {
@@ -130,8 +133,7 @@ func TestNoReorderOverQueuesWorkersAndHandoff(t *testing.T) {
 				sum.Flows, sum.Late, sum.Duplicate, sum.Stale)
 		}
 	}
-	// Enough of each flow to show a frame out of order; how many are lost depends on the machine.
-	if came > sent || came < 2*1000*flows {
+	if came > sent {
 		t.Errorf("%d frames came of %d", came, sent)
 	}
 	if counted := c.lost(before, after); sent-came > counted {

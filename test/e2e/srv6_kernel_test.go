@@ -117,7 +117,7 @@ func kernelBothWays(t *testing.T, mode, segmentsLeft string) {
 	}
 	wire.stop()
 	for _, a := range k.pod.Addresses {
-		k.iperf(k.host, k.pod, a.String(), true)
+		k.transfer(k.host, k.pod, a, true)
 	}
 	ours := wire.tshark(fmt.Sprintf("ipv6.dst == %s/104", k.sid(k.linux, 0)), "ipv6.nxt")
 	theirs := wire.tshark(fmt.Sprintf("ipv6.src == %s", source), "ipv6.routing.segleft")
@@ -150,8 +150,8 @@ func TestKernelSRv6FromUnknownSourceIsRefused(t *testing.T) {
 		}
 		return nil
 	}))
-	if n := k.status(k.pod.Node).Uplinks[0].Drops["outer_source_unknown"]; n < 6 {
-		t.Errorf("%d drops for the source, want 6", n)
-	}
+	testnet.Until(t, "six packets are dropped for their source", func() bool {
+		return k.status(k.pod.Node).Uplinks[0].Drops["outer_source_unknown"] >= 6
+	})
 	k.account()
 }

@@ -82,9 +82,17 @@ func TestRedirectedPacketsDoNotReachTheNode(t *testing.T) {
 				tc filter add dev %[1]s egress protocol ip u32 indev in1 match u32 0 0 action mirred egress redirect dev ifb9`, lab.PodDevice))
 			s.must(err)
 			s.must(pod.Do(send))
-			s.must(node.SetReadDeadline(time.Now().Add(time.Second)))
-			if _, from, err := node.ReadFrom(make([]byte, 64)); !errors.Is(err, os.ErrDeadlineExceeded) {
-				t.Errorf("a socket of the node got a datagram from %v (%v)", from, err)
+			// A ping follows the pod's datagrams, so the node's own datagram must be the first that the socket has. The
+			// datagrams may have filled the port's ring, so the first pings may be lost.
+			_, err = pod.Run(s.ctx, "ping", "-c1", "-w", pingPatience, s.a2.IP4().String())
+			s.must(err)
+			_, err = node.WriteTo([]byte("from the node"), node.LocalAddr())
+			s.must(err)
+			s.must(node.SetReadDeadline(time.Now().Add(patience)))
+			got := make([]byte, 64)
+			n, from, err := node.ReadFrom(got)
+			if err != nil || string(got[:n]) != "from the node" {
+				t.Errorf("a socket of the node got %q from %v (%v)", got[:n], from, err)
 			}
 		})
 	}

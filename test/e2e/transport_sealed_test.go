@@ -259,26 +259,18 @@ func TestReplaysAndGarbageAreOnlyCounted(t *testing.T) {
 		}
 		return 9 * len(packets)
 	}
-	stream := p.startStream()
-	wantLossless := func() {
-		t.Helper()
-		stream.flows()
-		stream.stop()
-		if lost, _ := stream.losses(); lost > 0 {
-			t.Errorf("%d pings were lost", lost)
-		}
-	}
+	wantNoLoss := startLosslessFloods(t, p.a, p.b)
 	wantCounted("replays", replay, "udp_replayed")
 	p.must(p.n1.TakeOver(p.ctx))
 	wantCounted("replays after an upgrade", replay, "udp_replayed")
-	wantLossless()
+	wantNoLoss()
 
 	p.must(p.n1.Kill())
 	p.n1.AddArgs("--key-lifetime=1s")
 	p.must(p.n1.Start(p.ctx))
 	p.bothUse(model.UDP, "")
 	p.carriesTCP()
-	stream = p.startStream()
+	wantNoLoss = startLosslessFloods(t, p.a, p.b)
 	wantCounted("replays after a restart", replay, "udp_unknown_session")
 	wantCounted("packets of the flood", func() (sent int) {
 		p.awaitNewKeys(p.n1, testnet.Size[uint64](3, 10), func() {
@@ -296,5 +288,5 @@ func TestReplaysAndGarbageAreOnlyCounted(t *testing.T) {
 		})
 		return sent
 	}, "udp_replayed", "udp_unknown_session", "udp_unknown_key", "udp_not_authentic", "udp_handshake", "outer_rate_limit")
-	wantLossless()
+	wantNoLoss()
 }

@@ -21,6 +21,11 @@ func TestOverNative(t *testing.T) {
 	for name, test := range map[string]func(*testing.T){
 		"aborted upgrade": TestUpgradeThatBreaksOffChangesNothing,
 		"uplink is down":  TestUpgradeWhileTheUplinkIsDown,
+		"upgrades":        TestUpgradesUnderNumberedFrames,
+		"dead agent":      TestDeadAgentIsClosed,
+		"link flaps":      TestLinkFlapUnderTraffic,
+		"uplink deleted":  TestUplinkDeletedUnderTraffic,
+		"MTU changes":     TestMTUChangeUnderTraffic,
 		"accounting":      TestEveryFrameIsAccountedForByItsReason,
 		"isolation":       TestIsolationOnTheSendingSide,
 		"pcap":            TestPcapTellsWhatBecameOfFrames,
@@ -164,8 +169,7 @@ func TestUpgradesOverUDP(t *testing.T) {
 			t.Parallel()
 			o := lab.NodeOptions{Workers: workers, Args: []string{"--key-lifetime=1s"}}
 			p := newPair(t, lab.Options{Transport: model.UDP, Families: lab.IPv4}, o, o)
-			// Several pods share the rate. Otherwise the ring of a single port would overflow when a worker waits
-			// for a CPU, which has nothing to do with the transport.
+			// Several pods share the traffic, so that each worker has a port.
 			const podsPerNode = 4
 			for len(p.Pods()) < 2*podsPerNode {
 				p.addPod()

@@ -60,25 +60,47 @@ func (s *site) numbered(by family, from, to *lab.Pod) *numbered {
 	return n
 }
 
-// upgradeRate is frames a second of each stream. A port's ring then holds what
-// comes in a second: on a busy machine a worker may wait long for its turn, which is
-// no matter of upgrades. PICOT_UPGRADE_RATE sets another one, all streams
-// together, for a machine that does nothing else; then nothing is forgiven.
-func upgradeRate(t *testing.T, streams int) (rate float64, attempts int) {
+// sendNumbered sends frames until ctx ends, and returns their number. It sends about 300 per second, but waits while many are
+// on their way: on a busy machine a worker may wait so long for a CPU that its rings would overflow.
+func sendNumbered(ctx context.Context, n *numbered) (sent uint64, err error) {
+	const rate, atOnce, window = 300, 16, 32
+	for ctx.Err() == nil {
+		flows, err := n.sink.Flows()
+		if err != nil {
+			return sent, err
+		}
+		if sent > flows[0].Frames+window {
+			time.Sleep(time.Millisecond)
+			continue
+		}
+		r, err := n.source.Run(ctx, gen.Load{Count: atOnce, Rate: rate})
+		sent += r.Frames
+		if err != nil {
+			return sent, err
+		}
+	}
+	return sent, nil
+}
+
+// sender returns the function that sends each of so many streams. PICOT_UPGRADE_RATE gives all streams together a fixed
+// number of frames per second, for a machine that does nothing else.
+func sender(t *testing.T, streams int) func(context.Context, *numbered) (uint64, error) {
 	text := os.Getenv("PICOT_UPGRADE_RATE")
 	if text == "" {
-		return 300, 3
+		return sendNumbered
 	}
-	all, err := strconv.ParseFloat(text, 64)
+	rate, err := strconv.ParseFloat(text, 64)
 	testnet.Must(t, err)
-	return all / float64(streams), 1
+	return func(ctx context.Context, n *numbered) (uint64, error) {
+		r, err := n.source.Run(ctx, gen.Load{Rate: rate / float64(streams)})
+		return r.Frames, err
+	}
 }
 
 // Ten upgrades in a row under numbered frames of both families, from pod to pod on
 // one node with two workers, several shards, and to another node and back: none
 // lost, none twice, none out of order; and the programs on the devices are the same ones all
-// the while. Frames that a ring had no place for are distinguished: if a worker had
-// no turn for so long, which its rings' counters say, the ten are tried again.
+// the while.
 func TestUpgradesUnderNumberedFrames(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, lab.NodeOptions{Workers: 2})
@@ -99,25 +121,10 @@ func TestUpgradesUnderNumberedFrames(t *testing.T) {
 
 // upgradeUnder upgrades the agents ten times, and checks that the streams lose nothing. It calls upgraded each time.
 func (s *site) upgradeUnder(streams []*numbered, upgraded func(*lab.Node)) {
-	t, before := s.t, ids(s.pins(s.n1))
-	rate, attempts := upgradeRate(t, len(streams))
-	for attempt := range attempts {
-		full := s.socketLosses()
-		missing := s.upgradeTenTimes(streams, rate, upgraded)
-		full = s.socketLosses() - full
-		if after := ids(s.pins(s.n1)); fmt.Sprint(after) != fmt.Sprint(before) {
-			t.Errorf("link and program IDs after the upgrades: %v, were %v", after, before)
-		}
-		if missing != full {
-			t.Errorf("%d frames lost, and the rings had no place for %d", missing, full)
-		}
-		if missing == 0 || t.Failed() {
-			break
-		}
-		t.Logf("attempt %d: a worker had no turn: %d frames found no place in a ring", attempt, full)
-		if attempt == attempts-1 {
-			t.Errorf("frames lost in each of %d attempts", attempts)
-		}
+	before := ids(s.pins(s.n1))
+	s.upgradeTenTimes(streams, upgraded)
+	if after := ids(s.pins(s.n1)); fmt.Sprint(after) != fmt.Sprint(before) {
+		s.t.Errorf("link and program IDs after the upgrades: %v, were %v", after, before)
 	}
 	for _, n := range s.Nodes() {
 		s.at(n, "no frame astray", func(st status.Status) error {
@@ -130,22 +137,17 @@ func (s *site) upgradeUnder(streams []*numbered, upgraded func(*lab.Node)) {
 	s.logPauses()
 }
 
-// upgradeTenTimes reports how many frames got lost meanwhile.
-func (s *site) upgradeTenTimes(streams []*numbered, rate float64, upgraded func(*lab.Node)) (missing uint64) {
+func (s *site) upgradeTenTimes(streams []*numbered, upgraded func(*lab.Node)) {
 	s.t.Helper()
-	ctx, stop := context.WithCancel(s.ctx)
-	defer stop()
+	send := sender(s.t, len(streams))
 	sent := make([]uint64, len(streams))
 	errs := make([]error, len(streams))
-	start := make([]gen.Flow, len(streams))
+	ctx, stop := context.WithCancel(s.ctx)
 	var sending sync.WaitGroup
+	defer sending.Wait()
+	defer stop()
 	for i, n := range streams {
-		start[i] = s.arrived(n, 0)
-		sending.Go(func() {
-			var r gen.Result
-			r, errs[i] = n.source.Run(ctx, gen.Load{Rate: rate})
-			sent[i] = r.Frames
-		})
+		sending.Go(func() { sent[i], errs[i] = send(ctx, n) })
 	}
 	for i := range 10 {
 		n := s.n1
@@ -160,37 +162,31 @@ func (s *site) upgradeTenTimes(streams []*numbered, rate float64, upgraded func(
 	sending.Wait()
 	for i, n := range streams {
 		s.must(errs[i])
-		f := s.arrived(n, start[i].Frames+sent[i])
-		came := f.Frames - start[i].Frames
-		if came > sent[i] || f.Duplicate+f.Late+f.Stale != 0 || sent[i] == 0 {
-			s.t.Errorf("%s: %d frames sent, %d came, at the sink %+v", n.name, sent[i], came, f)
+		f := s.arrived(n, sent[i])
+		if f.Frames != sent[i] || f.Duplicate+f.Late+f.Stale != 0 || sent[i] == 0 {
+			s.t.Errorf("%s: %d frames were sent, and the sink has %+v", n.name, sent[i], f)
 		}
-		missing += sent[i] - min(sent[i], came)
-		s.t.Logf("%s: %d frames, %d came", n.name, sent[i], came)
+		s.t.Logf("%s: %d frames", n.name, sent[i])
 	}
-	return missing
 }
 
-// arrived waits until so many frames have come, or five seconds none. It counts
-// its polls, not the time: this process may stall, too.
+// arrived waits until a stream's sink has so many frames, and returns the sink's counts.
 func (s *site) arrived(n *numbered, want uint64) (f gen.Flow) {
 	s.t.Helper()
-	for idle := 0; idle < 500; idle++ {
+	testnet.Eventually(s.t, patience, "all frames arrive: "+n.name, func() error {
 		flows, err := n.sink.Flows()
 		s.must(err)
-		if flows[0].Frames != f.Frames {
-			idle = 0
+		f = flows[0]
+		if f.Frames < want {
+			return fmt.Errorf("%d of %d frames; the agents' sockets have had no room for %d", f.Frames, want, s.socketLosses())
 		}
-		if f = flows[0]; f.Frames >= want {
-			break
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
+		return nil
+	})
 	return f
 }
 
-// socketLosses are the frames the kernel had no place for, over both nodes. The
-// count is the sockets': it continues from one process to the next.
+// socketLosses returns the number of frames for which the sockets of both nodes had no room. The sockets keep that
+// count across upgrades.
 func (s *site) socketLosses() (n uint64) {
 	s.t.Helper()
 	for _, node := range s.Nodes() {
@@ -219,8 +215,8 @@ func (s *site) logPauses() {
 			all = append(all, d)
 		}
 	}
-	if len(all) == 0 || len(all)%10 != 0 {
-		s.t.Errorf("%d takeovers in the logs, want ten an attempt", len(all))
+	if len(all) != 10 {
+		s.t.Errorf("%d takeovers in the logs, want ten", len(all))
 	}
 	s.t.Logf("pauses: %v", all)
 }

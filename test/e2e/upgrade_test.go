@@ -22,18 +22,7 @@ var pausePattern = regexp.MustCompile(`msg="took over".* pause=(\S+)`)
 func TestTakeoverLosesNothing(t *testing.T) {
 	t.Parallel()
 	d := newDuo(t, "", nil)
-	ctx := testnet.Within(t, 2*time.Minute)
-	var pings []chan error
-	for _, to := range []*lab.Pod{d.b, d.c} {
-		for _, f := range families {
-			done := make(chan error, 1)
-			go func() {
-				_, err := testnet.Echoes(ctx, d.a, 6000, "-i", "0.002", "-w", "240", f.of(to).String())
-				done <- err
-			}()
-			pings = append(pings, done)
-		}
-	}
+	wantNoLoss := startLosslessFloods(t, d.a, d.b, d.c)
 	for i := range 5 {
 		testnet.Must(t, d.n1.TakeOver(testnet.Within(t, 30*time.Second)))
 		testnet.Must(t, d.n1.WaitReady(testnet.Within(t, 20*time.Second), 2))
@@ -41,11 +30,7 @@ func TestTakeoverLosesNothing(t *testing.T) {
 			testnet.Must(t, d.n2.TakeOver(testnet.Within(t, 30*time.Second)))
 		}
 	}
-	for _, done := range pings {
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
-	}
+	wantNoLoss()
 	for _, n := range []*lab.Node{d.n1, d.n2} {
 		_, err := n.WaitStatus(testnet.Within(t, 10*time.Second), func(s status.Status) error {
 			for _, p := range s.Ports {

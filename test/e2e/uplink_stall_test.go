@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
@@ -56,9 +55,9 @@ func TestUplinkThatStallsCostsOnlyFramesToOtherNodes(t *testing.T) {
 		return nil
 	})
 
-	s.arrive(s.b1, s.a1)
-	s.arrive(s.a1, s.a2)
-	s.arrive(a3, a4)
+	s.transfer(s.b1, s.a1, s.a1.IP4(), true)
+	s.transfer(s.a1, s.a2, s.a2.IP4(), true)
+	s.transfer(a3, a4, a4.IP4(), true)
 	st := s.reports(s.n1, lab.UplinkDevice+": the uplink is stalled")
 	if !st.Ready {
 		t.Errorf("the agent is not ready: %q", st.Findings)
@@ -90,30 +89,4 @@ func (s *site) dialUDP(from, to *lab.Pod) (c *net.UDPConn) {
 	}))
 	s.t.Cleanup(func() { c.Close() })
 	return c
-}
-
-// arrive checks that every datagram from one pod reaches another, and needs no answers for that. It sends so few
-// at once that no ring or socket buffer can overflow, however late the agents run.
-func (s *site) arrive(from, to *lab.Pod) {
-	s.t.Helper()
-	var in *net.UDPConn
-	s.must(to.Do(func() (err error) {
-		in, err = net.ListenUDP("udp4", &net.UDPAddr{Port: stallPort})
-		return err
-	}))
-	defer in.Close()
-	s.must(in.SetReadDeadline(time.Now().Add(patience)))
-	out, b := s.dialUDP(from, to), make([]byte, 100)
-	const rounds, atOnce = 20, 32
-	for range rounds {
-		for range atOnce {
-			_, err := out.Write(b)
-			s.must(err)
-		}
-		for range atOnce {
-			if _, err := in.Read(b); err != nil {
-				s.t.Fatalf("a datagram from %s to %s was lost: %v", from.Name, to.Name, err)
-			}
-		}
-	}
 }

@@ -147,7 +147,7 @@ func (c *cluster) carries(after string, mtu int) {
 		_, err := testnet.Echoes(c.ctx, pods[0], 5, "-i", "0.05", "-w", "2", "-M", "do", "-s", "1418", pods[1].IP4().String())
 		return err
 	})
-	c.iperf(pods[0], pods[1], pods[1].IP6().String(), false)
+	c.transfer(pods[0], pods[1], pods[1].IP6(), false)
 	for _, n := range nodes {
 		testnet.Eventually(c.t, 20*time.Second, "no chunk is in flight after "+after, func() error {
 			if s := c.status(n); s.Frames.Free+s.Frames.Fill != s.Frames.Total || s.Uplinks[0].Bogus > 0 {
