@@ -12,10 +12,12 @@ import (
 	"syscall"
 	"testing"
 
+	"picot.dev/picot/agent/keys"
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
 )
 
 // agentWith prepares another agent of node 1. changes are pairs of a flag and its value.
@@ -123,6 +125,10 @@ func TestStartWithAWrongConfigurationFile(t *testing.T) {
 	s.must(s.n1.Stop(s.ctx))
 	dir := t.TempDir()
 	config, kept, state := filepath.Join(dir, "agent.yaml"), filepath.Join(dir, "kept.yaml"), filepath.Join(dir, "state")
+	if s.Transport() == model.UDP { // the other node knows the key in the lab's state directory
+		s.must(os.Mkdir(state, 0o700))
+		s.must(os.Rename(keys.Path(s.StateDir(), s.n1.Name), keys.Path(state, s.n1.Name)))
+	}
 	write := func(text string) { s.must(os.WriteFile(config, []byte(text), 0o600)) }
 	has := func(texts []string, text string) bool { return strings.Contains(strings.Join(texts, "\n"), text) }
 	const wrong = `unknown setting "max-prots"`
@@ -178,6 +184,8 @@ func TestUpgradeToNoUplinkSettingIsATakeover(t *testing.T) {
 		}
 		return err
 	})
-	s.awaitStatus(func(x status.Status) bool { return x.Ready && len(x.Uplinks) == 1 && x.Uplinks[0].Queues > 0 })
+	s.awaitStatus(func(x status.Status) bool {
+		return x.Ready && len(x.Uplinks) == 1 && (x.Uplinks[0].Queues > 0) == (s.Transport() == model.Native)
+	})
 	s.answered("without --uplink")
 }

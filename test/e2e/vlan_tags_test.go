@@ -70,18 +70,17 @@ func arrived(k *capture) []captured {
 	return k.all(func(f captured) bool { return !f.outgoing && bytes.Contains(f.data, []byte("vlan probe")) })
 }
 
-// whole reports how the frames differ from what is to arrive; nil: not at all.
+// whole returns an error unless exactly the wanted frames have arrived. Their order does not matter: they belong to
+// several flows, which the UDP transport sends from different ports.
 func whole(k *capture, want [][]byte) error {
-	got := arrived(k)
-	if len(got) != len(want) {
-		return fmt.Errorf("%d of %d frames", len(got), len(want))
+	var wanted, got []string
+	for _, f := range want {
+		wanted = append(wanted, fmt.Sprintf("% x", f))
 	}
-	for i := range want {
-		if !bytes.Equal(got[i].data, want[i]) {
-			return fmt.Errorf("frame %d: got\n% x\nwant\n% x", i, got[i].data, want[i])
-		}
+	for _, f := range arrived(k) {
+		got = append(got, fmt.Sprintf("% x", f.data))
 	}
-	return nil
+	return testnet.Changed(wanted, got)
 }
 
 // A tag in the frame itself arrives as it was sent.
