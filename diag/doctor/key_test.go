@@ -17,20 +17,18 @@ func TestWrongKeyIsReportedWithoutAnAgent(t *testing.T) {
 	id, err := keys.LoadIdentity(file)
 	testnet.Must(t, err)
 	for name, c := range map[string]struct {
-		manifests, file string
-		spec            model.PublicKey
-		native          bool
-		remedy          string
+		file   string
+		spec   model.PublicKey
+		native bool
+		remedy string
 	}{
-		"the right key":           {"dir", file, id.Public, false, ""},
-		"no key in the manifest":  {"dir", file, model.PublicKey{}, false, id.Public.String()},
-		"another key":             {"dir", file, model.PublicKey{1}, false, id.Public.String()},
-		"no private key":          {"dir", missing, id.Public, false, "picot key"},
-		"only native nodes":       {"dir", file, model.PublicKey{}, true, ""},
-		"the agent publishes it":  {"", file, model.PublicKey{}, false, ""},
-		"another key, in the API": {"", file, model.PublicKey{1}, false, id.Public.String()},
+		"the right key":          {file, id.Public, false, ""},
+		"no key in the manifest": {file, model.PublicKey{}, false, id.Public.String()},
+		"another key":            {file, model.PublicKey{1}, false, id.Public.String()},
+		"no private key":         {missing, id.Public, false, "picot key"},
+		"only native nodes":      {file, model.PublicKey{}, true, ""},
 	} {
-		p := previewer{Facts: &Facts{Native: c.native}, config: &Config{Node: "node1", Manifests: c.manifests, keyFile: c.file}}
+		p := previewer{Facts: &Facts{Native: c.native}, config: &Config{Node: "node1", keyFile: c.file}}
 		p.objects.Nodes = map[string]model.Node{"node1": {PublicKey: c.spec}, "node2": {}}
 		p.checkKey()
 		if got := p.Reported; (len(got) > 0) != (c.remedy != "") || len(got) > 0 && !strings.HasSuffix(got[0].Remedy, c.remedy) {

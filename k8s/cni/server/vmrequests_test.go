@@ -123,7 +123,7 @@ func TestIgnoredFieldIsAcceptedAndReported(t *testing.T) {
 			if _, err := selections(&cniapi.Request{}, &pod.ObjectMeta); err != nil {
 				t.Errorf("the pod cannot start: %v", err)
 			}
-			var net1 attached
+			net1 := attached{record: &record{}}
 			net1.Interface = "net1"
 			got := ignored(stripPod(pod), nil, []attached{net1})
 			if len(got) != c.findings || len(got.WithCode(finding.RequestIgnored)) != c.findings {
