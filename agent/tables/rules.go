@@ -157,7 +157,9 @@ func (t *Tables) applyRules(d *model.Delta) {
 	for name := range t.changedRules {
 		t.reviewRoster(name)
 	}
-	clear(t.changedRules)
+	if len(t.changedRules) > 0 {
+		t.changedRules = map[string]bool{} // a cleared map keeps its size, and the next loop would visit all of it
+	}
 	for name, r := range t.rosters {
 		id := t.ids[name]
 		for s := range r.changed {
