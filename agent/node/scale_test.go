@@ -5,7 +5,6 @@ package node
 import (
 	"fmt"
 	"log/slog"
-	"math"
 	"net/netip"
 	"testing"
 	"time"
@@ -185,39 +184,34 @@ func TestOneMoreChangeAsksTheKernelOnlyOfItsNode(t *testing.T) {
 	}
 }
 
-// TestTablesCostTheSameInALargeCluster: what one more change costs the tables does
-// not grow with the cluster, and all of them cost in proportion to how many they
-// are. The fastest of some rounds is compared, which other processes do not slow
-// down.
+// One more change costs the tables the same work in a small and in a large cluster, and all objects together cost in
+// proportion to their number.
 func TestTablesCostTheSameInALargeCluster(t *testing.T) {
-	small, factor := size{networks: 250, nodes: 100, macs: 2_500}, 8
-	fill := func(s size) (*tables.Tables, time.Duration) {
+	const factor = 64
+	small := size{networks: 250, nodes: 250, macs: 500}
+	large := small.times(factor)
+	fill := func(s size) (ts *tables.Tables, allocated int) {
 		_, _, all := cluster(t, s)
-		ts, least := tables.New(tables.Config{NodeName: bigName("node", 0), Function: srv6.DefaultFunction}), time.Duration(math.MaxInt64)
-		for range 3 {
-			ts = tables.New(tables.Config{NodeName: bigName("node", 0), Function: srv6.DefaultFunction})
-			least = min(least, testnet.CPUTime(func() { ts.Apply(all) }))
+		ts = tables.New(tables.Config{NodeName: bigName("node", 0), Function: srv6.DefaultFunction})
+		return ts, testnet.BytesAllocated(func() { ts.Apply(all) })
+	}
+	testnet.InOwnProcess(t, func() {
+		smallTables, smallBytes := fill(small)
+		largeTables, largeBytes := fill(large)
+		if largeBytes > 2*factor*smallBytes {
+			t.Errorf("all objects allocate %d bytes, and %d times as many allocate %d", smallBytes, factor, largeBytes)
 		}
-		return ts, least
-	}
-	a, smallAll := fill(small)
-	b, largeAll := fill(small.times(factor))
-	if largeAll > smallAll*time.Duration(3*factor) {
-		t.Errorf("everything: %v, and %v for %d times as much", smallAll, largeAll, factor)
-	}
-	for _, c := range oneMore {
-		fastest := func(ts *tables.Tables, s size) time.Duration {
-			least := time.Duration(math.MaxInt64)
-			for round := range 50 {
-				d := c.make(t, routestest.New(), s, round)
-				least = min(least, testnet.CPUTime(func() { ts.Apply(d) }))
+		for _, c := range oneMore {
+			pages := func(ts *tables.Tables, s size) int {
+				return testnet.PagesVisited(t, func(round int) { ts.Apply(c.make(t, routestest.New(), s, round)) })
 			}
-			return least
+			few, many := pages(smallTables, small), pages(largeTables, large)
+			t.Logf("%s: %d pages of memory, and %d in the large cluster", c.name, few, many)
+			if many > few*3/2 {
+				t.Errorf("%s: the work grows with the cluster", c.name)
+			}
 		}
-		if x, y := fastest(a, small), fastest(b, small.times(factor)); y > max(x, time.Microsecond)*time.Duration(factor)/2 {
-			t.Errorf("%s: %v, and %v in a cluster %d times as large", c.name, x, y, factor)
-		}
-	}
+	})
 }
 
 // cpuUsed reports the CPU time of an operation, which, unlike the time it takes,

@@ -4,12 +4,10 @@ package source
 
 import (
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"net/netip"
 	"reflect"
 	"testing"
-	"time"
 
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -68,32 +66,31 @@ var singleChanges = []struct {
 	}},
 }
 
-// TestOneChangeCostsTheSameInALargeCluster: what one more change of a Network or
-// an SRv6Node costs does not grow with how many there are. The fastest of many
-// rounds is compared, which other processes do not slow down.
+// One more change of a Network or an SRv6Node costs the same work in a small and in a large cluster.
 func TestOneChangeCostsTheSameInALargeCluster(t *testing.T) {
-	const small, times = 200, 16
-	for _, c := range singleChanges {
-		t.Run(c.name, func(t *testing.T) {
-			fastest := func(n int) time.Duration {
-				p, least, changed := largeCluster(n), time.Duration(math.MaxInt64), false
-				for round := range 200 {
-					began := time.Now()
-					c.do(p, n, round)
-					d := p.Take()
-					least = min(least, time.Since(began))
-					changed = changed || d.Len() > 0
+	const small, large = 200, 30_000
+	testnet.InOwnProcess(t, func() {
+		clusters := map[int]*projection{small: largeCluster(small), large: largeCluster(large)}
+		for _, c := range singleChanges {
+			pages := func(n int) int {
+				changes := 0
+				visited := testnet.PagesVisited(t, func(round int) {
+					c.do(clusters[n], n, round)
+					d := clusters[n].Take()
+					changes += d.Len()
+				})
+				if changes == 0 {
+					t.Fatalf("%s: no change", c.name)
 				}
-				if !changed {
-					t.Fatal("no change")
-				}
-				return least
+				return visited
 			}
-			if a, b := fastest(small), fastest(small*times); b > a*times/3 {
-				t.Errorf("%v with %d Networks, %v with %d", a, small, b, small*times)
+			few, many := pages(small), pages(large)
+			t.Logf("%s: %d pages of memory, and %d in the large cluster", c.name, few, many)
+			if many > few*3/2 {
+				t.Errorf("%s: the work grows with the cluster", c.name)
 			}
-		})
-	}
+		}
+	})
 }
 
 // BenchmarkListLargeCluster lists 10,000 Networks and 5,000 SRv6Nodes.

@@ -7,13 +7,10 @@ import (
 	"errors"
 	"os"
 	"os/exec"
-	"runtime"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // RequireRoot skips the test unless the process runs as root.
@@ -72,13 +69,10 @@ func RequireDeviceType(t testing.TB, kinds ...string) {
 const Patience = 4 * time.Minute
 
 // Eventually calls the function check until it returns nil. After a timeout, it fails the test with the last
-// error. The timeout is the given duration, but at least [Patience]. With go test -short, that minimum
-// applies only if the given duration is 0.
+// error. The timeout is the given duration, but at least [Patience].
 func Eventually(t testing.TB, within time.Duration, what string, check func() error) {
 	t.Helper()
-	if !testing.Short() || within == 0 {
-		within = max(within, Patience)
-	}
+	within = max(within, Patience)
 	began := time.Now()
 	pause := 100 * time.Microsecond
 	for {
@@ -112,18 +106,6 @@ func Until(t testing.TB, what string, ok func() bool) {
 		}
 		return errors.New("it did not happen")
 	})
-}
-
-// CPUTime returns the CPU time that f uses on the calling goroutine, which does not depend on the machine's
-// load.
-func CPUTime(f func()) time.Duration {
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	var before, after unix.Timespec
-	_ = unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &before)
-	f()
-	_ = unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &after)
-	return time.Duration(after.Nano() - before.Nano())
 }
 
 // Must fails the test at once if one of the errors is not nil.

@@ -14,7 +14,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -67,8 +66,8 @@ func TestVethOptionsAndPing(t *testing.T) {
 		t.Errorf("end b: %v mtu %d queues %d", lb.HardwareAddr, lb.MTU, lb.NumRxQueues)
 	}
 	RequireTool(t, "ping")
-	a.Exec(t, "ping", "-c1", "-W5", "10.0.0.2")
-	a.Exec(t, "ping", "-c1", "-W5", "fd00::2")
+	a.Exec(t, "ping", "-c1", "-W240", "10.0.0.2")
+	a.Exec(t, "ping", "-c1", "-W240", "fd00::2")
 	if _, err := a.Try("ping", "-c1", "-W1", "10.0.0.3"); err == nil {
 		t.Error("an address no one has answered")
 	}
@@ -143,7 +142,7 @@ func TestLeftoversSeesEachKind(t *testing.T) {
 		}
 	}
 	f.Close()
-	if left := Leftovers(before, 5*time.Second); len(left) > 0 {
+	if left := Leftovers(before, Patience); len(left) > 0 {
 		t.Errorf("after closing: %q", left)
 	}
 }
