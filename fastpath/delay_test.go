@@ -4,7 +4,6 @@ package fastpath
 
 import (
 	"testing"
-	"time"
 
 	"picot.dev/picot/fastpath/codel"
 	"picot.dev/picot/fastpath/offload"
@@ -96,7 +95,7 @@ func TestSingleRequestInAStandingQueueIsSpared(t *testing.T) {
 
 func TestFramesDoNotAgeWhileTheWorkerHasNoCPU(t *testing.T) {
 	r := newRound(t, UDPFrame(MACB, MACA, true, 1, 300))
-	c := r.overload(15, func() { time.Sleep(codel.Interval / 10) })
+	c := r.overload(15, func() { r.time.advance(codel.Interval / 10) })
 	if c.Verdicts[walk.Local] != c.RX {
 		t.Errorf("%d of %d frames were forwarded", c.Verdicts[walk.Local], c.RX)
 	}
@@ -104,7 +103,7 @@ func TestFramesDoNotAgeWhileTheWorkerHasNoCPU(t *testing.T) {
 
 func TestStandingQueueOfAKernelSocketIsBoundedToo(t *testing.T) {
 	for _, kind := range []string{"af_packet", "udp"} {
-		r := newRig(t, Config{Workers: 1, UplinkQueues: []int{1}, ChunksPerShard: 2432})
+		r := newStillRig(t, Config{Workers: 1, UplinkQueues: []int{1}, ChunksPerShard: 2432})
 		w := r.workers[0]
 		var send func()
 		var k *sock

@@ -5,13 +5,12 @@ package fastpath
 import (
 	"slices"
 	"testing"
-	"time"
 )
 
 // A worker under load never sleeps: rounds alone try a socket again whose device was down, and fill a ring
 // that was short of frames.
 func TestRoundsAloneTendSockets(t *testing.T) {
-	r := newRig(t, Config{Workers: 1, UplinkQueues: []int{1}})
+	r := newStillRig(t, Config{Workers: 1, UplinkQueues: []int{1}})
 	resume := r.pause()
 	defer resume()
 	w := r.workers[0]
@@ -20,12 +19,9 @@ func TestRoundsAloneTendSockets(t *testing.T) {
 	w.active = slices.DeleteFunc(w.active, func(a *sock) bool { return a == k })
 	w.setState(k, SocketDown)
 	k.shard.filled(k, -k.inFill) // as if the kernel had received into all of them
+	r.time.advance(idleTick)
 	w.round()
-	for end := w.walk.Now + int64(100*idleTick); (k.state == SocketDown || k.inFill == 0) && w.walk.Now < end; {
-		time.Sleep(time.Microsecond) // the worker's clock must advance
-		w.round()
-	}
 	if k.state != SocketUp || k.inFill == 0 {
-		t.Fatalf("socket %v, %d frames to receive into, after %v of rounds without a sleep", k.state, k.inFill, 100*idleTick)
+		t.Fatalf("socket %v, %d frames to receive into, after %v of rounds without a sleep", k.state, k.inFill, idleTick)
 	}
 }

@@ -77,7 +77,7 @@ type Engine struct {
 
 	snapshot atomic.Pointer[table.Snapshot]
 	keys     atomic.Pointer[esp.Keyring]
-	start    time.Time
+	clock    func() int64 // returns the nanoseconds since the engine was created
 
 	events       *outbox.Reader[SocketEvent]
 	handshakes   *outbox.Reader[esp.Message]
@@ -188,8 +188,10 @@ func (c *Config) uplinkShards() int {
 // build creates an engine in which all chunks of mem are free. The engine takes ownership of mem.
 func build(c Config, mem *xsk.Memory) (*Engine, error) {
 	workload := c.workloadShards()
+	start := time.Now()
 	e := &Engine{
-		config: c, mem: mem, life: lifecycle{ended: make(chan struct{})}, start: time.Now(),
+		config: c, mem: mem, life: lifecycle{ended: make(chan struct{})},
+		clock:    func() int64 { return int64(time.Since(start)) },
 		places:   make([]place, (workload+c.uplinkShards())*c.ChunksPerShard),
 		events:   outbox.NewReader[SocketEvent](),
 		refusals: outbox.NewReader[walk.Refusal](), droppedFlows: outbox.NewReader[walk.DroppedFlow](),
@@ -379,8 +381,6 @@ func (e *Engine) counters(row int) Counters {
 	}
 	return c
 }
-
-func (e *Engine) clock() int64 { return int64(time.Since(e.start)) }
 
 // UseQueues makes the workers send only on the first n queues of an uplink.
 func (e *Engine) UseQueues(uplink, n int) { e.inUse[uplink].Store(int32(n)) }

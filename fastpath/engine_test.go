@@ -32,9 +32,21 @@ type rig struct {
 	uplinks []*xsktest.Kernel
 	places  map[table.PortID]Place
 	options xsk.Options
+	time    *stillClock // nil if the engine uses the real clock
 }
 
 func newRig(t *testing.T, c Config) *rig {
+	t.Helper()
+	return startRig(t, c, func(*Engine) *stillClock { return nil })
+}
+
+// newStillRig is newRig for a test whose result depends on the engine's clock.
+func newStillRig(t *testing.T, c Config) *rig {
+	t.Helper()
+	return startRig(t, c, stopClock)
+}
+
+func startRig(t *testing.T, c Config, setClock func(*Engine) *stillClock) *rig {
 	t.Helper()
 	if c.ChunksPerShard == 0 {
 		c.ChunksPerShard = 512
@@ -50,6 +62,7 @@ func newRig(t *testing.T, c Config) *rig {
 	r := &rig{
 		Engine: e, Node: NewNode(t), t: t, kernels: map[table.PortID]*xsktest.Kernel{}, places: map[table.PortID]Place{},
 		options: xsk.Options{MultiBuffer: true, Fill: 256, RX: 256, TX: 256, Completion: 512},
+		time:    setClock(e),
 	}
 	for u, queues := range c.UplinkQueues {
 		for q := range queues {
@@ -432,7 +445,7 @@ var _ = packet.EthernetLen
 
 // New limits also apply to a port that has already asked.
 func TestLimitsChangeWhileWorkersRun(t *testing.T) {
-	r := newRig(t, Config{Workers: 2, UplinkQueues: []int{1}})
+	r := newStillRig(t, Config{Workers: 2, UplinkQueues: []int{1}})
 	ask := func() { r.deliver(r.kernels[r.PortA], ARPFrame(t, packet.Broadcast, MACA, 1, IPA, IPD)) }
 	ask()
 	r.accounted(r.PortA, 1)

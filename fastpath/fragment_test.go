@@ -81,7 +81,7 @@ func TestEachUnsentFragmentIsADrop(t *testing.T) {
 // Each datagram of a whole packet is fragmented by itself, even for a port that takes whole packets.
 func TestSegmentsAreFragmentedWithoutAllocating(t *testing.T) {
 	const size = 1400
-	r := newRig(t, Config{Workers: 1})
+	r := newStillRig(t, Config{Workers: 1})
 	r.setMTU(r.PortB, 1364)
 	a, b, w := r.plugTap(r.PortA, 0), r.plugTap(r.PortB, tapTSO), r.workers[0]
 	h, frame := partial(34, 6), UDPFrame(MACB, MACA, false, 1, 2*size+100)
@@ -116,7 +116,7 @@ func TestFragmentsCountTowardsAPortsShareOfTheWorker(t *testing.T) {
 	const packets, rounds = 220, 2
 	for _, driver := range []string{"af_xdp", "af_packet"} {
 		t.Run(driver, func(t *testing.T) {
-			r := newRig(t, Config{Workers: 1, ChunksPerShard: 2432})
+			r := newStillRig(t, Config{Workers: 1, ChunksPerShard: 2432})
 			r.setMTU(r.PortB, 576)
 			frame, w := UDPFrame(MACB, MACA, false, 1, 1472), r.workers[0]
 			send := func() { r.deliver(r.kernels[r.PortA], frame) }

@@ -219,13 +219,11 @@ func TestCopiesCountTowardsTheSendersShareOfTheWorker(t *testing.T) {
 	r.w.loadSnapshot()
 	r.frame = groupFrame(t, MACA, 30, 1)
 	before := r.Counters(r.PortA.Index())
-	k := r.w.byPort[r.PortA.Index()]
-	k.cost, k.lastCost = 0, 0 // so the round's two turns are full batches, however slow the machine is
 	r.burst()
 	if c := r.Counters(r.PortA.Index()); c.RX-before.RX != burst || c.Verdicts[walk.Remote]-before.Verdicts[walk.Remote] != burst/2 {
 		t.Errorf("a round made %d copies, want %d: %v", c.RX-before.RX, burst, c.Drops)
 	}
-	if allocs := testing.AllocsPerRun(5, func() { r.burst() }); allocs != 0 {
+	if allocs := testing.AllocsPerRun(20, func() { r.burst() }); allocs != 0 {
 		t.Errorf("%v allocations in a round", allocs)
 	}
 }

@@ -54,7 +54,7 @@ func TestUndrainedRingShortensTheSleep(t *testing.T) {
 // counted at the port that it came from.
 func TestPortsShareAKick(t *testing.T) {
 	for _, workers := range []int{1, 2} {
-		r := newRig(t, Config{Workers: workers, UplinkQueues: []int{1}})
+		r := newStillRig(t, Config{Workers: workers, UplinkQueues: []int{1}})
 		for _, id := range []table.PortID{r.PortA, r.PortB} {
 			p := r.Snapshot().Ports[id.Index()]
 			p.Segment = r.Snapshot().Ports[r.PortA.Index()].Segment

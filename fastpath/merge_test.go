@@ -68,7 +68,7 @@ func TestSegmentsAreMergedInOrder(t *testing.T) {
 		{"refused", unix.ENOBUFS, []int{1}, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := newRig(t, Config{Workers: 1})
+			r := newStillRig(t, Config{Workers: 1})
 			w := r.workers[0]
 			var before []int
 			sent := r.fakePacketSocket(r.PortB)
@@ -92,7 +92,6 @@ func TestSegmentsAreMergedInOrder(t *testing.T) {
 					}
 				})
 				r.accounted(r.PortA, 10*(i+1))
-				w.do(func() { w.byPort[r.PortB.Index()].mergeAt *= 1 << 20 }) // however slow the machine is
 			}
 			got, single := r.Counters(r.PortB.Index()), sent()
 			if !slices.Equal(before, c.before) || got.TX != 20 || got.TXMerged != c.merged || single != 20-int(c.merged)*8/7 || r.Audit().Batch != 0 {
@@ -123,7 +122,7 @@ func TestRefusedPacketOfAnotherPortDoesNotPauseMerging(t *testing.T) {
 
 // A pod that keeps received packets in its own queueing discipline ends merging only for its own port.
 func TestPodThatHoldsPacketsStopsMergingOnlyForItself(t *testing.T) {
-	r := newRig(t, Config{Workers: 1, ChunksPerShard: 2432})
+	r := newStillRig(t, Config{Workers: 1, ChunksPerShard: 2432})
 	macOther := packet.MAC{2, 0, 0, 0, 0, 0xe}
 	other := r.AddEndpoint("other", Red, macOther, Addr("10.0.0.14"), Addr("fd00:10::e"))
 	r.plug(other)

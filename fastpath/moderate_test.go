@@ -49,7 +49,7 @@ func TestWorkerPausesOnlyIfThatKeepsTheRateOfSingleFrames(t *testing.T) {
 			t.Errorf("%s: the worker pauses after a full batch, or after a second without frames", name)
 		}
 	}
-	if n := testing.AllocsPerRun(3, new(worker).moderate); n > 0 {
+	if n := testing.AllocsPerRun(20, new(worker).moderate); n > 0 {
 		t.Errorf("%v allocations", n)
 	}
 }

@@ -21,14 +21,13 @@ import (
 // by the engine's clock, and the worker's own last-seen.
 func TestEngineReportsAndRemembers(t *testing.T) {
 	for _, workers := range []int{1, 2} {
-		r := newRig(t, Config{Workers: workers, UplinkQueues: []int{1}})
+		r := newStillRig(t, Config{Workers: workers, UplinkQueues: []int{1}})
 		network := r.Snapshot().Networks[r.Snapshot().Ports[r.PortB.Index()].Net].Network
 		network.Learning.Enabled = true
 		r.Must(r.SetNetwork(network))
 		r.Publish(r.Snapshot())
 		r.Must(r.Observe(r.PortB, observe.DefaultSuppressorOptions()))
 		from := r.Observations()
-		began := from.Now()
 		token := from.Wait()
 		r.deliver(r.kernels[r.PortB], UDPFrom(t, MACVM, IPVM, IPD))
 		<-token
@@ -36,7 +35,7 @@ func TestEngineReportsAndRemembers(t *testing.T) {
 		testnet.Until(t, "an observation", func() bool {
 			return from.Drain(10, func(o observe.Observation) { got = append(got, o) }) > 0
 		})
-		if len(got) != 1 || got[0].Port != r.PortB || got[0].MAC != MACVM || got[0].Time < began-int64(restTick) || got[0].Time > from.Now() {
+		if len(got) != 1 || got[0].Port != r.PortB || got[0].MAC != MACVM || got[0].Time != from.Now() {
 			t.Errorf("%d workers: %+v", workers, got)
 		}
 		q := []Sighting{
@@ -71,7 +70,7 @@ func TestEngineReportsAndRemembers(t *testing.T) {
 
 // Limited names the ports that reported less than their frames claimed, and no others.
 func TestLimitedNamesThePortsThatReportLess(t *testing.T) {
-	r := newRig(t, Config{Workers: 1, UplinkQueues: []int{1}})
+	r := newStillRig(t, Config{Workers: 1, UplinkQueues: []int{1}})
 	network := r.Snapshot().Networks[r.Snapshot().Ports[r.PortB.Index()].Net].Network
 	network.Learning.Enabled = true
 	r.Must(r.SetNetwork(network))
@@ -95,7 +94,7 @@ func TestQuestionsOfTheLastSecondsAreAnswered(t *testing.T) {
 	for _, workers := range []int{1, 2} {
 		for family, ask := range AskFor {
 			t.Run(fmt.Sprint(family, " ", workers), func(t *testing.T) {
-				r := newRig(t, Config{Workers: workers, UplinkQueues: []int{1}})
+				r := newStillRig(t, Config{Workers: workers, UplinkQueues: []int{1}})
 				a, b := r.kernels[r.PortA], r.kernels[r.PortB]
 				for _, id := range []table.PortID{r.PortA, r.PortB} {
 					r.Must(r.Observe(id, observe.DefaultSuppressorOptions()))
@@ -110,7 +109,7 @@ func TestQuestionsOfTheLastSecondsAreAnswered(t *testing.T) {
 				}
 				BindVM(r.Node, r.PortB)
 				r.Publish(r.Snapshot())
-				r.Must(r.Quiesce(t.Context(), r.Snapshot().Version))
+				r.Must(r.Quiesce(t.Context(), r.Published().Version))
 				r.RetryUnanswered()
 				got := a.Sent()
 				if len(got) != 1 || packet.MAC(got[0][6:]) != MACVM || packet.MAC(got[0]) != MACA {
@@ -138,7 +137,7 @@ func TestCountsAreOfAllWorkers(t *testing.T) {
 	}
 	r.Must(r.SetNetwork(model.Network{ID: uint32(Red), Name: "red", Learning: model.Learning{Enabled: true}}))
 	r.Publish(r.Snapshot())
-	r.Must(r.Quiesce(t.Context(), r.Snapshot().Version))
+	r.Must(r.Quiesce(t.Context(), r.Published().Version))
 	for _, id := range []table.PortID{r.PortA, r.PortB} {
 		r.Must(r.Observe(id, observe.DefaultSuppressorOptions()))
 		r.deliver(r.kernels[id], UDPFrom(t, MACVM, IPVM, IPD))

@@ -153,7 +153,7 @@ func TestHostileVirtioHeadersAreCounted(t *testing.T) {
 
 // A port cannot use a few ordinary frames to make the worker read many costly packets at once again.
 func TestPortWithTinySegmentsGetsShortTurns(t *testing.T) {
-	r := newRig(t, Config{Workers: 1})
+	r := newStillRig(t, Config{Workers: 1})
 	a, w := r.plugTap(r.PortA, 0), r.workers[0]
 	costly, _ := tcpTo(t, MACUnknown, false, 16*offload.MaxSegments)
 	a.write(whole(costly, 16), costly)
@@ -189,7 +189,7 @@ func TestPacketPortThatIsDownOrGoneDropsWithAReason(t *testing.T) {
 }
 
 func TestPacketPortsDoNotAllocate(t *testing.T) {
-	r := newRig(t, Config{Workers: 1, UplinkQueues: []int{1}})
+	r := newStillRig(t, Config{Workers: 1, UplinkQueues: []int{1}})
 	a := r.plugTap(r.PortA, 0)
 	r.plugTap(r.PortB, tapTSO)
 	long, _ := tcpTo(t, MACB, false, 20000)

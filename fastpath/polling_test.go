@@ -36,7 +36,7 @@ func TestPollingWorkerNeverSleeps(t *testing.T) {
 }
 
 func TestSpinningDoesNotAllocate(t *testing.T) {
-	if n := testing.AllocsPerRun(3, new(worker).spin); n > 0 {
+	if n := testing.AllocsPerRun(20, new(worker).spin); n > 0 {
 		t.Errorf("%v allocations", n)
 	}
 }

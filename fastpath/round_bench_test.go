@@ -40,6 +40,7 @@ type round struct {
 	*Engine
 	*Node
 	w      *worker
+	time   *stillClock
 	frame  []byte
 	source *xsk.Peer
 	base   uint64 // of the source's shard
@@ -52,7 +53,7 @@ func newRound(b testing.TB, frame []byte) *round {
 	if err != nil {
 		b.Fatal(err)
 	}
-	r := &round{Engine: e, Node: NewNode(b), w: e.workers[0], frame: frame}
+	r := &round{Engine: e, Node: NewNode(b), w: e.workers[0], time: stopClock(e), frame: frame}
 	b.Cleanup(func() { r.Must(e.Stop()) })
 	peers := map[table.PortID]*xsk.Peer{}
 	open := func(region xsk.Region) (*xsk.Socket, *xsk.Peer) {
@@ -88,8 +89,9 @@ func newRound(b testing.TB, frame []byte) *round {
 	r.w.loadSnapshot()
 	r.source = peers[r.PortA]
 	r.base = uint64(e.Memory().ShardBase(r.w.byPort[r.PortA.Index()].shard.index))
-	for deadline := time.Now().Add(10 * time.Second); r.burst() < maxStaged; { // until the ring is as deep as a busy port's
-		if time.Now().After(deadline) {
+	for bursts := 0; r.burst() < maxStaged; bursts++ { // until the ring is as deep as a busy port's
+		r.time.advance(minRateInterval / 16)
+		if bursts == 1000 {
 			b.Fatal("the fill ring stays short")
 		}
 	}
@@ -118,6 +120,9 @@ func (r *round) burst() (frames int) {
 }
 
 func (r *round) bench(b *testing.B) {
+	// Reading the real clock is part of a round's cost.
+	start := time.Now().Add(-time.Duration(r.clock()))
+	r.clock = func() int64 { return int64(time.Since(start)) }
 	r.spent = 0
 	b.ReportAllocs()
 	b.ResetTimer()

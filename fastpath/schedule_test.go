@@ -12,14 +12,14 @@ import (
 	. "picot.dev/picot/fastpath/walk/walktest"
 )
 
-// onSend makes each system call for the uplink take at least perFrame for each frame that it sends. It passes
+// onSend makes each system call for the uplink take perFrame for each frame that it sends. It passes
 // those frames to f.
 func (s *stepped) onSend(perFrame time.Duration, f func(sent [][]byte)) {
 	peer := s.uplink.Peer()
 	kick := peer.OnKick
 	peer.OnKick = func() unix.Errno {
 		errno, sent := kick(), s.uplink.Sent()
-		time.Sleep(perFrame * time.Duration(len(sent)))
+		s.time.advance(perFrame * time.Duration(len(sent)))
 		f(sent)
 		return errno
 	}

@@ -123,7 +123,7 @@ func (r *rig) sent() (all [][]byte) {
 func TestTraceUsesNothingUp(t *testing.T) {
 	l := walk.Limits{AnswerRate: 1, AnswerBurst: 1, ErrorRate: 1, ErrorBurst: 1}
 	for i, f := range Families {
-		r := newRig(t, Config{Workers: 1, UplinkQueues: []int{1}, Limits: l})
+		r := newStillRig(t, Config{Workers: 1, UplinkQueues: []int{1}, Limits: l})
 		network := r.Snapshot().Networks[r.Snapshot().Ports[r.PortA.Index()].Net].Network
 		network.Learning.Enabled = true
 		r.Must(r.SetNetwork(network))

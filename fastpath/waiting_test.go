@@ -26,6 +26,7 @@ type stepped struct {
 	*Engine
 	*Node
 	t      *testing.T
+	time   *stillClock
 	uplink *xsktest.Kernel
 }
 
@@ -42,7 +43,7 @@ func newStepped(t *testing.T, workers int) *stepped {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &stepped{Engine: e, Node: NewNode(t), t: t}
+	s := &stepped{Engine: e, Node: NewNode(t), t: t, time: stopClock(e)}
 	s.SetNode2(9200)
 	s.uplink = s.addUplink(0)
 	t.Cleanup(func() { s.Must(s.Stop()) })
@@ -78,15 +79,7 @@ func (s *stepped) run(workers ...*worker) {
 	if workers == nil {
 		workers = s.workers
 	}
-	// Limit the receive rate that adjustDepth measures. On a fast machine it could otherwise exceed
-	// smallFrameLimit, and the fill ring would shrink below its share.
-	for _, w := range workers {
-		for _, k := range w.socks {
-			if k != nil && k.received > k.receivedBefore+burst {
-				k.receivedBefore = k.received - burst
-			}
-		}
-	}
+	s.time.advance(idleTick) // so that the fill rings grow with the traffic
 	for range 2 + fillRingSize/burst {
 		for _, w := range workers {
 			w.loadSnapshot()
@@ -314,6 +307,7 @@ func TestWaitingFramesStayChargedInAnUpgrade(t *testing.T) {
 	s.Must(err)
 	e, err := build(h.Config, mem)
 	s.Must(err)
+	e.clock = s.clock
 	e.slots = make([]*slot, len(s.slots))
 	for i := range h.Sockets {
 		s.Must(e.reserve(&h.Sockets[i], &sock{xs: s.slots[h.Sockets[i].Slot].sock.xs}))
@@ -376,7 +370,8 @@ func TestUplinkIsStalledOnlyWithoutProgress(t *testing.T) {
 					w.loadSnapshot()
 					w.round()
 				}
-				w.walk.Now += int64(c.tick)
+				s.time.advance(c.tick)
+				w.tick()
 				w.housekeeping()
 			}
 			if got := s.Stalled(0); got != c.want {

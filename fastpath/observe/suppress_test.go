@@ -162,8 +162,9 @@ func TestMACFloodIsBounded(t *testing.T) {
 		see(other, uint64(0x060000000000+i), packet.IP{}, arpnd.Strong, 0, true, 1, second)
 	}
 	before, reported := remembered(), 0
-	allocs := testing.AllocsPerRun(1, func() {
-		for i := range 1_000_000 {
+	i := 0
+	allocs := testing.AllocsPerRun(19, func() { // and one run that warms up
+		for end := i + 100_000; i < end; i++ {
 			if see(flooded, uint64(0x020000000000+i*7919), packet.IP{}, arpnd.Strong, 0, false, 1, second+int64(i)*1000) {
 				reported++
 			}
@@ -173,7 +174,7 @@ func TestMACFloodIsBounded(t *testing.T) {
 		t.Errorf("%v allocations", allocs)
 	}
 	if len(flooded.slots) != 512 || reported > 2*(1000+1000) {
-		t.Errorf("%d slots, %d reported of 2 x 1 M in 2 x 1 s", len(flooded.slots), reported)
+		t.Errorf("%d slots, %d reported of 2 M in 2 s", len(flooded.slots), reported)
 	}
 	if after := remembered(); before < 90 || after != before {
 		t.Errorf("another port remembers %d of 100 claims after the flood, %d before", after, before)

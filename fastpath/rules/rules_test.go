@@ -85,7 +85,7 @@ func TestAThousandRulesStayApart(t *testing.T) {
 	}
 	c.SetPolicy(p)
 	network, port := c.Compile(), c.Port(classes[0])
-	allocs := testing.AllocsPerRun(1, func() {
+	allocs := testing.AllocsPerRun(20, func() {
 		for i, class := range classes {
 			allows := func(protocol uint8, number int) bool {
 				return port.Match(network.Peer(class), &Query{Direction: Egress, Service: PortService(protocol, uint16(number))}) == Allowed

@@ -63,7 +63,7 @@ func TestWhichAddressesCountForLabelsAndBlocks(t *testing.T) {
 			if got, e := s.Permits(p, c.host, q), s.Explain(p, c.host, q); got != want || e.Allowed != want || want && e.Rule != int(port)-1 {
 				t.Errorf("%s, port %d: %v, want %v: %+v", name, port, got, want, e)
 			}
-			if n := testing.AllocsPerRun(1, func() { s.Permits(p, c.host, q) }); n != 0 {
+			if n := testing.AllocsPerRun(20, func() { s.Permits(p, c.host, q) }); n != 0 {
 				t.Errorf("%s, port %d: %v allocations", name, port, n)
 			}
 		}

@@ -143,8 +143,9 @@ func TestRateLimitsDoNotAllocate(t *testing.T) {
 	x.limit(x.PortA, model.Bandwidth{Egress: testRate})
 	s, frame := x.Snapshot(), UDPFrame(MACB, MACA, false, 9, 1)
 	frames := []walk.Frame{{Buf: frame, Len: len(frame)}}
-	allocs := testing.AllocsPerRun(1, func() {
-		for range burstFrames * 2 / 3 { // the first call warms up, and the second empties the bucket
+	allocs := testing.AllocsPerRun(20, func() {
+		x.w.Now += int64(time.Second) // fills the bucket
+		for range burstFrames * 4 / 3 {
 			x.w.FromPort(s, &s.Ports[x.PortA.Index()], frames)
 		}
 	})

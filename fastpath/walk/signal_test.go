@@ -111,8 +111,8 @@ func TestSignalsAreLimitedAndDoNotAllocate(t *testing.T) {
 	} {
 		x := newSignalWire(t, f)
 		s, frames, buf := x.Snapshot(), []walk.Frame{{}}, make([]byte, 2048)
-		allocations := testing.AllocsPerRun(1, func() {
-			for range 5000 {
+		allocations := testing.AllocsPerRun(9, func() { // and one run that warms up
+			for range 1000 {
 				x.w.Now += int64(time.Millisecond)
 				frames[0] = walk.Frame{Buf: buf, Off: walk.Headroom, Len: copy(buf[walk.Headroom:], c.frame)}
 				x.w.FromPort(s, &s.Ports[x.PortA.Index()], frames)
