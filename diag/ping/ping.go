@@ -15,6 +15,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -49,14 +50,18 @@ type Result struct {
 	SendErr    error         // the most recent error from sending an echo request to the target, or nil
 }
 
+func newSession(o Options, targets []Target) *session {
+	return &session{
+		Options: o, targets: targets, results: make([]Result, len(targets)), pending: len(targets),
+		sent: map[request]time.Time{}, buffer: make([]byte, 1<<16),
+	}
+}
+
 // Run pings all targets at once, and returns a Result for each, in the same order. The targets must
 // have the same address family. Run returns as soon as all targets are done. The error is that of
 // the socket or of ctx; lost requests are not an error.
 func Run(ctx context.Context, o Options, targets ...Target) ([]Result, error) {
-	s := &session{
-		Options: o, targets: targets, results: make([]Result, len(targets)), pending: len(targets),
-		sent: map[request]time.Time{}, buffer: make([]byte, 1<<16),
-	}
+	s := newSession(o, targets)
 	if len(targets) == 0 {
 		return nil, nil
 	}
@@ -152,7 +157,7 @@ func (s *session) receive(limit time.Duration) error {
 	for s.pending > 0 {
 		n, from, err := s.conn.ReadFrom(s.buffer)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
-			return nil
+			return s.receiveQueued()
 		}
 		if err != nil {
 			return err
@@ -162,6 +167,29 @@ func (s *session) receive(limit time.Duration) error {
 		}
 	}
 	return nil
+}
+
+// receiveQueued counts the replies that wait in the socket. If this process had no CPU until its deadline, they came
+// in time, but ReadFrom no longer returns them.
+func (s *session) receiveQueued() error {
+	raw, err := s.conn.(syscall.Conn).SyscallConn()
+	if err != nil {
+		return err
+	}
+	return raw.Control(func(fd uintptr) {
+		for s.pending > 0 {
+			n, from, err := unix.Recvfrom(int(fd), s.buffer, unix.MSG_DONTWAIT)
+			if err != nil {
+				return
+			}
+			switch sender := from.(type) {
+			case *unix.SockaddrInet4:
+				s.count(s.buffer[:n], netip.AddrFrom4(sender.Addr))
+			case *unix.SockaddrInet6:
+				s.count(s.buffer[:n], netip.AddrFrom16(sender.Addr).Unmap())
+			}
+		}
+	})
 }
 
 // count records a message if it is the reply to one of the session's requests.

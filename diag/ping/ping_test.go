@@ -55,6 +55,21 @@ func TestRunCountsRepliesAndSendErrors(t *testing.T) {
 	}
 }
 
+// The process may get no CPU until its deadline has passed.
+func TestReplyThatWaitsInTheSocketIsNotLost(t *testing.T) {
+	ns := loopback(t)
+	for _, to := range []string{"127.0.0.1", "::1"} {
+		s := newSession(Options{Count: 1, Pattern: []byte("picot")}, []Target{{Addr: netip.MustParseAddr(to)}})
+		testnet.Must(t, ns.Do(s.open))
+		s.send(0)
+		testnet.Until(t, "the reply from "+to+" is counted", func() bool {
+			testnet.Must(t, s.receive(-time.Second))
+			return s.results[0].Answered == 1
+		})
+		testnet.Must(t, s.conn.Close())
+	}
+}
+
 func TestRunEndsWithItsContext(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()

@@ -73,7 +73,8 @@ func echo(ctx context.Context, c net.Conn) {
 
 const (
 	tcpBytes = 1 << 20
-	timeout  = 3 * time.Second
+	// echoTimeout is how long the checks of TCP and UDP wait for the echo server.
+	echoTimeout = 3 * time.Second
 	// The ping check sends 100 requests and tolerates one lost reply. With these numbers, a path that loses 5
 	// % of its packets fails the check in 96 of 100 runs.
 	pings, maxLost = 100, 1
@@ -81,15 +82,22 @@ const (
 
 // Try checks an address with ping, TCP, UDP and MTU-sized packets. If no ping is answered, Try skips the
 // other checks, because they would only time out.
-func Try(ctx context.Context, to netip.Addr) []status.Reach {
+func Try(ctx context.Context, to netip.Addr) []status.Reach { return try(ctx, to, echoTimeout) }
+
+func try(ctx context.Context, to netip.Addr, timeout time.Duration) []status.Reach {
 	var all []status.Reach
 	for _, c := range []struct {
 		name string
-		run  func(context.Context, netip.Addr) (string, error)
-	}{{"ping", tryPing}, {"tcp", tryTCP}, {"udp", tryUDP}, {"mtu", tryMTU}} {
+		run  func() (string, error)
+	}{
+		{"ping", func() (string, error) { return tryPing(ctx, to) }},
+		{"tcp", func() (string, error) { return tryTCP(ctx, to, timeout) }},
+		{"udp", func() (string, error) { return tryUDP(ctx, to, timeout) }},
+		{"mtu", func() (string, error) { return tryMTU(ctx, to) }},
+	} {
 		r := status.Reach{Address: to, Check: c.name}
 		var err error
-		if r.Detail, err = c.run(ctx, to); err != nil {
+		if r.Detail, err = c.run(); err != nil {
 			r.Error, r.Lossy = err.Error(), errors.Is(err, errLost)
 		}
 		all = append(all, r)
@@ -172,7 +180,7 @@ func mtuTo(ctx context.Context, to netip.Addr) (int, error) {
 }
 
 // tryTCP sends one MiB to the echo server and checks that the same bytes come back.
-func tryTCP(ctx context.Context, to netip.Addr) (string, error) {
+func tryTCP(ctx context.Context, to netip.Addr, timeout time.Duration) (string, error) {
 	d := net.Dialer{Timeout: timeout}
 	conn, err := d.DialContext(ctx, "tcp", netip.AddrPortFrom(to, status.EchoPort).String())
 	if err != nil {
@@ -188,7 +196,7 @@ func tryTCP(ctx context.Context, to netip.Addr) (string, error) {
 		_, _ = conn.Write(data)
 		_ = conn.(*net.TCPConn).CloseWrite()
 	}()
-	got, err := readEcho(conn)
+	got, err := readEcho(conn, timeout)
 	if err != nil {
 		return "", fmt.Errorf("after %d of %d bytes: %w", len(got), len(data), cause(err))
 	}
@@ -200,7 +208,7 @@ func tryTCP(ctx context.Context, to netip.Addr) (string, error) {
 
 // readEcho reads until the server closes the connection. Each quarter of the data has its own deadline, so that
 // a slow node passes, but a stalled connection fails soon.
-func readEcho(conn net.Conn) ([]byte, error) {
+func readEcho(conn net.Conn, timeout time.Duration) ([]byte, error) {
 	var got bytes.Buffer
 	for got.Len() <= tcpBytes {
 		_ = conn.SetReadDeadline(time.Now().Add(2 * timeout))
@@ -213,7 +221,7 @@ func readEcho(conn net.Conn) ([]byte, error) {
 	return got.Bytes(), nil
 }
 
-func tryUDP(ctx context.Context, to netip.Addr) (string, error) {
+func tryUDP(ctx context.Context, to netip.Addr, timeout time.Duration) (string, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, "udp", netip.AddrPortFrom(to, status.EchoPort).String())
 	if err != nil {
 		return "", err

@@ -40,7 +40,7 @@ func served(t *testing.T, at netip.Addr) (client, server *testnet.NS) {
 		}
 	})
 	testnet.Eventually(t, 0, "the server answers", func() (err error) {
-		client.Run(t, func() { _, err = tryUDP(ctx, at) })
+		client.Run(t, func() { _, err = tryUDP(ctx, at, echoTimeout) })
 		return err
 	})
 	return client, server
@@ -72,9 +72,13 @@ func TestChecksSeeWhatIsWrong(t *testing.T) {
 					tables := []string{"iptables", "ip6tables"}[i]
 					server.Exec(t, "sh", "-c", tables+" -A"+rule)
 				}
+				timeout := echoTimeout
+				if x.failing == "" {
+					timeout = testnet.Patience // only here must the echo server answer in time
+				}
 				var failing []string
 				client.Run(t, func() {
-					for _, r := range Try(t.Context(), a) {
+					for _, r := range try(t.Context(), a, timeout) {
 						if r.Error != "" {
 							failing = append(failing, r.Check+": "+r.Error)
 						}
@@ -134,7 +138,7 @@ func TestSlowEchoPassesAndStalledEchoFails(t *testing.T) {
 			client, server := net.Pipe()
 			go func() {
 				defer client.Close()
-				if got, err := readEcho(client); (err == nil && len(got) == tcpBytes) != passes {
+				if got, err := readEcho(client, echoTimeout); (err == nil && len(got) == tcpBytes) != passes {
 					t.Errorf("with pauses of %v: %d bytes, %v", pause, len(got), err)
 				}
 			}()
