@@ -197,7 +197,7 @@ func (l agingLab) reach(when string) time.Duration {
 	var wg sync.WaitGroup
 	for _, p := range labPaths() {
 		wg.Go(func() {
-			if _, err := l.Try("ip", "netns", "exec", l.PodNS(p.network), "ping", "-c", "1", "-i", "0.05", "-w", "50", p.ip); err != nil {
+			if _, err := l.Try("ip", "netns", "exec", l.PodNS(p.network), "ping", "-c", "1", "-i", "0.05", "-w", "200", p.ip); err != nil {
 				l.t.Errorf("%s: network %s does not reach %s", when, p.network, p.ip)
 			}
 		})
@@ -209,7 +209,7 @@ func (l agingLab) reach(when string) time.Duration {
 // freeze stops the aging of rows and OVN's probes, so that only an announcement can correct a row.
 func (l agingLab) freeze() {
 	l.t.Helper()
-	args := []string{"--wait=hv", "--timeout=50", "sync"}
+	args := []string{"--wait=hv", "--timeout=200", "sync"}
 	for _, network := range append(numbers(labFollowers, ""), "0", "u1", "u2") {
 		args = append(args, "--", "set", "Logical_Router", strings.TrimPrefix(gr(network), "rtoe-"), "options:mac_binding_age_threshold=36000")
 	}

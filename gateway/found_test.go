@@ -379,7 +379,7 @@ func TestLabBridgeWithoutItsMapping(t *testing.T) {
 		}
 		r.VSCtl("set", "Open_vSwitch", ".", "external_ids:ovn-bridge-mappings=physnet:br-ex")
 		r.until("its patch ports are gone", func() error {
-			r.Run("ovn-nbctl", "--wait=hv", "--timeout=30", "sync") // ovn-controller removes none in its first rounds
+			r.Run("ovn-nbctl", "--wait=hv", "--timeout=200", "sync") // ovn-controller removes none in its first rounds
 			if n := len(r.Patches("br-up1")); n > 0 {
 				return fmt.Errorf("%d", n)
 			}

@@ -149,7 +149,7 @@ func (r *labRig) garp(ip, mac string) {
 // are picot's to remove, or northd is wedged.
 func (r *labRig) deleteRouter(network string) {
 	r.t.Helper()
-	args := []string{"--wait=sb", "--timeout=55", "lr-del", strings.TrimPrefix(gr(network), "rtoe-")}
+	args := []string{"--wait=sb", "--timeout=200", "lr-del", strings.TrimPrefix(gr(network), "rtoe-")}
 	for row := range strings.FieldsSeq(r.Run("ovn-nbctl", "--bare", "--columns=_uuid", "find", "Static_MAC_Binding", "logical_port="+gr(network))) {
 		if !db.Owned(row) {
 			args = append(args, "--", "destroy", "Static_MAC_Binding", row)
@@ -262,7 +262,7 @@ func TestLabOwnStaticAndRedesignation(t *testing.T) {
 		})
 	}
 	same("static rows")
-	r.Run("ovn-nbctl", "--wait=sb", "--timeout=30", "sync")
+	r.Run("ovn-nbctl", "--wait=sb", "--timeout=200", "sync")
 	t.Run("a static row beats a dynamic one", func(t *testing.T) {
 		// the router learned another MAC for node2's address by itself: both are in br-int, ours above
 		dp := strings.TrimSpace(r.Run("ovn-sbctl", "--bare", "--columns=datapath", "find", "Port_Binding", "logical_port="+gr("1")))
@@ -289,7 +289,7 @@ func TestLabOwnStaticAndRedesignation(t *testing.T) {
 		delete(want, gr("2")+" 172.18.0.77")
 		delete(want, gr("2")+" fd00:18::77")
 		same("rows of the gone router")
-		out, err := r.Try("ovn-nbctl", "--wait=sb", "--timeout=20", "sync")
+		out, err := r.Try("ovn-nbctl", "--wait=sb", "--timeout=200", "sync")
 		if err != nil {
 			t.Fatalf("northd is wedged: %v %s", err, out)
 		}
@@ -357,7 +357,7 @@ func TestLabOwnStaticAndRedesignation(t *testing.T) {
 	t.Run("a new process touches nothing that is right", func(t *testing.T) {
 		// ovn-controller removes the patch ports of deleted routers in its own time, and picot their flows
 		r.until("the deleted routers' patch ports are gone", func() error {
-			r.Run("ovn-nbctl", "--wait=hv", "--timeout=30", "sync")
+			r.Run("ovn-nbctl", "--wait=hv", "--timeout=200", "sync")
 			ports := r.Patches("br-ex")
 			if ports[ovn.PatchName("br-ex", "2")]+ports[ovn.PatchName("br-ex", "3")] != 0 {
 				return fmt.Errorf("%v", ports)

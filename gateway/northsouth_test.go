@@ -57,7 +57,7 @@ func TestLabEgressIPServiceAndACL(t *testing.T) {
 	reaches := func(what, network, address string, want bool) {
 		t.Helper()
 		r.until(what, func() error {
-			if r.Ping(network, address, 1) != want {
+			if r.PingBriefly(network, address, 1) != want {
 				return fmt.Errorf("ping from network %s to %s: want %t", network, address, want)
 			}
 			return nil

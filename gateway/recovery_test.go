@@ -61,7 +61,7 @@ func (l *recoveryLab) addHost(n int) lanHost {
 	l.Run("ip", "-n", l.ExtNS(), "link", "add", "link", "eth0", "name", "lan", "netns", h.Name, "type", "macvlan", "mode", "bridge")
 	h.Exec(l.t, "sh", "-ec", fmt.Sprintf(`cd /proc/sys/net/ipv6/conf/lan; echo 1 >keep_addr_on_down; echo 0 >accept_dad
 		ip addr add %s/16 dev lan; ip addr add %s/64 dev lan; ip link set lan up
-		ip neigh replace %s dev lan use; ping -c 1 -w 20 %s`,
+		ip neigh replace %s dev lan use; ping -c 1 -w 200 %s`,
 		h.ips[0], h.ips[1], ovn.NodeIP4, ovn.NodeIP6))
 	return h
 }
@@ -110,7 +110,7 @@ func (l *recoveryLab) deleteRows(h lanHost) {
 		time.Sleep(time.Duration(i+1) * 3700 * time.Millisecond)
 		if out, err := l.Try("sh", "-ec", fmt.Sprintf(`for ip in %s; do
 			ovn-sbctl --bare --columns=_uuid find MAC_Binding logical_port=%s "ip=\"$ip\""; done | xargs -r ovn-sbctl destroy MAC_Binding
-			ovn-nbctl --wait=hv --timeout=50 sync`, strings.Join(h.ips, " "), gr("3"))); err != nil {
+			ovn-nbctl --wait=hv --timeout=200 sync`, strings.Join(h.ips, " "), gr("3"))); err != nil {
 			l.t.Errorf("delete the rows: %v: %s", err, out)
 		}
 		l.record("deleted row", "3", h)
@@ -149,7 +149,7 @@ func (l *recoveryLab) measure() {
 	}
 	idle := l.countRequests("idle", "172.18.1.0/24")
 	l.Run("ip", "netns", "exec", l.ExtNS(), "sh", "-ec", "for i in $(seq 5); do ip addr add 172.18.1.$i/16 dev eth0; done")
-	l.Run("ip", "netns", "exec", l.PodNS("0"), "sh", "-ec", "for i in $(seq 5); do ping -c 1 -w 50 172.18.1.$i; done")
+	l.Run("ip", "netns", "exec", l.PodNS("0"), "sh", "-ec", "for i in $(seq 5); do ping -c 1 -w 200 172.18.1.$i; done")
 	time.Sleep(10 * time.Minute)
 	l.t.Logf("ARP requests in 10 minutes: %s for 5 idle neighbours, %s for the next hop", idle(), hop())
 

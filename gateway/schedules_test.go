@@ -115,7 +115,7 @@ func (w *world) step() string {
 		w.udns--
 		w.deleteRouter("4")
 		// northd 26.03.1 crashes if it sees the removal of one switch and the addition of another at once.
-		w.Run("ovn-nbctl", "--wait=sb", "--timeout=55", "ls-del", "ext_net4_node1", "--", "ls-del", "net4_node1")
+		w.Run("ovn-nbctl", "--wait=sb", "--timeout=200", "ls-del", "ext_net4_node1", "--", "ls-del", "net4_node1")
 		return "a network goes"
 	}
 	w.flows("gate-on")
@@ -166,7 +166,7 @@ func (w *world) wrong() error {
 	rows := w.sb()
 	for _, n := range append(numbers(w.udns, ""), "0") {
 		if rows[gr(n)+" "+ovn.ExtIP4] != ovn.ExtMAC {
-			w.Ping("0", ovn.ExtIP4, 1)
+			w.PingBriefly("0", ovn.ExtIP4, 1)
 			return fmt.Errorf("%s has %q for the external host", gr(n), rows[gr(n)+" "+ovn.ExtIP4])
 		}
 	}

@@ -191,6 +191,7 @@ func TestMirroringThroughTheDatabase(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.base("a", "b")
+	began := time.Now()
 	r.do(r.Learn("", "172.18.0.1", macA, time.Now()), r.Learn("", "172.18.0.2", gatewaytest.MAC, time.Now()),
 		r.Learn("", "fe80::438:d6ff:fe0b:4ba7", gatewaytest.MAC, time.Now()), // the node's own, by its MAC
 		r.Learn("", "169.254.0.4", macC, time.Now()), r.PutStatic(topology.RouterPort("a", "n1"), "169.254.0.4", macC, true), r.PutStatic(topology.RouterPort("b", "n1"), "169.254.0.4", macC, true),
@@ -228,8 +229,8 @@ func TestMirroringThroughTheDatabase(t *testing.T) {
 	r.quiet("DELETE of a skipped row")
 	rows := r.has("unchanged", r.Dynamic, with(now))
 	for k, v := range rows {
-		if d := time.Since(time.UnixMilli(v.Timestamp)); d < -time.Second || d > time.Minute {
-			t.Errorf("%s: timestamp %v ago", k, d)
+		if v.Timestamp < began.UnixMilli() || v.Timestamp > time.Now().Add(time.Second).UnixMilli() {
+			t.Errorf("%s: the timestamp %v is not from this test", k, time.UnixMilli(v.Timestamp))
 		}
 	}
 	st := r.c.Status()

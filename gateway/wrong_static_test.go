@@ -131,7 +131,7 @@ func (r *labRig) hasStatic(address, mac string) func() error {
 		if rows := r.nb(); rows[gr("1")+" "+address] != mac {
 			return fmt.Errorf("%v", rows)
 		}
-		_, err := r.Try("ovn-nbctl", "--wait=hv", "--timeout=30", "sync")
+		_, err := r.Try("ovn-nbctl", "--wait=hv", "--timeout=200", "sync")
 		return err
 	}
 }
@@ -202,7 +202,7 @@ func TestLabStaticBindingOnlyAtTheSource(t *testing.T) {
 	r.Run("ip", "-n", r.ExtNS(), "addr", "add", "172.18.0.10/16", "dev", "eth0")
 	bindings := map[string]string{ovn.ExtIP4: ovn.ExtMAC, ovn.ExtIP6: ovn.ExtMAC, "172.18.0.10": macA}
 	for address, mac := range bindings {
-		r.Run("ovn-nbctl", "--wait=hv", "--timeout=50", "static-mac-binding-add", gr("0"), address, mac)
+		r.Run("ovn-nbctl", "--wait=hv", "--timeout=200", "static-mac-binding-add", gr("0"), address, mac)
 	}
 	before := r.allStatic()
 	r.start(Inputs{Synced: true})

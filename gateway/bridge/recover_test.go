@@ -63,15 +63,22 @@ func testRepair(t *testing.T, r *rig) {
 			r.ofctl("del-flows", fmt.Sprintf("cookie=%#x/-1", flows.Cookie))
 			testnet.Until(t, "our flows are back", func() bool { return len(r.read().Own) == len(want) })
 			same(t, "own flows", r.read().Own, want)
-			time.Sleep(2 * settleTime)
 			restored := 0
-			for len(events) > 0 {
-				e := <-events
-				restored += e.Restored
-				if !e.Changes.Empty() || e.Err != nil {
-					t.Errorf("the comparison after the repair: %+v", e)
+			readEvents := func() {
+				for len(events) > 0 {
+					e := <-events
+					restored += e.Restored
+					if !e.Changes.Empty() || e.Err != nil {
+						t.Errorf("the comparison after the repair: %+v", e)
+					}
 				}
 			}
+			testnet.Until(t, "the repair is reported", func() bool {
+				readEvents()
+				return restored >= len(want) || t.Failed()
+			})
+			time.Sleep(2 * settleTime) // a wrong comparison would report its changes now
+			readEvents()
 			if restored != len(want) {
 				t.Errorf("%d flows restored at once, want %d", restored, len(want))
 			}

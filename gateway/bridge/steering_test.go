@@ -133,7 +133,7 @@ func TestUnicastReplyReachesSourceAndHostOnly(t *testing.T) {
 	r.bind("7", ovn.ExtIP4)
 	r.bind("7", ovn.ExtIP6)
 	for _, ext := range []string{ovn.ExtIP4, ovn.ExtIP6} {
-		testnet.Until(t, "network 7 reaches "+ext, func() bool { return r.Ping("7", ext, 2) })
+		testnet.Until(t, "network 7 reaches "+ext, func() bool { return r.PingBriefly("7", ext, 2) })
 	}
 }
 
@@ -152,7 +152,7 @@ func TestVLANReachesSourceAndHost(t *testing.T) {
 		if !r.Ping("0", ext, 2) {
 			t.Errorf("the default network does not reach %s", ext)
 		}
-		if out, err := r.Try("ip", "netns", "exec", r.NodeNS(), "ping", "-c2", "-i0.2", "-W2", ext); err != nil {
+		if out, err := r.Try("ip", "netns", "exec", r.NodeNS(), "ping", "-c2", "-i0.2", "-w200", ext); err != nil {
 			t.Errorf("the host does not reach %s:\n%s", ext, out)
 		}
 	}
@@ -182,7 +182,7 @@ func TestUplinkBridge(t *testing.T) {
 		before := r.sent()
 		for _, ext := range []string{ovn.UplinkExtIP4, ovn.UplinkExtIP6} {
 			net := in.Patches[source].Network
-			testnet.Until(t, net+", the source, reaches "+ext, func() bool { return r.Ping(net, ext, 2) })
+			testnet.Until(t, net+", the source, reaches "+ext, func() bool { return r.PingBriefly(net, ext, 2) })
 		}
 		after := r.sent()
 		for _, p := range in.Patches {
@@ -247,8 +247,14 @@ func TestResubmitsDoNotGrowWithNetworks(t *testing.T) {
 				r.Run("ovn-sbctl", "--all", "destroy", "MAC_Binding")
 				if gate {
 					r.bind(last.Network, ovn.ExtIP4)
-					testnet.Until(t, "network "+last.Network+" reaches the host outside", func() bool { return r.Ping(last.Network, ovn.ExtIP4, 2) })
-				} else if ok := r.Ping(last.Network, ovn.ExtIP4, 3); ok != (n < many) {
+					testnet.Until(t, "network "+last.Network+" reaches the host outside", func() bool { return r.PingBriefly(last.Network, ovn.ExtIP4, 2) })
+					continue
+				}
+				ping := r.Ping
+				if n == many {
+					ping = r.PingBriefly
+				}
+				if ok := ping(last.Network, ovn.ExtIP4, 3); ok != (n < many) {
 					t.Errorf("gate off: network %s, the last of %d, reaches the host outside: %v", last.Network, n, ok)
 				}
 			}

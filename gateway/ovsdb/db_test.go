@@ -171,12 +171,8 @@ func TestHungServerMissesTheDeadline(t *testing.T) {
 	d := run(t, Options{Database: Northbound, Remote: remote(t, srv.Remote()), TransactTimeout: 200 * time.Millisecond, ProbeInterval: time.Hour}, Table{Name: TableNBGlobal})
 	s := session(t, d)
 	defer testnet.Pause(t, srv.PID())()
-	start := time.Now()
-	if _, err := s.Transact(t.Context(), insertStatic(1)); !errors.Is(err, ErrGone) {
-		t.Fatalf("want ErrGone, got %v", err)
-	}
-	if d := time.Since(start); d > 10*time.Second {
-		t.Fatalf("took %v", d)
+	if _, err := s.Transact(t.Context(), insertStatic(1)); !errors.Is(err, ErrGone) || !errors.Is(err, context.DeadlineExceeded) {
+		t.Fatalf("got %v, want ErrGone because of the deadline", err)
 	}
 	<-s.Done()
 }

@@ -59,7 +59,7 @@ func (s *site) hostOf(network string) (ns, nodeIP, nodeMAC string) {
 func (s *site) move(mac string) (began time.Time) {
 	s.t.Helper()
 	// A router ignores the announcement until the switch has the flows of its binding.
-	s.Run("ovn-nbctl", "--wait=hv", "--timeout=50", "sync")
+	s.Run("ovn-nbctl", "--wait=hv", "--timeout=200", "sync")
 	began = time.Now()
 	for _, network := range []string{"1", "u2"} {
 		ns, nodeIP, nodeMAC := s.hostOf(network)

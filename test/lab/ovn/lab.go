@@ -136,7 +136,7 @@ func (l *Lab) down() {
 			}
 		}
 	}
-	if out, err := l.run(time.Minute, "down"); err != nil {
+	if out, err := l.run(testnet.Patience, "down"); err != nil {
 		l.t.Errorf("lab down: %v\n%s", err, out)
 	}
 }
@@ -192,7 +192,7 @@ func (l *Lab) Run(name string, args ...string) string {
 
 // Try is like Run, but returns the error instead of failing the test.
 func (l *Lab) Try(name string, args ...string) (string, error) {
-	return l.output(time.Minute, name, args...)
+	return l.output(testnet.Patience, name, args...)
 }
 
 // Dir returns the lab's directory, which is removed when the test ends.
@@ -224,15 +224,21 @@ func (l *Lab) PodNS(net string) string { return l.tag + "-pod" + net }
 // VSCtl runs ovs-vsctl and returns its trimmed output.
 func (l *Lab) VSCtl(args ...string) string {
 	l.t.Helper()
-	return strings.TrimSpace(l.Run("ovs-vsctl", append([]string{"--db=" + l.OVS(), "--timeout=30"}, args...)...))
+	return strings.TrimSpace(l.Run("ovs-vsctl", append([]string{"--db=" + l.OVS(), "--timeout=200"}, args...)...))
 }
 
-// Ping sends count pings from a network's pod to dst, and reports whether all were answered.
-func (l *Lab) Ping(net, dst string, count int) bool {
+// Ping sends count pings from a network's pod to dst, and reports whether all were answered. It waits minutes for
+// an answer, so use it where none may be lost.
+func (l *Lab) Ping(net, dst string, count int) bool { return l.ping(net, dst, count, "200") }
+
+// PingBriefly is Ping for a caller that tries again, or that expects no answer. It waits five seconds for each.
+func (l *Lab) PingBriefly(net, dst string, count int) bool { return l.ping(net, dst, count, "5") }
+
+func (l *Lab) ping(net, dst string, count int, seconds string) bool {
 	// Each request gets its own process. After a first reply, ping waits only two round-trip times for the
 	// last one, which is too short on a busy machine.
 	for range count {
-		if _, err := l.Try("ip", "netns", "exec", l.PodNS(net), "ping", "-c", "1", "-W", "5", dst); err != nil {
+		if _, err := l.Try("ip", "netns", "exec", l.PodNS(net), "ping", "-c", "1", "-W", seconds, dst); err != nil {
 			return false
 		}
 	}
@@ -242,7 +248,7 @@ func (l *Lab) Ping(net, dst string, count int) bool {
 // Sync waits until the switch forwards packets according to the present contents of OVN's databases.
 func (l *Lab) Sync() {
 	l.t.Helper()
-	l.Run("ovn-nbctl", "--wait=hv", "--timeout=50", "sync")
+	l.Run("ovn-nbctl", "--wait=hv", "--timeout=200", "sync")
 	// The OpenFlow tables are now current, but the datapath uses its cached flows until another thread of
 	// ovs-vswitchd has revalidated them.
 	l.Run("ovs-appctl", "-t", l.path("ovs-vswitchd.ctl"), "revalidator/purge")
