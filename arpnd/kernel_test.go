@@ -36,6 +36,9 @@ func newGuest(t *testing.T) *host {
 	pod := testnet.New(t, "pod")
 	testnet.Veth(t, testnet.End{NS: node, Name: "host0"},
 		testnet.End{NS: pod, Name: "eth0", MAC: asker.String(), Addrs: []string{"10.0.0.10/24", "fd00:10::a/64"}})
+	// The pod asks until this test answers, however late.
+	pod.Sysctl(t, "net.ipv4.neigh.eth0.mcast_solicit", "240")
+	pod.Sysctl(t, "net.ipv6.neigh.eth0.mcast_solicit", "240")
 	s := &host{NS: pod, outcomes: map[Outcome]int{}, bindings: map[packet.IP]View{
 		owner4: held(), owner6: viewed(func(v *View) { v.Router = true }),
 		asker4: {Known: true, MAC: asker, OwnPort: true}, asker6: {Known: true, MAC: asker, OwnPort: true},
@@ -98,8 +101,8 @@ func TestKernelResolves(t *testing.T) {
 	s.resolve(t)
 	testnet.RequireTool(t, "arping", "ndisc6")
 	for _, tc := range []struct{ command, want string }{
-		{"arping -c1 -w5 -I eth0 10.0.0.11", "Unicast reply from 10.0.0.11 [" + strings.ToUpper(owner.String()) + "]"},
-		{"ndisc6 -1 -r5 fd00:10::b eth0", strings.ToUpper(owner.String())},
+		{"arping -f -w240 -I eth0 10.0.0.11", "Unicast reply from 10.0.0.11 [" + strings.ToUpper(owner.String()) + "]"},
+		{"ndisc6 -1 -r240 fd00:10::b eth0", strings.ToUpper(owner.String())},
 	} {
 		words := strings.Fields(tc.command)
 		if out := s.Exec(t, words[0], words[1:]...); !strings.Contains(out, tc.want) {
@@ -109,9 +112,7 @@ func TestKernelResolves(t *testing.T) {
 	if out, err := s.Try("arping", "-c1", "-w2", "-I", "eth0", "10.0.0.99"); err == nil {
 		t.Errorf("row 16: an unknown address answers: %s", out)
 	}
-	if s.count(UnansweredUnknown) == 0 {
-		t.Error("the request for the unknown address was not seen")
-	}
+	testnet.Until(t, "the request for the unknown address is seen", func() bool { return s.count(UnansweredUnknown) > 0 })
 }
 
 // TestKernelDuplicateAddress: rows 1, 3 and 4 on a real stack. A pod that takes
@@ -126,29 +127,21 @@ func TestKernelDuplicateAddress(t *testing.T) {
 			}
 			s.IP(t, "-6 addr del fd00:10::a/64 dev eth0")
 			s.IP(t, "-6 addr add fd00:10::a/64 dev eth0")
-			s.IP(t, "-6 addr add fd00:10::b/64 dev eth0")
-			testnet.Eventually(t, 15*time.Second, "duplicate address detection", func() error {
-				out := s.IP(t, "-6 -o addr show dev eth0")
-				for line := range strings.Lines(out) {
-					taken := strings.Contains(line, "fd00:10::b/")
-					own := strings.Contains(line, "fd00:10::a/")
-					failed := strings.Contains(line, "dadfailed")
-					tentative := strings.Contains(line, "tentative") || strings.Contains(line, "optimistic")
-					if taken && !failed || own && (failed || tentative) {
-						return fmt.Errorf("%s", line)
-					}
-				}
-				return nil
+			testnet.Until(t, "the DAD of the pod's own address is seen", func() bool { return s.count(UnansweredSamePort) > 0 })
+			testnet.Until(t, "the pod's own address is usable", func() bool {
+				return s.IP(t, "-6 addr show dev eth0 to fd00:10::a -tentative") != ""
 			})
-			if s.count(UnansweredSamePort) == 0 {
-				t.Error("the DAD of the pod's own address was not seen")
-			}
+			s.Sysctl(t, "net.ipv6.conf.eth0.dad_transmits", "240") // the pod asks until this test answers, however late
+			s.IP(t, "-6 addr add fd00:10::b/64 dev eth0")
+			testnet.Until(t, "the other's address is refused", func() bool {
+				return s.IP(t, "-6 addr show dev eth0 to fd00:10::b dadfailed") != ""
+			})
 		})
 	}
 	t.Run("arping -D", func(t *testing.T) {
 		s := newGuest(t)
 		testnet.RequireTool(t, "arping")
-		out, err := s.Try("arping", "-D", "-c2", "-w5", "-I", "eth0", "10.0.0.11")
+		out, err := s.Try("arping", "-D", "-w240", "-I", "eth0", "10.0.0.11")
 		if err == nil || !strings.Contains(out, strings.ToUpper(owner.String())) {
 			t.Errorf("the owner is not reported: %v %s", err, out)
 		}

@@ -244,9 +244,7 @@ func TestPollIsDeafToLinkDown(t *testing.T) {
 	app := openPacket(t, b)
 	s.Fill(chunks(m.Whole(), 0, 8))
 	app.send(t, frame(1, 64))
-	if n := pollIn(t, s); n != 1 {
-		t.Fatalf("poll gave %d with a frame waiting", n)
-	}
+	testnet.Until(t, "poll reports the waiting frame", func() bool { return pollIn(t, s) == 1 })
 	receiveOne(t, s)
 	down(t, a)
 	if n := pollIn(t, s); n != 0 {

@@ -4,10 +4,12 @@ package xsk_test
 
 import (
 	"errors"
+	"os/exec"
 	"testing"
 	"time"
 
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/xsk"
@@ -22,37 +24,27 @@ func TestCompletionWhenPacketIsFreed(t *testing.T) {
 	m := xsktest.Memory(t, 1, 64)
 	a, b := veth(t, "v", 1, 1500)
 	out, far := veth(t, "w", 1, 1500)
-	const size, held = 1500, time.Second
-	slowBridge(t, b, out, size, held)
-	app := openPacket(t, far)
-	warmUp(t, m, a, app)
+	bridge(t, b, out)
+	warmUp(t, m, a, openPacket(t, far))
+	release := holdPackets(t, out)
 
 	s := open(t, m, m.Whole(), a, xsk.Options{})
-	s.Transmit([]xsk.Desc{write(m, 0, frame(1, size)), write(m, xsk.ChunkSize, frame(2, size))})
-	start := time.Now()
+	s.Transmit([]xsk.Desc{write(m, 0, frame(1, heldSize)), write(m, xsk.ChunkSize, frame(2, heldSize))})
 	if k := s.Kick(); k != xsk.KickOK || s.TXQueued() != 0 {
 		t.Fatalf("kick: %v (%v), %d queued", k, s.Errno(), s.TXQueued())
 	}
-	completeAll(t, s, 1)
-	if s.Outstanding() != 1 {
-		t.Fatalf("%d outstanding: the second packet should be held", s.Outstanding())
+	if n := s.Complete(make([]xsk.Addr, 2)); n == 2 {
+		t.Fatal("both packets are completed, but the second is held")
 	}
 	s.Close()
-	o := xsk.Options{IfIndex: a.Attrs().Index, BindTimeout: -1}
-	// Closing and binding wait for kernel locks. On a busy machine, the packet can be freed meanwhile.
-	if early, err := xsk.Open(m, m.Whole(), o); err == nil && time.Since(start) >= held {
-		early.Close()
-	} else if !errors.Is(err, xsk.ErrQueueBusy) {
-		t.Errorf("queue with a packet in flight: %v", err)
+	o := xsk.Options{IfIndex: a.Attrs().Index, BindTimeout: 200 * time.Millisecond}
+	if _, err := xsk.Open(m, m.Whole(), o); !errors.Is(err, xsk.ErrQueueBusy) {
+		t.Fatalf("queue with a packet in flight: %v", err)
 	}
+	released := make(chan error, 1)
+	time.AfterFunc(50*time.Millisecond, func() { released <- release() })
 	open(t, m, m.Whole(), a, xsk.Options{})
-	t.Logf("queue free after %v", time.Since(start).Round(time.Millisecond))
-	if took := time.Since(start); took < held/2 {
-		t.Errorf("queue free after %v, the packet was held for about %v", took, held)
-	}
-	if first, second := app.receive(t), app.receive(t); seqOf(first) != 1 || seqOf(second) != 2 {
-		t.Errorf("frames %d and %d", seqOf(first), seqOf(second))
-	}
+	testnet.Must(t, <-released)
 }
 
 // The bytes in flight are bounded by the send buffer: a small one gives EAGAIN
@@ -62,33 +54,55 @@ func TestSendBufferBoundsPacketsInFlight(t *testing.T) {
 	m := xsktest.Memory(t, 1, 64)
 	a, b := veth(t, "v", 1, 1500)
 	out, far := veth(t, "w", 1, 1500)
-	const size, frames = 1500, 20
-	slowBridge(t, b, out, size, 20*time.Millisecond)
+	const frames = 20
+	bridge(t, b, out)
 	app := openPacket(t, far)
 	warmUp(t, m, a, app)
 	for _, sndbuf := range []int{1, 0} { // 1: the kernel's least
+		release := holdPackets(t, out)
 		s := open(t, m, m.Whole(), a, xsk.Options{SndBuf: sndbuf})
 		for i := range frames {
-			s.Transmit([]xsk.Desc{write(m, xsk.Addr(i*xsk.ChunkSize), frame(i, size))})
+			s.Transmit([]xsk.Desc{write(m, xsk.Addr(i*xsk.ChunkSize), frame(i, heldSize))})
 		}
 		k := s.Kick()
 		t.Logf("send buffer %d: %v (%v), %d of %d queued", sndbuf, k, s.Errno(), s.TXQueued(), frames)
 		if small := sndbuf != 0; small != (k == xsk.KickAgain) || small != (s.TXQueued() > 0) {
 			t.Errorf("send buffer %d: %v, %d queued", sndbuf, k, s.TXQueued())
 		}
+		refused := s.TXQueued()
+		testnet.Must(t, release())
 		drain(t, s, frames)
-		for i := range frames {
-			if got := app.receive(t); seqOf(got) != i {
-				t.Fatalf("frame %d, want %d", seqOf(got), i)
+		for next := frames - refused; next < frames; {
+			if got := seqOf(app.receive(t)); got == next {
+				next++
+			} else if got >= frames-refused {
+				t.Fatalf("frame %d, want %d", got, next)
 			}
 		}
 		s.Close()
 	}
 }
 
-// slowBridge bridges two devices; the second one lets one frame of size bytes
-// pass and holds the next one that long.
-func slowBridge(t *testing.T, in, out netlink.Link, size uint32, held time.Duration) {
+// heldSize is the length of the frames for holdPackets.
+const heldSize = 1500
+
+// holdPackets lets a device send at most one frame, and holds the next for four minutes. The returned function frees
+// the held frames without sending them. Any goroutine may call it.
+func holdPackets(t *testing.T, l netlink.Link) (release func() error) {
+	t.Helper()
+	tc := exec.Command("tc", "qdisc", "add", "dev", l.Attrs().Name, "root", "tbf", "rate", "48bit", "burst", "1514", "limit", "100000")
+	if out, err := tc.CombinedOutput(); err != nil {
+		t.Fatalf("add a tbf qdisc: %v: %s", err, out)
+	}
+	h, err := netlink.NewHandle(unix.NETLINK_ROUTE)
+	testnet.Must(t, err)
+	t.Cleanup(func() { h.Close() })
+	return func() error {
+		return h.QdiscDel(&netlink.Tbf{QdiscAttrs: netlink.QdiscAttrs{LinkIndex: l.Attrs().Index, Parent: netlink.HANDLE_ROOT}})
+	}
+}
+
+func bridge(t *testing.T, in, out netlink.Link) {
 	t.Helper()
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name = "br"
@@ -101,14 +115,6 @@ func slowBridge(t *testing.T, in, out netlink.Link, size uint32, held time.Durat
 		if err := netlink.LinkSetMaster(l, br); err != nil {
 			t.Fatal(err)
 		}
-	}
-	rate := uint64(float64(size) / held.Seconds())
-	q := &netlink.Tbf{
-		QdiscAttrs: netlink.QdiscAttrs{LinkIndex: out.Attrs().Index, Parent: netlink.HANDLE_ROOT},
-		Rate:       rate, Limit: 64 * size, Buffer: netlink.Xmittime(rate, size+14),
-	}
-	if err := netlink.QdiscAdd(q); err != nil {
-		t.Fatalf("nothing to hold packets with: tbf: %v", err)
 	}
 }
 

@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 
-const patience = 20 * time.Second
+const patience = testnet.Patience
 
 // watch follows a namespace and keeps what was reported.
 type watch struct {

@@ -78,6 +78,13 @@ func red(id int) string {
 	return fmt.Sprintf("apiVersion: picot.dev/v1alpha1\nkind: Network\nmetadata: {name: red}\nspec: {id: %d}\n", id)
 }
 
+// replace writes a file in one step. While write runs, Watch may see an empty file.
+func replace(t *testing.T, dir, name, text string) {
+	t.Helper()
+	write(t, dir, ".new", text)
+	testnet.Must(t, os.Rename(filepath.Join(dir, ".new"), filepath.Join(dir, name)))
+}
+
 func TestWatchFollowsEditors(t *testing.T) {
 	dir := t.TempDir()
 	write(t, dir, "red.yaml", red(1))
@@ -103,7 +110,7 @@ func TestWatchKeepsTheLastGoodState(t *testing.T) {
 	dir := t.TempDir()
 	write(t, dir, "red.yaml", red(1))
 	f := follow(t, dir)
-	write(t, dir, "red.yaml", red(2)+"spec: [\n")
+	replace(t, dir, "red.yaml", red(2)+"spec: [\n")
 	f.until(t, "the error", func(s State, errs []Error) bool {
 		return len(errs) == 1 && errs[0].Line > 0 && s.Networks["red"].ID == 1
 	})
@@ -181,8 +188,9 @@ func TestWatchIsQuiet(t *testing.T) {
 	dir := t.TempDir()
 	write(t, dir, "red.yaml", red(1))
 	f := follow(t, dir)
-	write(t, dir, "red.yaml", red(1), "note.txt", "x", ".hidden.yaml", "[")
-	write(t, dir, "blue.yaml", strings.ReplaceAll(red(2), "red", "blue"))
+	write(t, dir, "note.txt", "x", ".hidden.yaml", "[")
+	replace(t, dir, "red.yaml", red(1))
+	replace(t, dir, "blue.yaml", strings.ReplaceAll(red(2), "red", "blue"))
 	f.until(t, "the second network", func(s State, _ []Error) bool { return len(s.Networks) == 2 })
 	f.mu.Lock()
 	defer f.mu.Unlock()

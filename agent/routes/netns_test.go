@@ -21,7 +21,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-const patience = 20 * time.Second
+const patience = testnet.Patience
 
 // lab is two nodes joined by a router, the first one over two links; IPv6 only:
 //
@@ -135,7 +135,7 @@ func TestKernelNeighborGoesAndComes(t *testing.T) {
 
 	// The router's card is replaced and says nothing: the kernel's own probing, not
 	// our traffic, finds the new one. The control is a neighbour no one manages.
-	l.node1.Exec(t, "ping", "-c1", "-W5", "fd00:b::fe")
+	l.node1.Exec(t, "ping", "-c1", "-W240", "fd00:b::fe")
 	l.router.IP(t, "link set rb address 02:00:00:00:00:78")
 	l.router.IP(t, "link set ra address 02:00:00:00:00:77")
 	testnet.Eventually(t, patience, "new MAC", func() error {
@@ -231,7 +231,7 @@ func TestKernelGuardAndLocatorRoutes(t *testing.T) {
 	// The control: without the guard the host and a pod do reach locators.
 	for _, n := range []*testnet.NS{l.node1, pod} {
 		for _, dst := range []netip.Addr{sid2, frr} {
-			n.Exec(t, "ping", "-c1", "-W5", dst.String())
+			n.Exec(t, "ping", "-c1", "-W240", dst.String())
 		}
 	}
 	d := routes.NewDriver(l.kernel, owner)
@@ -274,7 +274,7 @@ func TestKernelGuardAndLocatorRoutes(t *testing.T) {
 	})
 	t.Run("a routed pod may not either", func(t *testing.T) {
 		for _, dst := range []netip.Addr{sid2, frr, netip.MustParseAddr("2001:db8:0:1:d20::")} {
-			if out, err := pod.Try("ping", "-c1", "-W2", dst.String()); err == nil || !strings.Contains(out, "nreachable") {
+			if out, err := pod.Try("ping", "-c1", "-W240", dst.String()); err == nil || !strings.Contains(out, "nreachable") {
 				t.Errorf("ping %s from a pod: %v: %s", dst, err, out)
 			}
 		}

@@ -14,7 +14,7 @@ import (
 func (a *Owner) Listen(path string) (l *net.UnixListener, release func(), err error) {
 	// Check for another listener only if this agent did not take over from an old one. After a takeover the
 	// old agent may still be listening on the path, but this agent already owns the ports and must not fail.
-	if a.old == nil && inUse(path) {
+	if a.old == nil && inUse(path, holdTime) {
 		return nil, nil, fmt.Errorf("%s is used by another agent: stop it, or give another --run-dir", path)
 	}
 	if l, err = listen(path); err != nil {
@@ -29,13 +29,13 @@ const holdTime = 2 * time.Second
 
 // inUse reports whether a running process listens on the socket. A successful connect is not enough: the
 // kernel accepts connections for a killed process until its descriptors are closed, and then resets them.
-func inUse(path string) bool {
+func inUse(path string, wait time.Duration) bool {
 	for {
 		conn, err := net.Dial("unix", path)
 		if err != nil {
 			return false
 		}
-		_ = conn.SetReadDeadline(time.Now().Add(holdTime))
+		_ = conn.SetReadDeadline(time.Now().Add(wait))
 		_, err = conn.Read(make([]byte, 1))
 		_ = conn.Close()
 		if err == nil || errors.Is(err, os.ErrDeadlineExceeded) {

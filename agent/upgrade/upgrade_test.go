@@ -238,8 +238,9 @@ func TestTakeoverBeginsAgain(t *testing.T) {
 func TestControlSocketOfADeadProcessIsFree(t *testing.T) {
 	for name, c := range map[string]struct {
 		close bool
+		wait  time.Duration
 		want  bool
-	}{"killed": {true, false}, "stopped": {false, true}} {
+	}{"killed": {true, testnet.Patience, false}, "stopped": {false, 10 * time.Millisecond, true}} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "picot.sock")
 			l, err := net.Listen("unix", path)
@@ -256,7 +257,7 @@ func TestControlSocketOfADeadProcessIsFree(t *testing.T) {
 				}
 				accepted <- conn
 			}()
-			if got := inUse(path); got != c.want {
+			if got := inUse(path, c.wait); got != c.want {
 				t.Errorf("held %v, want %v", got, c.want)
 			}
 			_ = (<-accepted).Close()

@@ -13,7 +13,10 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"picot.dev/picot/internal/lab/testnet"
 )
 
 // listen is an agent that takes connections and never answers.
@@ -78,7 +81,7 @@ func TestStreamOutlivesTheWait(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const wait = 2 * time.Second
+	waited := make(chan struct{})
 	server := http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/capture" {
 			http.Error(w, "no such thing", http.StatusBadRequest)
@@ -87,21 +90,26 @@ func TestStreamOutlivesTheWait(t *testing.T) {
 		w.Header().Set("Trailer", "End")
 		_, _ = io.WriteString(w, "first ")
 		_ = http.NewResponseController(w).Flush()
-		time.Sleep(wait + wait/4)
+		<-waited
 		_, _ = io.WriteString(w, "last")
 		w.Header().Set("End", "here")
 	})}
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(func() { _ = server.Close() })
-	res, err := stream(t.Context(), runDir, "/capture", wait)
-	if err != nil {
-		t.Fatal(err)
-	}
-	body, err := io.ReadAll(res.Body)
-	if string(body) != "first last" || err != nil || res.Trailer.Get("End") != "here" || res.Body.Close() != nil {
-		t.Errorf("%q, %v, trailer %v", body, err, res.Trailer)
-	}
-	if _, err := stream(t.Context(), runDir, "/other", wait); err == nil || !strings.Contains(err.Error(), "no such thing") {
+	// The simulated time stands still while the client waits for its socket.
+	synctest.Test(t, func(t *testing.T) {
+		res, err := Stream(t.Context(), runDir, "/capture")
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * responseTimeout)
+		close(waited)
+		body, err := io.ReadAll(res.Body)
+		if string(body) != "first last" || err != nil || res.Trailer.Get("End") != "here" || res.Body.Close() != nil {
+			t.Errorf("%q, %v, trailer %v", body, err, res.Trailer)
+		}
+	})
+	if _, err := stream(t.Context(), runDir, "/other", testnet.Patience); err == nil || !strings.Contains(err.Error(), "no such thing") {
 		t.Errorf("a refusal: %v", err)
 	}
 }

@@ -54,7 +54,9 @@ var ErrNotAnAgent = errors.New("the socket " + lockSocket + " belongs to a proce
 // is the lock. It is held until the listener and all duplicates of its descriptor are closed. If another
 // agent holds the lock, Claim waits for at most the given duration. The caller must serve the listener with
 // [RunningAgent.Answer].
-func Claim(wait time.Duration) (*net.UnixListener, error) {
+func Claim(wait time.Duration) (*net.UnixListener, error) { return claim(wait, lockTimeout) }
+
+func claim(wait, replyWithin time.Duration) (*net.UnixListener, error) {
 	until := time.Now().Add(wait)
 	for asked := false; ; time.Sleep(20 * time.Millisecond) {
 		l, err := net.ListenUnix("unix", &net.UnixAddr{Name: lockSocket, Net: "unix"})
@@ -68,7 +70,7 @@ func Claim(wait time.Duration) (*net.UnixListener, error) {
 		}
 		// Find out whether an agent or another program has bound the lock socket. An agent listens with a
 		// backlog of thousands, so a refused connection or a full backlog indicates another program.
-		if who, err := FindRunningAgent(); who != nil && !errors.Is(err, ErrNotAnAgent) && !errors.Is(err, unix.EAGAIN) {
+		if who, err := findRunningAgent(replyWithin); who != nil && !errors.Is(err, ErrNotAnAgent) && !errors.Is(err, unix.EAGAIN) {
 			return nil, fmt.Errorf("%w: %s", ErrAgentRunning, who)
 		}
 		// Report that another program holds the lock socket only after the second attempt to reach an agent.
@@ -100,7 +102,6 @@ func (l RunningAgent) Answer(at *net.UnixListener) {
 		}
 		// A slow client cannot block this loop, because the reply has only a few hundred bytes, which always
 		// fit into the socket's buffer.
-		_ = conn.SetDeadline(time.Now().Add(lockTimeout))
 		_, _ = conn.Write(text)
 		_ = conn.Close()
 	}
@@ -109,7 +110,9 @@ func (l RunningAgent) Answer(at *net.UnixListener) {
 // FindRunningAgent returns the agent of the calling thread's network namespace, or nil if there is none. An
 // agent that is starting, exiting or hung may not reply. The result then has only the PID, and the error
 // gives the cause.
-func FindRunningAgent() (*RunningAgent, error) {
+func FindRunningAgent() (*RunningAgent, error) { return findRunningAgent(lockTimeout) }
+
+func findRunningAgent(replyWithin time.Duration) (*RunningAgent, error) {
 	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: lockSocket, Net: "unix"})
 	if errors.Is(err, unix.ECONNREFUSED) {
 		return nil, nil
@@ -123,7 +126,7 @@ func FindRunningAgent() (*RunningAgent, error) {
 	if peer.Uid != 0 && int(peer.Uid) != os.Geteuid() {
 		return &who, ErrNotAnAgent
 	}
-	err = conn.SetDeadline(time.Now().Add(lockTimeout))
+	err = conn.SetDeadline(time.Now().Add(replyWithin))
 	if err == nil {
 		err = json.NewDecoder(conn).Decode(&who)
 	}

@@ -21,22 +21,22 @@ func TestOneAgentLivesInANetworkNamespace(t *testing.T) {
 		if who, err := FindRunningAgent(); who != nil || err != nil {
 			t.Fatalf("before: %v, %v", who, err)
 		}
-		claim, err := Claim(0)
+		lock, err := Claim(0)
 		if err != nil {
 			t.Fatal(err)
 		}
 		ended := make(chan struct{})
 		go func() {
-			me.Answer(claim)
+			me.Answer(lock)
 			close(ended)
 		}()
-		if who, err := FindRunningAgent(); err != nil || *who != me {
+		if who, err := findRunningAgent(testnet.Patience); err != nil || *who != me {
 			t.Errorf("found %v, %v", who, err)
 		}
-		if _, err := Claim(0); !errors.Is(err, ErrAgentRunning) || !strings.Contains(err.Error(), me.Node) || !strings.Contains(err.Error(), me.RunDir) {
+		if _, err := claim(0, testnet.Patience); !errors.Is(err, ErrAgentRunning) || !strings.Contains(err.Error(), me.Node) || !strings.Contains(err.Error(), me.RunDir) {
 			t.Errorf("a second claim: %v", err)
 		}
-		time.AfterFunc(50*time.Millisecond, func() { _ = claim.Close() })
+		time.AfterFunc(50*time.Millisecond, func() { _ = lock.Close() })
 		next, err := Claim(time.Minute)
 		if err != nil {
 			t.Fatalf("after its end: %v", err)
@@ -47,11 +47,11 @@ func TestOneAgentLivesInANetworkNamespace(t *testing.T) {
 		}
 	})
 	one.Run(t, func() {
-		claim, err := Claim(0)
+		lock, err := Claim(0)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer claim.Close()
+		defer lock.Close()
 		two.Run(t, func() {
 			other, err := Claim(0)
 			if err != nil {

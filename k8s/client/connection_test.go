@@ -4,6 +4,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -226,12 +227,12 @@ func TestSilentConnectionIsReplacedWithoutHTTP2(t *testing.T) {
 		ns.IP(t, fmt.Sprintf("rule add pref 1 ipproto tcp dport %d blackhole", port))
 	}
 	ns.IP(t, "route flush cache")
-	testnet.Eventually(t, 25*time.Second, "a write and all watches to work again", func() error {
-		ctx, cancel := context.WithTimeout(t.Context(), 26*time.Second)
-		defer cancel()
-		if err := write(ctx, c); ctx.Err() != nil {
-			t.Fatal(err)
-		} else if err != nil || s.watches.Load() < 2*watchers {
+	testnet.Eventually(t, 0, "a write and all watches to work again", func() error {
+		err := write(t.Context(), c)
+		if errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("the kernel did not end the connection: %v", err)
+		}
+		if err != nil || s.watches.Load() < 2*watchers {
 			return fmt.Errorf("%d watches: %v", s.watches.Load(), err)
 		}
 		return nil

@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"picot.dev/picot/arpnd"
@@ -308,7 +309,9 @@ func TestInboxKeepsTheLatest(t *testing.T) {
 // TestLearningStatusCounts: what a host and its move make shows in the status,
 // the metrics and the list of moves.
 func TestLearningStatusCounts(t *testing.T) {
-	learnInBoth(t, func(t *testing.T, bench func() *learnBench) { learningStatusCounts(t, bench()) })
+	learnInBoth(t, func(t *testing.T, bench func() *learnBench) {
+		synctest.Test(t, func(t *testing.T) { learningStatusCounts(t, bench()) })
+	})
 }
 
 func learningStatusCounts(t *testing.T, b *learnBench) {

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/containernetworking/cni/pkg/skel"
 
@@ -34,7 +35,10 @@ func TestFalseAgentGetsNoDeviceDeleted(t *testing.T) {
 	}))
 	t.Setenv("PICOT_RUN_DIR", dir)
 	config := []byte(`{"cniVersion": "1.1.0", "name": "n", "network": "red"}`)
-	err = node.Do(func() error { return add(&skel.CmdArgs{Netns: pod.Path(), IfName: "net1", StdinData: config}) })
+	// The simulated time stands still while the plugin waits for its socket, so its short timeouts do not pass.
+	synctest.Test(t, func(*testing.T) {
+		err = node.Do(func() error { return add(&skel.CmdArgs{Netns: pod.Path(), IfName: "net1", StdinData: config}) })
+	})
 	if err == nil || !strings.Contains(err.Error(), "find missing in the pod") {
 		t.Errorf("ADD: %v, want it to fail after the agent's answer", err)
 	}

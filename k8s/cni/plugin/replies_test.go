@@ -90,7 +90,7 @@ func TestRepliesLeaveByTheInterfaceOfTheRequest(t *testing.T) {
 			network.Addr(t, "port", "192.0.2.2/32")
 			other := listenUDP(t, network)
 			_, err = server.WriteToUDPAddrPort([]byte("new"), netip.MustParseAddrPort("192.0.2.2:53"))
-			testnet.Must(t, err, other.SetDeadline(time.Now().Add(answerWithin)))
+			testnet.Must(t, err, other.SetDeadline(time.Now().Add(testnet.Patience)))
 			_, err = other.Read(make([]byte, 3))
 			testnet.Must(t, err)
 
@@ -102,8 +102,6 @@ func TestRepliesLeaveByTheInterfaceOfTheRequest(t *testing.T) {
 		})
 	}
 }
-
-const answerWithin = 20 * time.Second
 
 func listenUDP(t *testing.T, in *testnet.NS) (c *net.UDPConn) {
 	testnet.Must(t, in.Do(func() (err error) {
@@ -131,13 +129,13 @@ func serveEcho(t *testing.T, in *testnet.NS) *net.UDPConn {
 // echo sends one request from a connected socket, which accepts the answer only from the address that it asked.
 func echo(from *testnet.NS, protocol, to string, size int) error {
 	return from.Do(func() error {
-		c, err := net.DialTimeout(protocol, to, answerWithin)
+		c, err := net.DialTimeout(protocol, to, testnet.Patience)
 		if err != nil {
 			return err
 		}
 		defer c.Close()
 		_, err = c.Write(make([]byte, size))
-		if err = errors.Join(err, c.SetDeadline(time.Now().Add(answerWithin))); err != nil {
+		if err = errors.Join(err, c.SetDeadline(time.Now().Add(testnet.Patience))); err != nil {
 			return err
 		}
 		n, err := c.Read(make([]byte, size))
