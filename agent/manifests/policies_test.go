@@ -79,3 +79,14 @@ func TestLabelsOfNamespaces(t *testing.T) {
 		}
 	}
 }
+
+// Without its misspelt selector, the peer would match more members than intended.
+func TestMisspeltFieldOfAPeerIsRefused(t *testing.T) {
+	const isolation = "isolation: {default: deny, rules: [{from: [{outside: true}], to: [{sameNamespace: true, podSelectr: {}}]}]}"
+	dir := t.TempDir()
+	write(t, dir, "lab.yaml", strings.Replace(lab, "mtu: 1446", isolation, 1))
+	s, errs := Load(dir)
+	if _, accepted := s.Networks["red"]; accepted || !strings.Contains(fmt.Sprint(errs), "podSelectr") {
+		t.Errorf("the Network is accepted: %t; errors: %v", accepted, errs)
+	}
+}

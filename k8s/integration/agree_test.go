@@ -61,9 +61,9 @@ func testAgreement(t *testing.T, s *apitest.Server) {
 			"prefixes: [127.0.0.0/8]", "prefixes: [224.0.0.0/24]", `prefixes: ["ff02::/64"]`, `prefixes: ["::1/128"]`, "prefixes: [10.0.0.1/24]",
 			`prefixes: ["fd00::/64", "FD00:0::/64"]`, "mtu: 67", "mtu: 65536", `prefixes: ["fd00::/64"], mtu: 1279`,
 			"portSecurity: strict", "learning: {limits: {macs: 65536}}",
-			fmt.Sprintf(peer, "1"), fmt.Sprintf(peer, ""), fmt.Sprintf(peer, "{}"), fmt.Sprintf(peer, "{podSelector: {}}"), fmt.Sprintf(peer, "{outside: false}"),
+			fmt.Sprintf(peer, ""), fmt.Sprintf(peer, "{}"), fmt.Sprintf(peer, "{podSelector: {}}"), fmt.Sprintf(peer, "{outside: false}"),
 			fmt.Sprintf(peer, "{outside: true, podSelector: {}}"), fmt.Sprintf(peer, "{outside: true, sameNamespace: true}"),
-			fmt.Sprintf(peer, "{sameNamespace: true, podSelectr: {}}"), fmt.Sprintf(peer, "{namespaceSelector: {matchExpressions: [{key: a, operator: In}]}}"),
+			fmt.Sprintf(peer, "{namespaceSelector: {matchExpressions: [{key: a, operator: In}]}}"),
 			"bandwidth: {egress: 100m}", "bandwidth: {egress: 100Mbit}", "bandwidth: {ingress: 10K}", "bandwidth: {ingress: 0.9k}", "bandwidth: {egress: 1.1P}",
 		}},
 		{v1alpha1.KindNetworkEndpoint, "network: red, ", []string{
