@@ -195,12 +195,12 @@ func assemble(base platform, c Config, queues []int, owner *upgrade.Owner) (*Age
 	a.node = node.New(manager.Config{
 		NodeName: c.NodeName, Uplinks: c.Uplinks, MaxPorts: c.MaxPorts, RunDir: c.RunDir, Function: c.Function,
 		Transport: c.Transport, UDPPort: c.UDPPort, PublicKey: c.identity.Public, KeyLifetime: c.KeyLifetime,
-		FixedSource: c.FixedSource, AllowGeneric: c.AllowGeneric, LocatorPool: c.locatorPool(), SweepGrace: c.SweepGrace, Owner: c.Owner,
+		FixedSource: c.FixedSource, LocatorPool: c.locatorPool(), SweepGrace: c.SweepGrace, Owner: c.Owner,
 		PinDir: c.pinDir(), Queues: queues, MaxMTU: c.maxMTU, HashKey: owner.HashKey(), Learns: !c.fromManifests(),
 		Devices: base.devices, Routes: base.routes, Programs: base.programs, Log: c.Log,
 		Alive: a.alive, Published: a.onPublished, AttachTook: a.timings.Attach.Observe, ChangeTook: a.timings.Change.Observe,
 		NodeDown: a.nodeDown, NodeAnswers: a.nodeAnswers, Unready: a.podUnready, ReachesAPI: a.reachesAPI,
-		CheckUplinkMemory: engineConfig(&c, queues).CheckUplinkMemory, RecordTraffic: a.recordTraffic, StoreGroups: storeGroups,
+		RecordTraffic: a.recordTraffic, StoreGroups: storeGroups,
 	}, c.identity, api)
 	a.reported.Set(a.loopFindings()...)
 	return a, nil

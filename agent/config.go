@@ -31,7 +31,7 @@ type Config struct {
 	// Uplinks has one device name, name pattern or CIDR for each underlay device. If it is empty, the agent
 	// uses the device that leads to the other nodes.
 	Uplinks []string
-	// Transport selects how packets travel to other nodes, unless the node's SRv6Node overrides it.
+	// Transport selects how packets travel to other nodes. All nodes must have the same.
 	Transport model.Transport
 	UDPPort   uint16 // the port at which this node receives the packets of the UDP transport
 	// KeyLifetime is the time after which the UDP transport replaces the keys of a session.
@@ -62,11 +62,10 @@ type Config struct {
 	Function uint16
 	// FixedSource makes all SRv6 packets use the same outer source address, instead of one that varies by
 	// flow.
-	FixedSource  bool
-	AllowGeneric bool // allow generic XDP on uplinks that lack native XDP
-	HugePages    bool
-	Limits       walk.Limits
-	Owner        routes.Owner
+	FixedSource bool
+	HugePages   bool
+	Limits      walk.Limits
+	Owner       routes.Owner
 
 	// CNI makes the agent answer the requests of picot's CNI plugin. It has no effect with Manifests.
 	CNI bool
@@ -131,7 +130,10 @@ func (c *Config) UplinkQueues() []int {
 	}
 	queues := make([]int, len(selectors))
 	for i, s := range selectors {
-		queues[i] = device.QueuesToReserve(s)
+		queues[i] = 1 // the least that the data path accepts; the transport udp opens no socket on an uplink
+		if c.Transport == model.Native {
+			queues[i] = device.QueuesToReserve(s)
+		}
 	}
 	return queues
 }
@@ -145,7 +147,7 @@ func DefaultConfig() Config {
 	return Config{
 		BPFFS: "/sys/fs/bpf/picot", RunDir: control.DefaultRunDir, StateDir: "/var/lib/picot",
 		Workers: cpus.Auto, MaxPorts: engine.MaxPorts, Limits: engine.Limits,
-		LocatorPool: controller.DefaultLocatorPool, Transport: model.UDP, UDPPort: model.DefaultUDPPort, KeyLifetime: keys.DefaultLifetime,
+		LocatorPool: controller.DefaultLocatorPool, Transport: model.DefaultTransport, UDPPort: model.DefaultUDPPort, KeyLifetime: keys.DefaultLifetime,
 		Function: srv6.DefaultFunction, Owner: routes.DefaultOwner(),
 		CNI: true, Takeover: upgrade.Auto, Learning: learner.DefaultConfig(), Leases: defaultLeases(),
 		Refresh: defaultRefresh, SweepGrace: time.Minute, DeletionHold: 5 * time.Second,

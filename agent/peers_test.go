@@ -109,7 +109,8 @@ func TestNodeThatPacketsDoNotReachIsNamed(t *testing.T) {
 		fault func([]byte) *srv6.EchoAnswer
 		say   string
 	}{
-		"silence": {always(srv6.EchoAnswer{}), "Node node2: it does not answer: check that its agent runs, that the underlay has routes to the locators 2001:db8:0:2::/64 and 2001:db8:0:1::/64"},
+		"silence": {always(srv6.EchoAnswer{}), "Node node2: it does not answer: check that its agent runs with the transport native, that 02:00:00:00:09:09 is the MAC of the next hop (ip -6 neigh), " +
+			"that the underlay has routes to the locators 2001:db8:0:2::/64 and 2001:db8:0:1::/64"},
 		"only ICMPv6": {func(frame []byte) *srv6.EchoAnswer {
 			if packet.IPv6(frame[packet.EthernetLen:]).NextHeader() == packet.ProtoICMPv6 {
 				return nil

@@ -85,8 +85,8 @@ func (a *Agent) admitTrial(old *status.Status) error {
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	a.trial = &trial{began: time.Now(), oldStandsBy: a.config.InCluster && old.Ready}
-	for _, n := range old.Nodes {
-		if n.Alive && n.Answered > 0 && n.Error == "" {
+	for _, n := range old.ReachedNodes() {
+		if n.Answered > 0 {
 			a.trial.nodes = append(a.trial.nodes, n.Node)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"picot.dev/picot/agent/trace"
-	"picot.dev/picot/agent/underlay"
+	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/netdev"
 )
@@ -50,9 +50,8 @@ func (a *Agent) traceInputs() trace.Node {
 	n := trace.Node{Name: a.config.NodeName, Snapshot: a.node.Snapshot(), Limits: a.config.Limits, FixedSource: a.config.FixedSource}
 	n.Via = a.node.State().Nodes[n.Name].Via
 	n.Uplinks, n.PathProblems, n.Pod = a.node.UplinkNames(), a.node.PathProblems(), podAt
-	n.TransportReasons = a.node.TransportReasons()
-	if a.node.UsesUDP() {
-		n.Uplinks, n.UDPUplink = slices.Concat(n.Uplinks, []string{underlay.UDPUplinkName}), underlay.UDPUplinkName
+	if a.config.Transport == model.UDP {
+		n.Uplinks, n.UDPUplink = slices.Concat(n.Uplinks, []string{status.UDPUplink}), status.UDPUplink
 	}
 	n.IngressPolicies = map[string]bool{}
 	for _, p := range a.node.State().Policies {

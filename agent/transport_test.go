@@ -14,16 +14,11 @@ import (
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
-	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/k8s/resolve"
 )
 
-// These functions select the probes that the underlay loses.
-func probeByUDP(frame []byte) bool  { return packet.MAC(frame[:6]) == srv6.UDPMAC }
-func nativeProbe(frame []byte) bool { return !probeByUDP(frame) }
-
-// bothTransports returns the good state with the given number of further nodes. Native SRv6 and UDP both have
-// a next hop to every node.
+// bothTransports returns the good state with the given number of further nodes. The kernel has the routes that
+// either transport needs.
 func (w *world) bothTransports(further int, changes ...func(*resolve.Candidates)) model.State {
 	s := changed(func(c *resolve.Candidates) {
 		for i := range further {
@@ -35,9 +30,6 @@ func (w *world) bothTransports(further int, changes ...func(*resolve.Candidates)
 			prefix := n.Locator.Addr().As16()
 			n.Addresses = []netip.Addr{netip.AddrFrom4([4]byte{172, 16 + prefix[5], prefix[6], prefix[7]})}
 			n.PublicKey = testKey
-			if w.config.Transport == model.Native {
-				n.Receives = &model.Receives{Native: true, UDP: n.UDPAddresses(model.DefaultUDPPort)}
-			}
 			w.routes.SetPath(n.Addresses[0], routes.Path{Link: uplinkIndex, Source: netip.MustParseAddr("172.16.0.1"), MTU: 1616})
 			l, err := srv6.LocatorFrom(n.Locator)
 			if err != nil {
@@ -82,26 +74,27 @@ func TestUDPThatDoesNotPassIsAProblem(t *testing.T) {
 	}
 }
 
-func TestNodeWithAStaleLeaseIsDownOnlyIfNoTransportAnswers(t *testing.T) {
-	for _, lost := range []func([]byte) bool{nativeProbe, probeByUDP} {
+func TestNodeWithAStaleLeaseIsDownOnlyIfItDoesNotAnswer(t *testing.T) {
+	for _, transport := range []model.Transport{model.UDP, model.Native} {
 		inWorld(t, func(w *world) {
-			w.startWithBoth(lost)
-			w.pass(3 * time.Second)
+			w.config.Transport = transport
+			w.startWithBoth(noProbe)
+			w.pass(15 * time.Second)
 			w.say(model.Diff(w.bothTransports(0), w.bothTransports(0, leaseIsStale)))
 			w.keepsAnswering(30 * time.Second)
 			w.loseProbes(everyProbe)
-			if w.pass(25 * time.Second); w.answersForNode2() {
-				t.Error("a node that is down is answered for")
+			w.pass(25 * time.Second)
+			if w.answersForNode2() {
+				t.Errorf("%s: the agent answers ARP for the hosts of a node that is down", transport)
 			}
 		})
 	}
 }
 
 func TestRolloutRefusesSettingsThatCutOffANode(t *testing.T) {
-	onUDP := status.Node{Node: "node2", Alive: true, Transport: "udp", NextHops: []string{"udp 172.16.0.2:4754"}}
-	native := status.Node{Node: "node2", Alive: true, Transport: "native"}
-	withStandby, broken := native, onUDP
-	withStandby.Standby, broken.Error = "udp", "node node2 does not answer"
+	onUDP := status.Node{Node: "node2", Alive: true, NextHops: []string{"udp 172.16.0.2:4754"}}
+	broken := onUDP
+	broken.Error = "node node2 does not answer"
 	for _, x := range []struct {
 		old       status.Node
 		transport model.Transport
@@ -109,10 +102,8 @@ func TestRolloutRefusesSettingsThatCutOffANode(t *testing.T) {
 		refusal   string
 	}{
 		{onUDP, model.UDP, 4754, ""},
-		{onUDP, model.Native, 4754, ""},
+		{onUDP, model.Native, 4754, "--transport native"},
 		{onUDP, model.UDP, 4574, "--udp-port 4574"},
-		{native, model.UDP, 4754, "transport udp"},
-		{withStandby, model.UDP, 4754, ""},
 		{broken, model.UDP, 4574, ""},
 	} {
 		inWorld(t, func(w *world) {
@@ -120,7 +111,7 @@ func TestRolloutRefusesSettingsThatCutOffANode(t *testing.T) {
 			w.startWithBoth(noProbe)
 			var err error
 			w.ask(func() {
-				err = w.agent.node.CanReplace(&status.Status{UDP: &status.Uplink{Up: true}, Nodes: []status.Node{x.old}}, 0)
+				err = w.agent.node.CanReplace(&status.Status{Transport: "udp", UDP: &status.Uplink{Up: true, Queues: 1}, Nodes: []status.Node{x.old}}, 0)
 			})
 			if (err == nil) != (x.refusal == "") || err != nil && !strings.HasPrefix(err.Error(), x.refusal) {
 				t.Errorf("%+v: %v", x, err)
@@ -147,25 +138,6 @@ func TestNewUDPPortMustPassTheTrial(t *testing.T) {
 			w.pass(10 * time.Second)
 			if waiting := w.waiting(); (len(waiting) > 0) != blocked {
 				t.Errorf("the new port is blocked: %t; the agent waits for %q", blocked, waiting)
-			}
-		})
-	}
-}
-
-// A rollout of the transport native must stop where that path is broken, although other nodes still answer by UDP.
-func TestEachTransportMustPassTheTrial(t *testing.T) {
-	for name, lost := range map[string]func([]byte) bool{"": noProbe, "native": nativeProbe, "udp": probeByUDP} {
-		inWorld(t, func(w *world) {
-			s := w.bothTransports(1)
-			s.Nodes["rack0"].Receives.Native = false
-			w.start()
-			w.loseProbes(lost)
-			w.ask(func() { w.agent.trial = &trial{began: time.Now(), nodes: []string{"node2", "rack0"}} })
-			w.listLinks()
-			w.say(all(s))
-			w.pass(5 * time.Second)
-			if waiting := w.waiting(); (len(waiting) > 0) != (name != "") {
-				t.Errorf("the blocked transport is %q, and the agent waits for %q", name, waiting)
 			}
 		})
 	}

@@ -46,8 +46,11 @@ func statusPatch(mtu int, r *model.Receives) string {
 	status := map[string]any{"underlayMTU": nullIfZero(mtu)}
 	if r != nil {
 		status["receives"] = map[string]any{
-			"udp": append([]netip.AddrPort(nil), r.UDP...), "native": nullIfZero(r.Native), "linkLocal": nullIfZero(r.LinkLocal),
+			"transport": nullIfZero(r.Transport),
+			"addresses": append([]netip.Addr(nil), r.Addresses...),
+			"udpPort":   nullIfZero(r.UDPPort),
 			"publicKey": nullIfZero(r.PublicKey.String()),
+			"linkLocal": nullIfZero(r.LinkLocal),
 		}
 	}
 	patch, _ := json.Marshal(map[string]any{"status": status}) // none of these types can fail

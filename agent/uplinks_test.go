@@ -13,9 +13,11 @@ import (
 
 	"picot.dev/picot/agent/linkmon"
 	"picot.dev/picot/agent/routes"
+	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/k8s/controller"
 )
 
@@ -85,6 +87,18 @@ func (s *site) routeOver(link int, source string) {
 	}
 }
 
+// routeLocatorOver makes the kernel's route to the locator of node2 leave by another device.
+func (s *site) routeLocatorOver(link int, name string) {
+	gateway := netip.MustParseAddr("fe80::fe")
+	s.routes.SetLink(link, routes.Link{Name: name, MAC: packet.MAC{2, 0, 0, 0, 1, 1}, MTU: 1600})
+	s.routes.SetNeighbor(routes.Neighbor{NeighborKey: routes.NeighborKey{Link: link, IP: gateway}, MAC: packet.MAC{2, 0, 0, 0, 9, 8}, Usable: true})
+	l, err := srv6.LocatorFrom(s.state.Nodes["node2"].Locator)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.routes.SetHops(srv6.NewSID(l, srv6.DefaultFunction, 0, 0).Addr(), routes.Hop{Link: link, Gateway: gateway, Weight: 1})
+}
+
 func (s *site) boot() {
 	s.start()
 	s.listLinks()
@@ -114,12 +128,12 @@ func (s *site) wantHealthy() {
 	}
 }
 
-// published returns the MTU and the transports that the agent would write to its SRv6Node.
+// published returns the MTU, the addresses, the transport and the link-local address that the agent would write to its SRv6Node.
 func (s *site) published() (text string) {
 	s.ask(func() {
 		text = fmt.Sprint(s.agent.node.UnderlayMTU())
 		if r := s.agent.node.Receives(); r != nil {
-			text += fmt.Sprint(" ", r.UDP, " ", r.Native, " ", r.LinkLocal)
+			text += fmt.Sprint(" ", r.Addresses, " ", r.Transport, " ", r.LinkLocal)
 		}
 	})
 	return strings.TrimSuffix(text, " invalid IP")
@@ -144,41 +158,30 @@ func TestAgentFindsItsUplinkAndAddress(t *testing.T) {
 		setup                   []func(*site)
 		device, idle, published string
 	}{
-		{"the route to the other node decides", nil, uplinkName, "", "1500 [192.0.2.1:4754] true fe80::1"},
-		{"both families", []func(*site){self("fd00::1 203.0.113.9 192.0.2.1", "")}, uplinkName, "", "1500 [[fd00::1]:4754 192.0.2.1:4754] true fe80::1"},
-		{"a tunnel that is not up yet", []func(*site){self("10.8.0.1", "")}, uplinkName, "", "1500 [10.8.0.1:4754] true fe80::1"},
-		{"the flag does not bypass a missing tunnel", []func(*site){self("10.8.0.1", ""), flag(uplinkName)}, uplinkName, "", "1500 [10.8.0.1:4754] true fe80::1"},
+		{"the route to the other node decides", nil, uplinkName, "", "1500 [192.0.2.1] native fe80::1"},
+		{"both families", []func(*site){self("fd00::1 203.0.113.9 192.0.2.1", "")}, uplinkName, "", "1500 [fd00::1 192.0.2.1] native fe80::1"},
+		{"a tunnel that is not up yet", []func(*site){self("10.8.0.1", "")}, uplinkName, "", "1500 [10.8.0.1] native fe80::1"},
+		{"the flag does not bypass a missing tunnel", []func(*site){self("10.8.0.1", ""), flag(uplinkName)}, uplinkName, "", "1500 [10.8.0.1] native fe80::1"},
 		{"a typo keeps the published address", []func(*site){self("192.0.2.11", ""), func(s *site) {
 			s.edit("node1", func(n *model.Node) {
-				n.Receives = &model.Receives{UDP: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:4754")}}
+				n.Receives = &model.Receives{Addresses: parseAddrs("192.0.2.1")}
 			})
-		}}, uplinkName, "", "1500 [192.0.2.1:4754] true fe80::1"},
-		{"no address", []func(*site){self("", "")}, uplinkName, "", "1500 [] true fe80::1"},
-		{"a pattern", []func(*site){flag("e*")}, otherName, "", "1500 [198.51.100.1:4754] true fe80::11"},
-		{"a pattern prefers the route", []func(*site){flag("*")}, uplinkName, "", "1500 [192.0.2.1:4754] true fe80::1"},
-		{"a CIDR", []func(*site){flag("198.51.100.64/26")}, otherName, "", "1500 [198.51.100.77:4754] true fe80::11"},
-		{"spec.uplink overrides the flag", []func(*site){flag("eth0"), self("192.0.2.1", otherName)}, otherName, "", "1500 [198.51.100.1:4754] true fe80::11"},
-		{"alone", []func(*site){alone, self("198.51.100.1", "")}, otherName, "", "1500 [198.51.100.1:4754] true fe80::11"},
+		}}, uplinkName, "", "1500 [192.0.2.1] native fe80::1"},
+		{"no address", []func(*site){self("", "")}, uplinkName, "", "1500 [] native fe80::1"},
+		{"a pattern", []func(*site){flag("e*")}, otherName, "", "1500 [198.51.100.1] native fe80::11"},
+		{"a pattern prefers the route", []func(*site){flag("*")}, uplinkName, "", "1500 [192.0.2.1] native fe80::1"},
+		{"a CIDR", []func(*site){flag("198.51.100.64/26")}, otherName, "", "1500 [198.51.100.77] native fe80::11"},
+		{"spec.uplink overrides the flag", []func(*site){flag("eth0"), self("192.0.2.1", otherName)}, otherName, "", "1500 [198.51.100.1] native fe80::11"},
+		{"alone", []func(*site){alone, self("198.51.100.1", "")}, otherName, "", "1500 [198.51.100.1] native fe80::11"},
 		{"alone without an address", []func(*site){alone, self("", ""), func(s *site) {
 			s.routes.SetPath(netip.MustParseAddr("203.0.113.254"), routes.Path{Link: otherIndex})
-		}}, otherName, "", "1500 [] true fe80::11"},
-		{"a tunnel", []func(*site){udp, tunnel, self("10.9.0.1", "")}, tunnelName, "set to udp", "1420 [10.9.0.1:4754] false"},
-		{"the flag does not bypass a tunnel", []func(*site){tunnel, self("10.9.0.1", ""), flag(uplinkName)}, uplinkName, "", "1420 [10.9.0.1:4754] true fe80::1"},
+		}}, otherName, "", "1500 [] native fe80::11"},
+		{"a tunnel", []func(*site){udp, tunnel, self("10.9.0.1", "")}, tunnelName, "set to udp", "1420 [10.9.0.1] udp"},
+		{"the flag does not bypass a tunnel", []func(*site){tunnel, self("10.9.0.1", ""), flag(uplinkName)}, uplinkName, "", "1420 [10.9.0.1] native fe80::1"},
 		{"IPv6 is off", []func(*site){udp, func(s *site) { s.routes.SetLinkAddresses(uplinkIndex, parseAddrs("192.0.2.1")...) }},
-			uplinkName, "set to udp", "1500 [192.0.2.1:4754] false"},
-		{"a foreign program", []func(*site){udp, func(s *site) { s.devices.PlantForeign(uplinkIndex) }}, uplinkName, "set to udp", "1500 [192.0.2.1:4754] false"},
-		{"the other node receives only UDP", []func(*site){func(s *site) {
-			s.edit("node2", func(n *model.Node) {
-				n.Receives = &model.Receives{UDP: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.2:4754")}}
-			})
-		}}, uplinkName, "", "1500 [192.0.2.1:4754] true fe80::1"},
-		{"transport udp", []func(*site){udp}, uplinkName, "set to udp", "1500 [192.0.2.1:4754] false"},
-		{"a stored auto", []func(*site){func(s *site) {
-			s.config.Transport = "auto"
-			if err := s.config.Validate(); err != nil || s.config.Transport != DefaultConfig().Transport {
-				s.t.Errorf("the transport is %s: %v", s.config.Transport, err)
-			}
-		}}, uplinkName, "set to udp", "1500 [192.0.2.1:4754] false"},
+			uplinkName, "set to udp", "1500 [192.0.2.1] udp"},
+		{"a foreign program", []func(*site){udp, func(s *site) { s.devices.PlantForeign(uplinkIndex) }}, uplinkName, "set to udp", "1500 [192.0.2.1] udp"},
+		{"transport udp", []func(*site){udp}, uplinkName, "set to udp", "1500 [192.0.2.1] udp"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inSite(t, func(s *site) {
@@ -186,8 +189,7 @@ func TestAgentFindsItsUplinkAndAddress(t *testing.T) {
 					setup(s)
 				}
 				if c.device == otherName && len(s.state.Nodes) > 1 {
-					// The route to the locator of node2 does not lead over that device.
-					s.edit("node2", func(n *model.Node) { n.Transport = model.UDP })
+					s.routeLocatorOver(otherIndex, otherName)
 				}
 				s.boot()
 				s.wantUplink(c.device, c.idle)
@@ -205,7 +207,7 @@ func TestAgentFindsItsUplinkAndAddress(t *testing.T) {
 	}
 }
 
-// A lack of file descriptors is temporary. It must neither leave the node on UDP nor detach a working uplink.
+// A lack of file descriptors is temporary. It must neither keep an uplink unattached nor detach a working uplink.
 func TestUplinkOutlastsALackOfFileDescriptors(t *testing.T) {
 	inSite(t, func(s *site) {
 		const attach, keep = "attach " + uplinkName, "keep " + uplinkName
@@ -273,7 +275,7 @@ func TestUplinkThatIsDownKeepsItsPublishedValues(t *testing.T) {
 	inSite(t, func(s *site) {
 		s.edit("node1", func(n *model.Node) { n.Addresses = parseAddrs("fd00::1 192.0.2.1") })
 		s.edit("node2", func(n *model.Node) {
-			n.Receives = &model.Receives{UDP: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.2:4754")}}
+			n.Receives = &model.Receives{Addresses: parseAddrs("192.0.2.2")}
 		})
 		s.boot()
 		before := s.published()
@@ -330,7 +332,7 @@ func TestUplinkFlagThatMatchesNothingIsAFault(t *testing.T) {
 			inSite(t, func(s *site) {
 				s.boot()
 				old := s.status()
-				old.UDP = &status.Uplink{Device: "udp", Up: true}
+				old.UDP = &status.Uplink{Device: "udp", Up: true, Queues: 1}
 				s.die()
 				s.config.Uplinks = []string{entry}
 				s.boot()
@@ -350,14 +352,15 @@ func TestUplinkFlagThatMatchesNothingIsAFault(t *testing.T) {
 
 // A merge patch keeps the fields that it omits, so the patch must name every field that the node withdraws.
 func TestStatusPatchRemovesWithdrawnFields(t *testing.T) {
-	full := &model.Receives{UDP: []netip.AddrPort{netip.MustParseAddrPort("[fd00::1]:4754")}, Native: true, LinkLocal: netip.MustParseAddr("fe80::1"), PublicKey: testKey}
+	udp := &model.Receives{Transport: model.UDP, Addresses: parseAddrs("fd00::1"), UDPPort: 4754, PublicKey: testKey}
+	native := &model.Receives{Transport: model.Native, Addresses: []netip.Addr{}, LinkLocal: netip.MustParseAddr("fe80::1")}
 	for _, c := range []struct {
 		receives *model.Receives
 		want     string
 	}{
 		{nil, ``},
-		{&model.Receives{UDP: []netip.AddrPort{}}, `"receives":{"linkLocal":null,"native":null,"publicKey":null,"udp":null},`},
-		{full, `"receives":{"linkLocal":"fe80::1","native":true,"publicKey":"CQAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=","udp":["[fd00::1]:4754"]},`},
+		{native, `"receives":{"addresses":null,"linkLocal":"fe80::1","publicKey":null,"transport":"native","udpPort":null},`},
+		{udp, `"receives":{"addresses":["fd00::1"],"linkLocal":null,"publicKey":"CQAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=","transport":"udp","udpPort":4754},`},
 	} {
 		if got, want := statusPatch(1500, c.receives), `{"status":{`+c.want+`"underlayMTU":1500}}`; got != want {
 			t.Errorf("the patch is %s, want %s", got, want)
@@ -398,8 +401,9 @@ func TestUnderlayMTUIsTheDevicesLessIPsec(t *testing.T) {
 
 func TestMistypedAddressIsReported(t *testing.T) {
 	inSite(t, func(s *site) {
+		s.config.Transport = model.UDP
 		s.edit("node1", func(n *model.Node) {
-			n.Receives = &model.Receives{UDP: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:4754")}}
+			n.Receives = &model.Receives{Addresses: parseAddrs("192.0.2.1")}
 		})
 		s.boot()
 		for _, step := range []struct {

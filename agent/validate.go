@@ -115,10 +115,8 @@ func (c *Config) validateLocation(errs *configErrors) {
 }
 
 func (c *Config) validateDataPath(errs *configErrors) {
-	if t, err := model.ParseTransport(string(c.Transport)); err != nil {
-		errs.add("--transport", "%v", err)
-	} else {
-		c.Transport = t // a stored "auto" becomes udp
+	if c.Transport != model.UDP && c.Transport != model.Native {
+		errs.add("--transport", "unknown transport %.50q: use udp or native", c.Transport)
 	}
 	if c.UDPPort == 0 {
 		errs.add("--udp-port", "0: use a port from 1 to 65535, such as %d", model.DefaultUDPPort)

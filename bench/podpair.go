@@ -315,10 +315,8 @@ func (p *podPair) verify(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		for _, n := range s.Nodes {
-			if n.Transport != p.transport && n.Node != farNode {
-				return fmt.Errorf("%w: the transport to %s is %q: %s", errWrongPath, n.Node, n.Transport, n.TransportReason)
-			}
+		if len(s.Nodes) > 0 && s.Transport != p.transport {
+			return fmt.Errorf("%w: the transport is %s", errWrongPath, s.Transport)
 		}
 	}
 	if p.ovs != nil {

@@ -146,14 +146,6 @@ func (e *Engine) CheckUplinkMemory() error {
 	return e.config.explainUplinkMemory(e.checkLimit(need + e.config.memoryReserve()))
 }
 
-// CheckUplinkMemory is [Engine.CheckUplinkMemory] for a process that has no engine yet.
-func (c Config) CheckUplinkMemory() error {
-	if c.MemoryLimit == nil || c.HugePages {
-		return nil
-	}
-	return c.explainUplinkMemory(c.MemoryLimit(c.uplinkMemory(), 0))
-}
-
 // uplinkMemory returns the number of bytes that an engine with an uplink needs.
 func (c *Config) uplinkMemory() int {
 	frames := (c.workloadShards() + c.uplinkShards()) * c.ChunksPerShard * xsk.ChunkSize

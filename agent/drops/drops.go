@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"picot.dev/picot/agent/underlay"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/control/status"
@@ -134,7 +133,7 @@ func (m *Manager) LastMinute() (list []status.Recent, dropped uint64) {
 	for i, name := range m.tables.Uplinks() {
 		names[fastpath.UplinkDevice(i)] = status.Recent{Device: name}
 	}
-	names[fastpath.UplinkDevice(m.engine.UDPUplink())] = status.Recent{Device: underlay.UDPUplinkName}
+	names[fastpath.UplinkDevice(m.engine.UDPUplink())] = status.Recent{Device: status.UDPUplink}
 	for device, c := range m.recent.lastMinute(m.dropCounters()) {
 		x, known := names[device]
 		x.Forwarded, x.Delivered, x.Dropped = c[forwarded], c[delivered], map[string]uint64{}

@@ -182,7 +182,7 @@ func (m *Manager) Report(s *status.Status) {
 	for i := range s.Nodes {
 		row := &s.Nodes[i]
 		if p := m.peers[row.Node]; p != nil {
-			row.Encrypted, row.Sessions = p.current != nil && row.Transport == string(model.UDP), p.changes
+			row.Encrypted, row.Sessions = p.current != nil && len(row.NextHops) > 0, p.changes
 		}
 	}
 }

@@ -22,19 +22,18 @@ import (
 // Config holds the settings of the managers, which each keep a copy. The first group of fields comes
 // from the agent's flags.
 type Config struct {
-	NodeName     string
-	Uplinks      []string
-	Transport    model.Transport
-	UDPPort      uint16
-	KeyLifetime  time.Duration
-	MaxPorts     int
-	RunDir       string
-	Function     uint16
-	FixedSource  bool
-	AllowGeneric bool
-	LocatorPool  string
-	SweepGrace   time.Duration
-	Owner        routes.Owner
+	NodeName    string
+	Uplinks     []string
+	Transport   model.Transport
+	UDPPort     uint16
+	KeyLifetime time.Duration
+	MaxPorts    int
+	RunDir      string
+	Function    uint16
+	FixedSource bool
+	LocatorPool string
+	SweepGrace  time.Duration
+	Owner       routes.Owner
 
 	PinDir    string
 	Queues    []int // the number of queues that the data path has reserved for each uplink
@@ -48,9 +47,6 @@ type Config struct {
 	Programs *xdp.Cache
 	Log      *slog.Logger
 
-	// CheckUplinkMemory, if it is not nil, returns an error if the memory limit leaves no room for native SRv6. A new
-	// agent calls it before it has a data path.
-	CheckUplinkMemory func() error
 	// Alive is called between the steps of Apply to report progress, so that a slow Apply does not count as
 	// hung.
 	Alive func()

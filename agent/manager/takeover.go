@@ -36,8 +36,6 @@ type Takeover interface {
 type Inventory struct {
 	Ports   []OpenPort
 	Uplinks []OpenUplink
-	OnUDP   []string // the nodes to which the old agent sends by the UDP transport
-	Native  []string // the nodes from which it accepts native SRv6
 	// PathMTUs holds, by node, the limits that the probes have found.
 	PathMTUs map[string]PathMTU
 }

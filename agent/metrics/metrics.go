@@ -35,7 +35,7 @@ type collector struct {
 	frames, bytes, drops, consumed, kernel, xdp, icmp, marked *prometheus.Desc
 	up, ready, snapshot, rounds, handed                       *prometheus.Desc
 	fdb, neighbors, nextHops, rtt, probes                     *prometheus.Desc
-	fill, udp, routeHops                                      *prometheus.Desc
+	fill, routeHops                                           *prometheus.Desc
 	portsUsed, portsMax                                       *prometheus.Desc
 	learning                                                  learningMetrics
 	api                                                       apiMetrics
@@ -71,9 +71,8 @@ func newCollector(desc describe) *collector {
 		fdb:       desc("fdb_entries", "FDB entries."),
 		neighbors: desc("neighbors", "Neighbour entries."),
 		nextHops:  desc("node_next_hops", "Usable next hops to a node.", "node"),
-		udp:       desc("node_udp", "1 if packets to a node use the UDP transport, 0 if they use native SRv6.", "node"),
 		rtt:       desc("node_rtt_seconds", "Round-trip time of the last answered probe of a node.", "node"),
-		probes:    desc("node_probes_total", "Probes of a node on the transport in use, by result: answered or lost.", "node", "result"),
+		probes:    desc("node_probes_total", "Probes of a node, by result: answered or lost.", "node", "result"),
 
 		portsUsed: desc("ports_used", "Workload ports that the node's endpoints ask for."),
 		portsMax:  desc("ports_max", "Workload ports that the node can have: --max-ports."),
@@ -165,9 +164,6 @@ func (m *collector) Collect(ch chan<- prometheus.Metric) {
 	}
 	for _, n := range s.Nodes {
 		gauge(m.nextHops, float64(len(n.NextHops)), n.Node)
-		if n.Transport != "" {
-			gauge(m.udp, number(n.Transport == "udp"), n.Node)
-		}
 		if n.RTT > 0 {
 			gauge(m.rtt, n.RTT, n.Node)
 		}

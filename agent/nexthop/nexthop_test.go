@@ -16,7 +16,6 @@ import (
 	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/agent/peers"
 	"picot.dev/picot/agent/tables"
-	"picot.dev/picot/agent/underlay"
 	"picot.dev/picot/fastpath/outbox"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
@@ -168,9 +167,7 @@ type fixedPaths struct {
 	tables *tables.Tables
 }
 
-func (f fixedPaths) Path(node string) underlay.Path {
-	return underlay.Path{Path: f.tables.Path(node), Transport: model.Native}
-}
+func (f fixedPaths) Path(node string) tables.Path { return f.tables.Path(node) }
 
 func (n *hopNode) plug(down bool) {
 	p, ok := n.tables.Port(hopKey(n.index))

@@ -12,6 +12,7 @@ import (
 	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -86,6 +87,9 @@ func (n *Node) InheritSessions(list []keys.Offered) { n.keys.Inherit(time.Now(),
 
 // Function returns the SRv6 function number that this agent uses. In a SID, this number follows the locator.
 func (n *Node) Function() uint16 { return n.config.Function }
+
+// Transport returns the setting --transport.
+func (n *Node) Transport() model.Transport { return n.config.Transport }
 
 // HashKey returns the secret key of the flow hash.
 func (n *Node) HashKey() packet.HashKey { return n.config.HashKey }

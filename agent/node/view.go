@@ -44,17 +44,11 @@ func (n *Node) PortStates() map[model.EndpointKey]ports.State {
 // UnderlayMTU returns the MTU to publish in this node's SRv6Node.
 func (n *Node) UnderlayMTU() int { return n.underlay.UnderlayMTU() }
 
-// Receives returns the transports to publish in this node's SRv6Node, or nil if they are not known yet.
+// Receives returns the values to publish in this node's SRv6Node, or nil if they are not known yet.
 func (n *Node) Receives() *model.Receives { return n.underlay.Receives() }
-
-// UsesUDP reports whether the node has the UDP transport.
-func (n *Node) UsesUDP() bool { return n.underlay.UsesUDP() }
 
 // Handshaking reports whether the agent has just started and still lacks a session with a node.
 func (n *Node) Handshaking() bool { return n.keys.Starting() }
-
-// TransportReasons returns, by node, the reason for the transport in use.
-func (n *Node) TransportReasons() map[string]string { return n.underlay.TransportReasons() }
 
 // PathProblems returns, by node, the fault that the probes have found.
 func (n *Node) PathProblems() map[string]string { return n.peers.PathProblems() }

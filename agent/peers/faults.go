@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"picot.dev/picot/agent/tables"
 	"picot.dev/picot/agent/underlay"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
@@ -41,10 +42,11 @@ func (m *Manager) PathProblems() map[string]string {
 	return all
 }
 
-// collectFindings returns the nodes that are down, and the faults of the others. If no node answers by a transport
-// and a fault of this node explains that, it returns that one fault in their place.
+// collectFindings returns the nodes that are down, and the faults of the others. If no node answers and a
+// fault of this node explains that, it returns that one fault in their place.
 func (m *Manager) collectFindings() (list finding.List) {
-	faults, works := map[model.Transport]finding.List{}, map[model.Transport]bool{}
+	var faults finding.List
+	anyAnswers := false
 	for name, s := range m.sessions {
 		if s.liveness == down {
 			list = append(list, finding.Finding{
@@ -56,39 +58,37 @@ func (m *Manager) collectFindings() (list finding.List) {
 		if s.probes == nil || !m.tables.Alive(name) {
 			continue
 		}
-		t := s.probes.transport
-		works[t] = works[t] || s.probes.short.liveness() == forwarding
+		anyAnswers = anyAnswers || s.probes.short.liveness() == forwarding
 		if s.fault.Severity == finding.Note {
 			list = append(list, s.fault)
 		} else if s.fault.Code != "" {
-			faults[t] = append(faults[t], s.fault)
+			faults = append(faults, s.fault)
 		}
 	}
-	for t, each := range faults {
-		if own, found := m.underlay.ExplainSilence(t); found && !works[t] {
-			each = finding.List{own}
+	if len(faults) > 0 && !anyAnswers {
+		if own, found := m.underlay.ExplainSilence(); found {
+			faults = finding.List{own}
 		}
-		list = append(list, each...)
 	}
-	return list.Sorted()
+	return append(list, faults...).Sorted()
 }
 
 // fault returns the finding about the path to a node, or the zero value.
-func (m *Manager) fault(now time.Time, s *session, path underlay.Path, sizes underlay.PacketSizes) (f finding.Finding) {
+func (m *Manager) fault(now time.Time, s *session, path tables.Path, sizes underlay.PacketSizes) (f finding.Finding) {
 	p := s.probes
 	switch {
 	case p == nil || !p.short.failed() && probedLimit(s, path).Fits(sizes.Needed):
 		return f
 	case !p.short.failed():
 		f = longProbesLost(p, probedLimit(s, path), sizes)
-	case p.transport == model.UDP && m.unpublished(s) && s.heard.IsZero():
+	case m.config.Transport == model.UDP && m.unpublished(s) && s.heard.IsZero():
 		return finding.Finding{
 			Code: finding.AgentNeverSeen, Object: finding.Node(s.name), Severity: finding.Note,
 			Cause: "it does not answer, and no agent has ever written the status of its SRv6Node", Remedy: "if the node should have picot, check that its agent runs",
 		}
-	case p.transport == model.UDP:
+	case m.config.Transport == model.UDP:
 		f.Code, f.Cause = finding.NodeSilent, fmt.Sprintf("it does not answer at UDP %s", path.UDP)
-		f.Remedy = fmt.Sprintf("check that its agent runs at that address, that firewalls and security groups allow UDP to port %d "+
+		f.Remedy = fmt.Sprintf("check that its agent runs at that address with the transport udp, that firewalls and security groups allow UDP to port %d "+
 			"from any source port between all nodes, and that each SRv6Node has the key that picot key prints on its node", path.UDP.Port())
 	default:
 		f = m.nativeProbesLost(now, s, p.nextHopMAC(path))
@@ -101,13 +101,13 @@ func (m *Manager) fault(now time.Time, s *session, path underlay.Path, sizes und
 }
 
 // nextHopMAC returns the MAC of the next hop that the probes currently use.
-func (p *probes) nextHopMAC(path underlay.Path) packet.MAC {
+func (p *probes) nextHopMAC(path tables.Path) packet.MAC {
 	_, mac := path.NextHops[p.hop%len(path.NextHops)].Encap.MACs()
 	return mac
 }
 
 // probedLimit returns the limit that the probes have found on a path with next hops, or the zero value.
-func probedLimit(s *session, path underlay.Path) mtu.Limit {
+func probedLimit(s *session, path tables.Path) mtu.Limit {
 	if s.mtu == 0 {
 		return mtu.Limit{}
 	}
@@ -151,15 +151,11 @@ func (m *Manager) nativeProbesLost(now time.Time, s *session, nextHop packet.MAC
 	case s.heard.After(s.probes.failing) && now.Sub(s.heard) < heardFor:
 		f.Code, f.Cause = finding.PathOneWay, "it does not answer, but its own packets arrive, so those to it are lost"
 		f.Remedy = fmt.Sprintf("check that %s is the MAC of the next hop (ip -6 neigh), the routes to %s, and firewalls in that direction", nextHop, locator)
-	case s.asked.liveness() == forwarding:
-		f.Code, f.Cause = finding.NodeSilent, "it does not answer native SRv6, but its agent answers by UDP"
-		// A wrong MAC soon stops both directions: the other node's neighbour discovery gets no answer either.
-		f.Remedy = fmt.Sprintf("set the transport of either node to udp, or route the locators %s and %s in the underlay, "+
-			"check that %s is the MAC of the next hop (ip -6 neigh), and %s", locator, own, nextHop, allowSRv6)
 	default:
 		f.Code, f.Cause = finding.NodeSilent, "it does not answer"
-		f.Remedy = fmt.Sprintf("check that its agent runs, that the underlay has routes to the locators %s and %s, "+
-			"and that no firewall drops IPv6 between them", locator, own)
+		// A wrong MAC soon stops both directions: the other node's neighbour discovery gets no answer either.
+		f.Remedy = fmt.Sprintf("check that its agent runs with the transport native, that %s is the MAC of the next hop (ip -6 neigh), "+
+			"that the underlay has routes to the locators %s and %s, and that no firewall drops IPv6 between them", nextHop, locator, own)
 	}
 	return f
 }

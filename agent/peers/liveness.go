@@ -44,7 +44,7 @@ func (m *Manager) setStale(s *session, stale bool) {
 	if s.liveness == down {
 		// The node is no longer considered down, so discard its results, which still count the probes lost while
 		// it was down.
-		s.probes, s.asked, s.fault = nil, results{}, finding.Finding{}
+		s.probes, s.fault = nil, finding.Finding{}
 	}
 	s.stale, s.due = stale, time.Time{}
 	if !stale || s.probes != nil {
@@ -53,17 +53,15 @@ func (m *Manager) setStale(s *session, stale bool) {
 }
 
 // currentLiveness tells whether a node with a stale Lease still forwards frames. A node that loses only MTU-sized
-// probes, or only native ones, has a broken path but is not down.
+// probes has a broken path but is not down.
 func (s *session) currentLiveness() liveness {
 	switch {
 	case !s.stale:
 		return notProbed
-	case s.asked.liveness() == forwarding:
-		return forwarding
 	case s.probes == nil:
 		return down
 	case s.liveness == forwarding && !s.probes.short.failed():
-		return forwarding // the probes may just have started again on another transport
+		return forwarding // the probes may just have started again on a new path
 	}
 	return s.probes.short.liveness()
 }

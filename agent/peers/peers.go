@@ -9,7 +9,7 @@
 //	query.go      the questions of other managers
 //
 // The package keeps one session for each other node. Probes and queries leave in the same rounds, and one map of
-// tokens matches the answers of both. Their results never change the transport to a node.
+// tokens matches the answers of both.
 //
 // Only the agent's event loop may call a Manager.
 package peers
@@ -28,17 +28,15 @@ import (
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
-	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 )
 
 // Underlay is the part of [underlay.Manager] that this package uses.
 type Underlay interface {
-	Path(node string) underlay.Path
+	Path(node string) tables.Path
 	PacketSizes() underlay.PacketSizes
-	OnTransportAnswer(node string, answer uint32, answered bool) bool
-	ExplainSilence(model.Transport) (finding.Finding, bool)
-	UDPPortKnownAt() time.Time
+	ExplainSilence() (finding.Finding, bool)
+	KnownAt() time.Time
 }
 
 // Manager owns the sessions with the other nodes.
@@ -70,11 +68,9 @@ type session struct {
 	name        string
 	due, probed time.Time // the times of the next and the last probe
 	heard       time.Time // the time at which the last probe from the other node arrived
-	// probes holds the results on the transport in use. It is nil while the node has no next hop.
-	probes *probes
-	// asked holds the results of the question [srv6.AskTransport], which always travels by UDP.
-	asked          results
-	answered, lost uint64 // the short probes on all transports that were ever in use
+	// probes holds the results of the probes. It is nil while the node has no next hop.
+	probes         *probes
+	answered, lost uint64 // all short probes, also those from before the node lost its next hops
 	mtu            int    // the path MTU in the tables, or 0
 	// hop and flow select the path on which mtu was found. They outlast the field probes.
 	hop  int
@@ -122,7 +118,7 @@ func (m *Manager) OnUpdate(u *manager.Update) {
 			s = &session{name: name, due: u.Now.Add(rand.N(probeEvery))}
 			m.sessions[name] = s
 		} else {
-			s.due = time.Time{} // the node may have a new address or transport
+			s.due = time.Time{} // the node may have a new address
 		}
 		m.setStale(s, n != nil && n.Dead)
 		if n == nil {
@@ -233,9 +229,6 @@ func (m *Manager) Report(st *status.Status) {
 		row.Answered, row.Lost = s.answered, s.lost
 		if row.Error == "" && s.fault.Code != "" {
 			row.Error = s.fault.String()
-		}
-		if row.Transport == string(model.Native) && s.asked.liveness() == forwarding {
-			row.Standby = string(model.UDP)
 		}
 	}
 }

@@ -43,7 +43,7 @@ func locator(i int) srv6.Locator { return srv6.Locator{Hi: 0x20010db8_00000001 +
 func newRig(t *testing.T, nodes, questions int, template model.Node) *rig {
 	r := &rig{now: time.Now(), hops: map[string][]table.NextHop{}, box: outbox.New[walk.EchoAnswer](16), reader: outbox.NewReader[walk.EchoAnswer]()}
 	r.reader.Add(r.box)
-	c := manager.Config{NodeName: "n0", Routes: routestest.New(), Log: slog.New(slog.DiscardHandler), NodeDown: func(string, bool) {}}
+	c := manager.Config{NodeName: "n0", Transport: model.UDP, Routes: routestest.New(), Log: slog.New(slog.DiscardHandler), NodeDown: func(string, bool) {}}
 	r.Manager = New(c, tables.New(tables.Config{NodeName: "n0"}), r)
 	d := model.Delta{Nodes: map[string]*model.Node{}}
 	for i := 1; i <= nodes; i++ {
@@ -65,13 +65,11 @@ func newRig(t *testing.T, nodes, questions int, template model.Node) *rig {
 	return r
 }
 
-func (r *rig) Path(node string) underlay.Path {
-	return underlay.Path{Transport: model.UDP, Path: tables.Path{NextHops: r.hops[node]}}
-}
+func (r *rig) Path(node string) tables.Path { return tables.Path{NextHops: r.hops[node]} }
 
 func (*rig) PacketSizes() underlay.PacketSizes { return underlay.PacketSizes{} }
 
-func (*rig) ExplainSilence(model.Transport) (finding.Finding, bool) { return finding.Finding{}, false }
+func (*rig) ExplainSilence() (finding.Finding, bool) { return finding.Finding{}, false }
 
 func (r *rig) Echoes() *outbox.Reader[walk.EchoAnswer] { return r.reader }
 

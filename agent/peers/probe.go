@@ -7,8 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"picot.dev/picot/agent/underlay"
-	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/agent/tables"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/model"
@@ -48,19 +47,12 @@ func (m *Manager) evaluate(now time.Time) {
 }
 
 // follow discards the results that do not belong to the node's current path.
-func (s *session) follow(path underlay.Path) {
+func (s *session) follow(path tables.Path) {
 	switch {
 	case len(path.NextHops) == 0:
 		s.probes = nil
 	case s.probes == nil:
-		s.probes = &probes{transport: path.Transport, search: search{mtu: s.mtu}, hop: s.hop, flow: s.flow}
-	case s.probes.transport != path.Transport:
-		s.probes, s.due = &probes{transport: path.Transport}, time.Time{}
-	}
-	if len(path.AskOver) == 0 {
-		s.asked = results{}
-	} else if path.Changing || s.asked.liveness() == notProbed || s.asked.unconfirmedLoss() {
-		s.due = time.Time{}
+		s.probes = &probes{search: search{mtu: s.mtu}, hop: s.hop, flow: s.flow}
 	}
 }
 
@@ -85,26 +77,18 @@ func (m *Manager) sendProbes(now time.Time) {
 
 // probeIfDue probes a node if its next probe is due, and reports whether it did.
 func (m *Manager) probeIfDue(now time.Time, s *session, longest int) bool {
-	if s.probed.Equal(now) || now.Before(s.due) && (s.probes == nil || !s.probes.unconfirmedLoss()) {
+	if s.probes == nil || s.probed.Equal(now) {
 		return false
 	}
-	path := m.underlay.Path(s.name)
-	asks := len(path.AskOver) > 0
-	if s.probes == nil && !asks {
+	if now.Before(s.due) && !s.probes.unconfirmedLoss() {
 		return false
 	}
 	every := probeEvery
-	// Probe a node more often to notice soon that it has recovered, or that it has changed to native SRv6.
-	if s.probes == nil || s.probes.losing() || asks && path.Transport == model.UDP {
-		every /= 4
+	if s.probes.losing() {
+		every /= 4 // to notice soon that the node has recovered
 	}
 	s.probed, s.due = now, now.Add(every*3/4+rand.N(every/2))
-	if asks {
-		m.askTransport(now, s, path.AskOver[0])
-	}
-	if s.probes != nil {
-		m.probe(now, s, path.NextHops, longest)
-	}
+	m.probe(now, s, m.underlay.Path(s.name).NextHops, longest)
 	return true
 }
 
@@ -120,7 +104,7 @@ func (m *Manager) probe(now time.Time, s *session, hops []table.NextHop, longest
 		m.sendProbe(now, s, hop, packet.EthernetLen+p.size, probeKind{long: true, echo: p.echoOnly})
 	}
 	m.searchMTU(now, p, hop)
-	if p.transport == model.Native && (p.echoOnly || p.short.lostInARow > 0 || p.short.answered == 0) {
+	if m.config.Transport == model.Native && (p.echoOnly || p.short.lostInARow > 0 || p.short.answered == 0) {
 		m.sendProbe(now, s, hop, hop.Encap.EchoLen(), probeKind{echo: true})
 	}
 }
@@ -159,56 +143,27 @@ func (m *Manager) sendProbe(now time.Time, s *session, hop table.NextHop, length
 	}
 }
 
-// askTransport asks a node which transport it is set to, and passes the answer to the underlay. The question
-// travels by UDP, which every node receives.
-func (m *Manager) askTransport(now time.Time, s *session, hop table.NextHop) {
-	done := func(now time.Time, a walk.EchoAnswer, sentAt int64) {
-		answered := a.Type == packet.ICMPv6EchoReply
-		if !answered && sentAt == 0 || m.sessions[s.name] != s {
-			return
-		}
-		s.asked.add(!answered, a.EchoAnswer)
-		if (answered || s.asked.failed()) && m.underlay.OnTransportAnswer(s.name, a.Answers[0], answered) {
-			m.result.Next = now
-		}
-	}
-	questions := []srv6.Question{{Kind: srv6.AskTransport}}
-	m.sendQuery(s, outgoing{hop: hop}, questions, request{until: now.Add(lostAfter), done: done})
-}
-
-// trialNodes is the maximum number of nodes for each transport that ReachesOneOf has probed early.
+// trialNodes is the maximum number of nodes that ReachesOneOf has probed early.
 const trialNodes = 20
 
-// ReachesOneOf reports whether each transport that the named nodes need has carried the answer of one of them. An
-// answer by one transport must not hide that a new setting breaks the other. Dead and deleted nodes do not count.
-// As a side effect, the next round includes some of the nodes whose answer is missing.
+// ReachesOneOf reports whether one of the named nodes has answered, or all of them are dead or deleted. If not, the
+// next round includes some of them.
 func (m *Manager) ReachesOneOf(names []string) bool {
-	candidates := map[model.Transport][]*session{}
+	var living []*session
 	for _, name := range names {
-		if s, path := m.sessions[name], m.underlay.Path(name); s != nil && !s.stale {
-			if path.Changing {
-				path.Transport = model.Native
-			}
-			candidates[path.Transport] = append(candidates[path.Transport], s)
+		if s := m.sessions[name]; s != nil && !s.stale {
+			living = append(living, s)
 		}
 	}
-	reached := true
-	for transport, sessions := range candidates {
-		var since time.Time
-		if transport == model.UDP {
-			since = m.underlay.UDPPortKnownAt()
-		}
-		if slices.ContainsFunc(sessions, func(s *session) bool {
-			return s.probes != nil && s.probes.transport == transport && s.probes.answeredAt.After(since)
-		}) {
-			continue
-		}
-		reached = false
-		for _, s := range sessions[:min(len(sessions), trialNodes)] {
-			if s.probed.IsZero() || s.probes != nil && s.probes.short.answered > 0 {
-				s.due = time.Time{}
-			}
+	since := m.underlay.KnownAt()
+	answered := func(s *session) bool { return s.probes != nil && s.probes.answeredAt.After(since) }
+	if len(living) == 0 || slices.ContainsFunc(living, answered) {
+		return true
+	}
+	for _, s := range living[:min(len(living), trialNodes)] {
+		if s.probed.IsZero() || (s.probes != nil && s.probes.short.answered > 0) {
+			s.due = time.Time{}
 		}
 	}
-	return reached
+	return false
 }

@@ -98,8 +98,7 @@ func (m *Manager) sendQueries(now time.Time) {
 	}
 }
 
-// sendBatch sends questions to their common node, and reports whether that node has a path. The query uses only
-// the transport of the workloads, so that a node which they cannot reach counts as silent.
+// sendBatch sends questions to their common node, and reports whether that node has a path.
 func (m *Manager) sendBatch(now time.Time, batch []*question) bool {
 	round, questions := m.round, make([]srv6.Question, len(batch))
 	for i, x := range batch {

@@ -10,13 +10,11 @@ import (
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
-	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 )
 
-// probes holds the results of the probes to one node on one transport.
+// probes holds the results of the probes to one node.
 type probes struct {
-	transport   model.Transport
 	short, long results
 	search      search
 	size        int // the length in bytes of the SRv6 packet of the last MTU-sized probe, or 0 if none is needed

@@ -3,6 +3,7 @@
 package routes
 
 import (
+	"errors"
 	"slices"
 
 	"golang.org/x/sys/unix"
@@ -123,4 +124,22 @@ func (o Owner) Find(k Kernel) (Leftovers, error) {
 		Rules:     slices.DeleteFunc(rules, func(r Rule) bool { return !o.ownsRule(r) }),
 		Neighbors: slices.DeleteFunc(neighbors, func(n Neighbor) bool { return !o.ownsNeighbor(n) }),
 	}, nil
+}
+
+// RemoveAll deletes all routes and rules that belong to o, and lets its neighbours expire again.
+func (o Owner) RemoveAll(k Kernel) error {
+	left, err := o.Find(k)
+	for _, r := range left.Routes {
+		err = errors.Join(err, k.DeleteRoute(r))
+	}
+	for _, n := range left.Neighbors {
+		err = errors.Join(err, k.Unmanage(n.NeighborKey))
+	}
+	if err != nil {
+		return err // the next attempt needs the rules to find the tables
+	}
+	for _, r := range left.Rules {
+		err = errors.Join(err, k.DeleteRule(r))
+	}
+	return err
 }

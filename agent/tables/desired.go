@@ -43,7 +43,6 @@ func (t *Tables) Apply(d model.Delta) Replaced {
 			t.builder.DeleteNode(name)
 			delete(t.liveness, name)
 			delete(t.pathMTUs, name)
-			delete(t.native, name)
 			t.setFailure(nodeRef(name), nil)
 		}
 	}

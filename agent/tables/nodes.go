@@ -8,14 +8,28 @@ import (
 
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/mtu"
 	"picot.dev/picot/internal/packet"
 )
 
 // Path is the way by which packets reach another node.
 type Path struct {
-	NextHops  []table.NextHop // the next hops of the transport in use
-	UDP       netip.AddrPort  // the other node's address for the UDP transport
+	NextHops  []table.NextHop // empty if the node is unreachable
+	UDP       netip.AddrPort  // the other node's address; zero with native SRv6
 	UDPSource netip.Addr      // the source address towards UDP; if it is zero, the kernel chooses one
+}
+
+// Limit returns the limit that the narrowest next hop of the path sets. The probes may find a lower one.
+func (p Path) Limit() (narrowest mtu.Limit) {
+	outer := 0
+	if p.UDP.IsValid() {
+		outer = model.UDPOverhead(p.UDP.Addr())
+	}
+	for _, h := range p.NextHops {
+		narrowest = narrowest.Narrower(mtu.Limit{MTU: h.MTU + outer, Overhead: h.Encap.Overhead() + outer, Padded: outer != 0})
+	}
+	return narrowest
 }
 
 // Liveness holds the results of probing another node. The zero value means that nothing is known.
@@ -46,25 +60,43 @@ func (t *Tables) SetPath(name string, p Path) {
 
 // DeletePath forgets the path to a node.
 func (t *Tables) DeletePath(name string) {
-	delete(t.paths, name)
-	t.setNode(name)
+	if _, had := t.paths[name]; had {
+		delete(t.paths, name)
+		t.setNode(name)
+	}
+}
+
+// HasPaths reports whether any node has a next hop.
+func (t *Tables) HasPaths() bool {
+	for _, p := range t.paths {
+		if len(p.NextHops) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// Encap returns the outer headers for packets to a node. It fills in the locators and the function of c.
+func (t *Tables) Encap(to *model.Node, c srv6.EncapConfig) (_ *srv6.Encap, err error) {
+	c.Function = t.config.Function
+	c.Source, err = srv6.LocatorFrom(t.state.Nodes[t.config.NodeName].Locator)
+	if err != nil {
+		return nil, err
+	}
+	c.Dest, err = srv6.LocatorFrom(to.Locator)
+	if err != nil {
+		return nil, err
+	}
+	return srv6.NewEncap(c)
 }
 
 // Path returns the path to a node, or the zero value. The caller must not change its next hops.
 func (t *Tables) Path(name string) Path { return t.paths[name] }
 
 // SetPathMTU programs the length of the longest SRv6 packet that reaches a node. The value 0 removes that limit.
-func (t *Tables) SetPathMTU(name string, mtu int) {
-	if _, known := t.state.Nodes[name]; known && mtu != t.pathMTUs[name] {
-		t.pathMTUs[name] = mtu
-		t.setNode(name)
-	}
-}
-
-// AcceptNative sets whether the workers accept native SRv6 from a node. At first they do not.
-func (t *Tables) AcceptNative(name string, accept bool) {
-	if _, known := t.state.Nodes[name]; known && accept != t.native[name] {
-		t.native[name] = accept
+func (t *Tables) SetPathMTU(name string, size int) {
+	if _, known := t.state.Nodes[name]; known && size != t.pathMTUs[name] {
+		t.pathMTUs[name] = size
 		t.setNode(name)
 	}
 }
@@ -99,6 +131,6 @@ func (t *Tables) setNode(name string) {
 	p := t.paths[name]
 	t.setFailure(nodeRef(name), t.builder.SetNode(table.Node{
 		Name: name, Locator: l, NextHops: p.NextHops, PathMTU: t.pathMTUs[name], UDP: p.UDP, UDPSource: p.UDPSource,
-		UDPOnly: !t.native[name], Alive: t.Alive(name), Unreachable: t.liveness[name].Unreachable,
+		Alive: t.Alive(name), Unreachable: t.liveness[name].Unreachable,
 	}))
 }

@@ -34,7 +34,6 @@ type Tables struct {
 	paths    map[string]Path     // by node name
 	liveness map[string]Liveness // by node name
 	pathMTUs map[string]int      // by node name
-	native   map[string]bool     // true for the nodes from which the workers accept native SRv6
 	// bound indexes the keys of the FDB entries by local endpoint, so that adding or removing a port visits
 	// only the entries of that port.
 	bound   map[model.EndpointKey]map[model.Key]bool
@@ -55,7 +54,7 @@ func New(c Config) *Tables {
 	return &Tables{
 		config: c, builder: b, last: b.Snapshot(), state: model.NewState(),
 		ids: map[string]table.NetworkID{}, ports: map[model.EndpointKey]table.Port{},
-		paths: map[string]Path{}, liveness: map[string]Liveness{}, pathMTUs: map[string]int{}, native: map[string]bool{},
+		paths: map[string]Path{}, liveness: map[string]Liveness{}, pathMTUs: map[string]int{},
 		bound: map[model.EndpointKey]map[model.Key]bool{}, members: members{}, failures: map[subject]error{},
 		policies: map[string]map[model.PolicyKey]*model.Policy{}, rosters: map[string]*roster{}, changedRules: map[string]bool{},
 	}

@@ -112,9 +112,6 @@ func printOuter(o *Out, row addRow) {
 	if x == nil {
 		return
 	}
-	if o.TransportReason != "" {
-		row("transport", "%s (%s)", o.Transport, o.TransportReason)
-	}
 	nextHop := ", next hop " + x.NextHop
 	if o.UDP != nil {
 		nextHop = ""

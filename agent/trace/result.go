@@ -92,10 +92,9 @@ type Out struct {
 	Node     string `json:"node,omitempty"`
 	Frame    Frame  `json:"frame"`
 	Outer    *Outer `json:"outer,omitempty"` // the outer header, if the frame goes to another node
-	// Transport is "native" or "udp" if the frame goes to another node. TransportReason explains the choice.
-	Transport       string `json:"transport,omitempty"`
-	TransportReason string `json:"transportReason,omitempty"`
-	UDP             *UDP   `json:"udp,omitempty"` // the headers before the SRv6 packet, if the transport is "udp"
+	// Transport is "native" or "udp" if the frame goes to another node.
+	Transport string `json:"transport,omitempty"`
+	UDP       *UDP   `json:"udp,omitempty"` // the headers before the SRv6 packet, if the transport is "udp"
 	// MTU is the MTU of the destination port if the frame is delivered locally. If the frame goes to another
 	// node, it is the path MTU for the outer packet.
 	MTU int `json:"mtu,omitempty"`

@@ -40,8 +40,6 @@ type Node struct {
 	// LastMinute has the recent frame counters of each port and uplink.
 	LastMinute   []status.Recent
 	PathProblems map[string]string // the problem that probes have found on the path to each other node, by node name
-	// TransportReasons explains, by node name, why packets to each other node use their transport.
-	TransportReasons map[string]string
 	// Pod returns the pod's end of the veth pair whose host end is the named device, or false if the agent
 	// cannot see the pod's end. The field may be nil.
 	Pod func(device string) (Pod, bool)
@@ -292,7 +290,7 @@ func (x *run) remote() *Out {
 		if v.PathMTU != 0 {
 			out.MTU = min(out.MTU, v.PathMTU)
 		}
-		out.Transport, out.TransportReason = string(model.Native), x.node.TransportReasons[v.Name]
+		out.Transport = string(model.Native)
 		if packet.MAC(b[0:6]) == srv6.UDPMAC {
 			out.Transport, o.NextHop = string(model.UDP), ""
 			out.UDP = &UDP{To: v.UDP.String(), Length: (o.Length + model.UDPOverhead(v.UDP.Addr()) + 3) &^ 3}

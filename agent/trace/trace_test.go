@@ -319,7 +319,7 @@ func TestUnknownDestinationIsAVerdict(t *testing.T) {
 	}
 }
 
-// A trace names the transport and the reason for it. It shows the UDP headers.
+// A trace shows the UDP headers.
 func TestTraceShowsTheUDPTransport(t *testing.T) {
 	n := testNode(t, func(b *table.Builder) {
 		node2 := locator(t, "2001:db8:0:2::/64")
@@ -329,12 +329,12 @@ func TestTraceShowsTheUDPTransport(t *testing.T) {
 			Name: "node2", Locator: node2, Alive: true, UDP: netip.MustParseAddrPort("192.0.2.2:4754"), NextHops: []table.NextHop{{Uplink: 1, Encap: e, MTU: 1438}},
 		}))
 	})
-	n.Uplinks, n.UDPUplink, n.TransportReasons = []string{"up0", "udp"}, "udp", map[string]string{"node2": "native SRv6 fails"}
+	n.Uplinks, n.UDPUplink = []string{"up0", "udp"}, "udp"
 	for _, x := range []struct {
 		request Request
 		want    []string
 	}{
-		{Request{In: "va", Dst: "10.0.0.13"}, []string{"node2 via UDP to 192.0.2.2:4754, MTU 1500, outer headers of 102 bytes", "udp, to node node2", "udp (native SRv6 fails)", "to 192.0.2.2:4754, source port by flow"}},
+		{Request{In: "va", Dst: "10.0.0.13"}, []string{"node2 via UDP to 192.0.2.2:4754, MTU 1500, outer headers of 102 bytes", "udp, to node node2", "to 192.0.2.2:4754, source port by flow"}},
 		{Request{In: "udp", FromNode: "node2", Network: "red", Src: "10.0.0.13", Dst: "10.0.0.10"}, []string{"received by the UDP transport", "delivers it to a port"}},
 	} {
 		r, err := Run(n, x.request)

@@ -2,19 +2,18 @@
 
 // Package underlay connects the node to the other nodes. It writes one path to each of them into the tables.
 //
-//	locators.go    Which locators are safe to use on this node?
-//	udp*.go        Is the UDP port open and guarded?
-//	uplinks*.go    Which device leads to the other nodes? Is it attached for native SRv6?
-//	transport.go   Which transport do the settings of two nodes call for?
-//	nodes*.go      Which next hops does the kernel have for that transport?
-//	receives.go    Which values does the agent publish in its SRv6Node?
+// A cluster has one transport, and only the agents' setting --transport chooses it. [New] constructs the half of
+// that transport, and no object or packet can change the choice. A node that publishes another transport gets no
+// path.
 //
-// Each of these parts reads only those above it, and [Manager] tells a part when another one has changed.
+//	uplink/   Which device leads to the other nodes, and which addresses does this node have there?
+//	udp/      the half for the transport udp: the port, its guard, and the route to each node's address
+//	native/   the half for native SRv6: XDP on the uplinks, routes and rules, next hops, unsafe locators
 //
-// Only settings decide the transport. A path that fails becomes a finding, and never moves to the other
-// transport. While no node is set to native SRv6, the package changes neither a device nor a route.
+// Neither half imports the other. This package has the parts that both need: when to look up a path again, the
+// values that the node publishes, the MTU rule, and which findings hide others.
 //
-// Only the agent's event loop may call a Manager, except for WatchRoutes.
+// Only the agent's event loop may call a [Manager], except for WatchRoutes.
 //
 // The functions that only make a finding have no state. picot doctor calls them while no agent runs.
 package underlay

@@ -52,7 +52,7 @@ func TestLocatorThatCoversAConnection(t *testing.T) {
 		}
 	}
 	a.syncOnce(a.Admit(model.Delta{Nodes: map[string]*model.Node{n.Name: nil}}))
-	if p := a.locatorFindings(); len(p) > 0 {
+	if p := a.refusals(); len(p) > 0 {
 		t.Errorf("after the SRv6Node is deleted: %q", p)
 	}
 }

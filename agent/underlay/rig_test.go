@@ -37,16 +37,21 @@ func bigNode(i int) *model.Node {
 	return &model.Node{Name: fmt.Sprint("node-", i), Locator: netip.PrefixFrom(netip.AddrFrom16(a), 64), NextHop: netip.MustParseAddr("fd00::fe")}
 }
 
-func reachable(t testing.TB, k *routestest.Kernel, n *model.Node) {
+// sidOf returns the address by which the agent asks the kernel for the route to a node's locator.
+func sidOf(t testing.TB, n *model.Node) netip.Addr {
 	l, err := srv6.LocatorFrom(n.Locator)
 	if err != nil {
 		t.Fatal(err)
 	}
-	k.SetHops(srv6.NewSID(l, srv6.DefaultFunction, 0, 0).Addr(), routes.Hop{Link: uplinkIndex, Gateway: netip.MustParseAddr("fd00::fe"), Weight: 1})
+	return srv6.NewSID(l, srv6.DefaultFunction, 0, 0).Addr()
+}
+
+func reachable(t testing.TB, k *routestest.Kernel, n *model.Node) {
+	k.SetHops(sidOf(t, n), routes.Hop{Link: uplinkIndex, Gateway: netip.MustParseAddr("fd00::fe"), Weight: 1})
 }
 
 // cluster returns the Manager of a native node with one uplink, and SRv6Nodes that it does not know yet.
-func cluster(t testing.TB, nodes int) (*rig, *routestest.Kernel, model.Delta) {
+func cluster(t testing.TB, nodes int, changes ...func(*manager.Config)) (*rig, *routestest.Kernel, model.Delta) {
 	devices, kernel := devicetest.New(), routestest.New()
 	devices.AddDevice(uplinkIndex, uplinkName, 1)
 	kernel.SetLink(uplinkIndex, routes.Link{Name: uplinkName, MAC: packet.MAC{2, 0, 0, 0, 1, 0}, MTU: 1600})
@@ -56,6 +61,9 @@ func cluster(t testing.TB, nodes int) (*rig, *routestest.Kernel, model.Delta) {
 		NodeName: bigNode(0).Name, Uplinks: []string{uplinkName}, Queues: []int{1}, RunDir: t.TempDir(), PinDir: t.TempDir(),
 		Transport: model.Native, UDPPort: model.DefaultUDPPort, MaxMTU: fastpath.MaxMTU, Function: srv6.DefaultFunction,
 		Owner: routes.DefaultOwner(), Devices: devices, Routes: kernel, Log: slog.New(slog.DiscardHandler), Alive: func() {},
+	}
+	for _, change := range changes {
+		change(&c)
 	}
 	links := linkmon.List{uplinkName: {Index: uplinkIndex, Name: uplinkName, MTU: 1600, Admin: true, Carrier: true, Up: true}}
 	ts := tables.New(tables.Config{NodeName: c.NodeName, Function: c.Function})

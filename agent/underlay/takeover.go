@@ -4,116 +4,89 @@ package underlay
 
 import (
 	"errors"
-	"maps"
+	"fmt"
 	"slices"
 	"time"
 
-	"picot.dev/picot/agent/linkmon"
 	"picot.dev/picot/agent/manager"
-	"picot.dev/picot/xsk/xdp"
+	"picot.dev/picot/internal/control/status"
 )
 
-// Offer implements [manager.Takeover].
-func (m *Manager) Offer(inventory *manager.Inventory) {
-	for _, x := range m.ups.all {
-		inventory.Uplinks = append(inventory.Uplinks, manager.OpenUplink{Device: x.name, IfIndex: x.link.Index})
+// CanReplace implements [manager.Takeover].
+func (m *Manager) CanReplace(old *status.Status, function uint16) error {
+	m.Find(time.Now())
+	connected := slices.ContainsFunc(old.AllUplinks(), func(u status.Uplink) bool { return u.Up && u.Queues > 0 })
+	if !connected {
+		return nil
 	}
-	inventory.OnUDP = slices.Collect(maps.Keys(m.nodes.onUDP))
-	inventory.Native = slices.Collect(maps.Keys(m.transport.accepted))
+	if refusal, refused := m.ownRefusal(); refused {
+		return refusal
+	}
+	if m.tables.Self() == nil {
+		return fmt.Errorf("SRv6Node %s is missing or rejected: correct it, or --manifests or --kubeconfig", m.config.NodeName)
+	}
+	if err := m.checkClusterSettings(old, function); err != nil {
+		return err
+	}
+	if err := m.uplinks.CanReplace(old); err != nil {
+		return err
+	}
+	return m.transport.CanReplace(old, function)
 }
+
+// checkClusterSettings returns an error if this agent differs from the nodes that the old agent reaches in a setting
+// that all nodes must share, or if it knows none of these nodes.
+func (m *Manager) checkClusterSettings(old *status.Status, function uint16) error {
+	reached := old.ReachedNodes()
+	isKnown := func(n status.Node) bool {
+		_, known := m.tables.State().Nodes[n.Node]
+		return known
+	}
+	switch {
+	case len(reached) == 0:
+		return nil
+	case old.Transport != "" && old.Transport != string(m.config.Transport):
+		return fmt.Errorf("--transport %s: the other nodes use %s: keep it, or %s", m.config.Transport, old.Transport, changeTransport)
+	case function != 0 && function != m.config.Function:
+		return fmt.Errorf("--sid-function %#x: the other nodes use %#x: keep it, or stop all agents to change it", m.config.Function, function)
+	case !slices.ContainsFunc(reached, isKnown):
+		return errors.New("the SRv6Nodes of all other nodes are missing or rejected: correct them, or --manifests or --kubeconfig")
+	}
+	return nil
+}
+
+// Offer implements [manager.Takeover].
+func (m *Manager) Offer(inventory *manager.Inventory) { m.transport.Offer(inventory) }
 
 // Release implements [manager.Takeover].
-func (m *Manager) Release(handedOver bool) (err error) {
-	for _, u := range m.ups.all {
-		if u.program == nil {
-			continue
-		}
-		if !handedOver {
-			// Restore any missing pins of the uplink's XDP program, because the kernel detaches an unpinned
-			// program when the agent exits.
-			if _, kept := u.program.Keep(); kept != nil && !errors.Is(kept, xdp.ErrLost) {
-				m.log.Error("cannot keep the XDP program attached after this agent ends", "device", u.name, "error", kept)
-			}
-		}
-		err = errors.Join(err, u.program.Close())
-	}
-	return err
-}
+func (m *Manager) Release(handedOver bool) error { return m.transport.Release(handedOver) }
 
-// Inherit implements [manager.Takeover]. An agent that is set to udp also inherits the uplinks, because the other
-// nodes send natively until they learn of the change.
+// Inherit implements [manager.Takeover].
 func (m *Manager) Inherit(inventory manager.Inventory) {
-	self := m.tables.Self()
-	if self == nil {
-		return
-	}
-	for _, name := range inventory.OnUDP {
-		m.nodes.onUDP[name], m.nodes.changed[name] = time.Time{}, true
-	}
-	for _, name := range inventory.Native {
-		m.transport.accepted[name], m.transport.dirty = time.Time{}, true
-	}
 	m.Find(time.Now())
-	ups := inventory.Uplinks
-	for i, o := range ups[:min(len(ups), len(m.ups.all))] {
-		x := m.ups.all[i]
-		l, there := m.links.Lookup(o.Device)
-		if !there || l.Index != o.IfIndex || x.program != nil || x.unused || !x.selector.Matches(l.Name, m.ups.survey.addresses[l.Index]) {
-			continue
-		}
-		m.ups.move(x, l.Name)
-		d, err := m.config.Devices.Query(l.Index)
-		if err == nil {
-			err = m.ups.takeProgram(x, l, self, d.Queues)
-		}
-		if err != nil {
-			m.log.Warn("uplink is attached from scratch", "device", o.Device, "error", err)
-		}
-	}
+	m.transport.Inherit(inventory)
 }
 
-// ResolveNodes looks up the next hops of the other nodes, so that the first snapshot contains them. It first
-// opens the UDP port, unless the old agent has handed it over. The manager must have its data path.
+// ResolveNodes looks up the paths to the other nodes, so that the first snapshot contains them. The manager must have
+// its data path.
 func (m *Manager) ResolveNodes() {
 	now := time.Now()
 	m.Find(now)
-	m.syncUDP(now)
-	m.syncPaths(now)
+	m.lookUp(now)
 }
 
 // TookOver implements [manager.Takeover].
-func (m *Manager) TookOver(manager.Inventory) {
-	for _, x := range m.ups.all {
-		if x.program != nil {
-			continue
-		}
-		if err := m.ups.sockets.CloseUplink(x.number); err != nil {
-			m.log.Warn("close leftover sockets", "uplink", x.number, "error", err)
-		}
-	}
-	m.markAll()
+func (m *Manager) TookOver(inventory manager.Inventory) {
+	m.transport.TookOver(inventory)
+	m.startOver()
 }
 
 // Disinherit implements [manager.Takeover].
-func (m *Manager) Disinherit() (err error) {
-	for _, u := range m.ups.all {
-		if u.program != nil {
-			err = errors.Join(err, u.program.Close())
-			u.program, u.link = nil, linkmon.Link{}
-		}
-	}
-	m.markAll()
-	return err
+func (m *Manager) Disinherit() error {
+	m.startOver()
+	return m.transport.Disinherit()
 }
 
-// newPortKnownAfter is the time that the other nodes get to read a changed UDP port from this node's SRv6Node.
-const newPortKnownAfter = 10 * time.Second
-
-// UDPPortKnownAt returns the time from which the other nodes send to this agent's UDP port. After a change of
-// --udp-port they first answer to the old port, which is still open. The result is zero if there is no old port.
-func (m *Manager) UDPPortKnownAt() time.Time {
-	if m.udp.closeAt.IsZero() {
-		return time.Time{}
-	}
-	return m.udp.closeAt.Add(newPortKnownAfter - udpLinger)
-}
+// KnownAt returns the time from which the other nodes send to this agent's sockets. After a change of --udp-port they
+// first answer to the old port, which is still open. The result is zero if there is no old port.
+func (m *Manager) KnownAt() time.Time { return m.transport.KnownAt() }

@@ -3,143 +3,73 @@
 package underlay
 
 import (
-	"cmp"
 	"time"
 
 	"picot.dev/picot/agent/manager"
-	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/agent/routes"
+	"picot.dev/picot/agent/tables"
+	"picot.dev/picot/agent/underlay/native"
+	"picot.dev/picot/agent/underlay/udp"
+	"picot.dev/picot/agent/underlay/uplink"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 )
 
-// This file decides which transport two nodes use: native SRv6 if both are set to it, and UDP otherwise. Every
-// node always receives UDP. A change of the setting loses no packet, because it has this order:
-//
-//	to native   The node attaches its uplink, and then announces native SRv6. It and each other native node
-//	            keep sending UDP to each other until the next hop is resolved and the receiver has answered
-//	            that it accepts the sender. Without an answer, they wait for at most changeWithin.
-//	to udp      The node sends UDP at once, and announces that. After nativeLinger it detaches its uplink, and
-//	            the other nodes refuse native SRv6 from its locator.
-//
-// A node announces its transport in the status of its SRv6Node. It also answers the question
-// [srv6.AskTransport], for agents that read manifests or have lost the API server.
-
-const (
-	// changeWithin is how long packets to a node may stay on UDP while the native path is being set up.
-	changeWithin = 10 * time.Second
-	// nativeLinger is how long a node keeps receiving native SRv6 after it has announced UDP. It is longer than
-	// the interval at which other nodes ask for the transport.
-	nativeLinger = 20 * time.Second
-)
-
-// These are the answers to [srv6.AskTransport]. They are part of the wire format. An agent that does not know the
-// question answers 0.
-const (
-	answerUDP    = 1
-	answerNative = 2
-)
-
-// transport holds the transports that this node and the other nodes announce.
-type transport struct {
-	*inputs
-	native  bool              // true while this node announces native SRv6
-	answers map[string]uint32 // the latest answer of each node that answers [srv6.AskTransport]
-	// accepted has an entry for each node from which this one accepts native SRv6. It is the time at which that ends,
-	// or zero while the node is set to native SRv6.
-	accepted map[string]time.Time
-	dirty    bool      // true if accepted may be out of date
-	next     time.Time // the earliest time in accepted
+// chooseTransport is the only place that chooses between the two halves. It returns the half for --transport, and the
+// function that removes all that an earlier agent with the other transport has left in the kernel.
+func chooseTransport(c manager.Config, t *tables.Tables, uplinks *uplink.Finder, p Ports) (transport, func(manager.Config) error) {
+	if c.Transport == model.Native {
+		return native.New(c, t, uplinks, p.SweepAgain), udp.RemoveFromKernel
+	}
+	return udp.New(c, t, uplinks), native.RemoveFromKernel
 }
 
-// onDesired forgets the answers of changed nodes, because they may be older than the change.
-func (t *transport) onDesired(d model.Delta) {
-	for name := range d.Nodes {
-		delete(t.answers, name)
-		t.dirty = true
-	}
-}
+// transport is the half of the underlay that depends on --transport.
+type transport interface {
+	uplink.Guide
+	manager.Takeover
 
-// accept tells the tables from which nodes they accept native SRv6. It returns the time at which to call it again.
-func (t *transport) accept(now time.Time) time.Time {
-	if !t.dirty && !manager.Reached(now, t.next) {
-		return t.next
-	}
-	before := t.accepted
-	t.accepted, t.dirty, t.next = map[string]time.Time{}, false, time.Time{}
-	for name, node := range t.tables.State().Nodes {
-		until, accept := before[name]
-		if node.Transport == model.Native || t.isNative(&node) {
-			until, accept = time.Time{}, true
-		} else if accept {
-			until = manager.Earliest(until, now.Add(nativeLinger))
-			accept = now.Before(until)
-		}
-		if t.tables.AcceptNative(name, accept); accept {
-			t.accepted[name], t.next = until, manager.Earliest(t.next, until)
-		}
-	}
-	return t.next
-}
+	// Admit removes the nodes that the transport must not use from a change. routesChanged is true if the kernel's
+	// routes may have changed since the last call.
+	Admit(d model.Delta, routesChanged bool) model.Delta
+	// Refusals returns a finding for each SRv6Node that Admit has removed or changed.
+	Refusals() finding.List
 
-// update decides which transport this node announces, and reports whether that has changed. Once the node
-// announces native SRv6, only its setting ends that.
-func (t *transport) update(ups *uplinks) (changed bool) {
-	self := t.tables.Self()
-	native := t.setting() == model.Native && (t.native || self != nil && (ups.committed(self) || ups.receivesNative()))
-	answer := uint32(answerUDP)
-	if native {
-		answer = answerNative
-	}
-	t.tables.SetAnswer(srv6.Question{Kind: srv6.AskTransport}, answer)
-	if native == t.native {
-		return false
-	}
-	t.native, t.dirty = native, true
-	clear(t.answers)
-	return true
-}
+	// OnUpdate records an event, and reports whether it gives Sync work.
+	OnUpdate(*manager.Update) (due bool)
+	// Opening reports whether the next Sync may open sockets.
+	Opening() bool
+	// Sync opens and repairs this node's end of the transport. keep is true while a missing SRv6Node of this node may
+	// be due to a stale list. Sync returns the time at which to call it again, and whether all paths must be looked up.
+	Sync(now time.Time, keep bool) (next time.Time, lookUpAll bool)
 
-// isNative reports whether another node announces native SRv6. A node that has announced nothing is assumed to have
-// this node's --transport, unless its SRv6Node names one.
-func (t *transport) isNative(node *model.Node) bool {
-	answer, answered := t.answers[node.Name]
-	switch answer &^= srv6.RefusesNative; {
-	case node.Receives != nil:
-		return node.Receives.Native && answer != answerUDP
-	case answered:
-		return answer == answerNative
-	}
-	return cmp.Or(node.Transport, t.config.Transport) == model.Native
-}
+	// LookUp asks the kernel about the given nodes, of which a deleted one is nil. If all is true, these are all other
+	// nodes. LookUp returns the time at which to look up all nodes again, or zero.
+	LookUp(now time.Time, nodes map[string]*model.Node, all bool) (next time.Time)
+	// Path returns the path that the last LookUp has found to a node, and its fault. The fault is the zero value if
+	// there is none, or if a fault of this node explains the missing next hops.
+	Path(*model.Node) (tables.Path, finding.Finding)
+	// UsesLink reports whether a path leaves by the device with this index.
+	UsesLink(index int) bool
+	// UsesNeighbor reports whether a path depends on an entry of the neighbour table. Any goroutine may call it.
+	UsesNeighbor(routes.NeighborKey) bool
 
-// between returns the transport between this node and another one, and the reason for it.
-func (t *transport) between(node *model.Node) (_ model.Transport, reason string) {
-	switch {
-	case t.setting() != model.Native:
-		return model.UDP, "this node is set to udp"
-	case !t.native:
-		return model.UDP, "this node does not receive native SRv6 yet"
-	case !t.isNative(node):
-		return model.UDP, "the other node does not receive native SRv6"
-	case t.answers[node.Name]&srv6.RefusesNative != 0:
-		return model.UDP, "the other node does not know yet that this one is set to native"
-	}
-	return model.Native, "both nodes are set to native"
-}
+	// Receives returns the values to publish for this node, or nil if the published ones must stay.
+	Receives(self *model.Node) *model.Receives
+	// KnownAt returns the time from which the other nodes send to this agent's sockets, and not to those of the agent
+	// that it has replaced. It is zero if that makes no difference.
+	KnownAt() time.Time
 
-// asks reports whether another node's answer to [srv6.AskTransport] could change the transport to it.
-func (t *transport) asks(node *model.Node) bool {
-	return t.native && (node.Receives == nil || node.Receives.Native)
-}
-
-// OnTransportAnswer records another node's answer to [srv6.AskTransport], or that the node no longer answers. It
-// reports whether that gives Apply work.
-func (m *Manager) OnTransportAnswer(node string, answer uint32, answered bool) bool {
-	if before, had := m.transport.answers[node]; had == answered && before == answer {
-		return false
-	}
-	if delete(m.transport.answers, node); answered {
-		m.transport.answers[node] = answer
-	}
-	m.nodes.changed[node], m.transport.dirty = true, true
-	return true
+	// Works reports whether this node's end can send to other nodes. If not, Findings has the reason.
+	Works() bool
+	// Findings returns the faults of this node's end. cutOff is the severity of a fault that leaves it without paths.
+	Findings(cutOff finding.Severity) finding.List
+	// ExplainSilence returns the fault of this node that explains why no other node answers, if there is one.
+	ExplainSilence() (_ finding.Finding, found bool)
+	// Report completes the rows of the uplinks.
+	Report(*status.Status)
+	// DescribeHop returns the text of a next hop for the status.
+	DescribeHop(tables.Path, table.NextHop) string
 }

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"testing"
 
+	"picot.dev/picot/agent/underlay/uplink"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 )
@@ -19,7 +20,7 @@ func TestEnablingIPv6OnTheUplinkRestoresTheNativePath(t *testing.T) {
 		t.Fatalf("without IPv6: %q", p.problems())
 	}
 	p.kernel.SetLinkAddresses(uplinkIndex, netip.MustParseAddr("fe80::1"))
-	if got := p.after(rereadAfter); len(got.NextHops) != 1 || p.ownRoute().Prefix != p.peer.Locator || p.problems() != "" {
+	if got := p.after(uplink.RereadAfter); len(got.NextHops) != 1 || p.ownRoute().Prefix != p.peer.Locator || p.problems() != "" {
 		t.Errorf("with IPv6: %+v and %q", got, p.problems())
 	}
 }

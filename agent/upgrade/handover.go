@@ -15,6 +15,7 @@ import (
 	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/agent/node"
 	"picot.dev/picot/fastpath"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/internal/retry"
 )
@@ -50,15 +51,14 @@ type offer struct {
 	Elsewhere bool
 	// Claim is true if the old agent also sends the descriptor of the abstract unix socket that keeps other
 	// agents out of its network namespace.
-	Claim    bool
-	Instance string // a random ID of the old agent's process
-	Function uint16 // the value of the SRv6 function field in the old agent's SIDs
-	HashKey  packet.HashKey
-	Ports    []manager.OpenPort
-	Uplinks  []manager.OpenUplink
-	OnUDP    []string // the nodes to which the old agent sends by the UDP transport
-	Native   []string // the nodes from which it accepts native SRv6
-	PathMTUs map[string]manager.PathMTU
+	Claim     bool
+	Instance  string // a random ID of the old agent's process
+	Function  uint16 // the value of the SRv6 function field in the old agent's SIDs
+	Transport model.Transport
+	HashKey   packet.HashKey
+	Ports     []manager.OpenPort
+	Uplinks   []manager.OpenUplink
+	PathMTUs  map[string]manager.PathMTU
 }
 
 // The type ready is the message in which the old agent lists its sockets. The list does not change until the
@@ -232,7 +232,7 @@ func (a *Server) leave(ctx context.Context, conn *net.UnixConn, h hello, end fun
 }
 
 func (a *Server) offer(h hello) offer {
-	o := offer{Instance: a.config.Instance, Function: a.Node.Function(), HashKey: a.Node.HashKey(), Claim: a.claim != nil}
+	o := offer{Instance: a.config.Instance, Function: a.Node.Function(), Transport: a.Node.Transport(), HashKey: a.Node.HashKey(), Claim: a.claim != nil}
 	elsewhere := h.Home.differs(environmentOf(&a.config))
 	switch {
 	case h.Node != a.config.NodeName:
@@ -250,7 +250,9 @@ func (a *Server) offer(h hello) offer {
 		return o
 	}
 	inv := a.Node.Inventory()
-	o.Ports, o.Uplinks, o.OnUDP, o.Native, o.PathMTUs = inv.Ports, inv.Uplinks, inv.OnUDP, inv.Native, inv.PathMTUs
+	o.Ports = inv.Ports
+	o.Uplinks = inv.Uplinks
+	o.PathMTUs = inv.PathMTUs
 	return o
 }
 

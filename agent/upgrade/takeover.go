@@ -104,6 +104,9 @@ func (a *Owner) TakeOver(n *node.Node) (*fastpath.Engine, time.Duration, error) 
 	if a.old.refused != nil {
 		return nil, 0, a.old.refused
 	}
+	if old := a.old.offer.Transport; old != n.Transport() {
+		return nil, 0, fmt.Errorf("the old agent's sockets are for the transport %q, not for %s", old, n.Transport())
+	}
 	s := &successor{Owner: a, node: n}
 	r, err := s.takeSockets(a.old)
 	if errors.Is(err, unix.EBUSY) && fastpath.KernelMTU() == fastpath.ChunkMTU {
@@ -183,7 +186,7 @@ func (a *Owner) restartTakeover(cause error) error {
 // takeSockets takes over the old agent's sockets. If it succeeds, this agent's workers are running and the
 // old agent is about to exit.
 func (a *successor) takeSockets(t *takeover) (*ready, error) {
-	inv := manager.Inventory{Ports: t.offer.Ports, Uplinks: t.offer.Uplinks, OnUDP: t.offer.OnUDP, Native: t.offer.Native, PathMTUs: t.offer.PathMTUs}
+	inv := manager.Inventory{Ports: t.offer.Ports, Uplinks: t.offer.Uplinks, PathMTUs: t.offer.PathMTUs}
 	a.node.Inherit(inv)
 	// Wait until the old agent's frame memory is mapped in this process. Waiting later would prolong the
 	// pause of the old agent's event loop.

@@ -53,7 +53,7 @@ The exit status is 1 if there is a problem, and otherwise 0. Notes do not count.
 			return nil
 		},
 	}
-	addLocationFlags(cmd, s, "workers", "cpus", "polling", "fixed-source", "max-ports", "allow-generic-xdp", "huge-pages", "transport", "udp-port", "state-dir")
+	addLocationFlags(cmd, s, "workers", "cpus", "polling", "fixed-source", "max-ports", "huge-pages", "transport", "udp-port", "state-dir")
 	f := cmd.Flags()
 	f.StringSliceVar(&s.Uplinks, "uplink", nil, "uplinks of the agent, `DEV[,DEV]`; a pattern or a CIDR may replace a name (default: those of the running agent)")
 	f.StringSliceVar(&workloads, "workload", nil, "workload devices, `DEV[,DEV]` (default: ports of the running agent and devices of this node's endpoints)")

@@ -141,16 +141,13 @@ func (t *connectivity) between(ctx context.Context, from, to, other *testPod) (c
 	return checks
 }
 
-// transport returns the transport that the agent on one node uses for another node, or "" if it names none.
+// transport returns the transport of the agent on one node, or "" if the other node is the same.
 func (t *connectivity) transport(ctx context.Context, from, to string) string {
 	if from == to {
 		return ""
 	}
 	s, _ := t.statusOf(ctx, from) // the test's result does not depend on the agent's answer
-	if i := slices.IndexFunc(s.Nodes, func(n status.Node) bool { return n.Node == to }); i >= 0 {
-		return s.Nodes[i].Transport
-	}
-	return ""
+	return s.Transport
 }
 
 // probesWithin is the maximum time that the agents' periodic probes need to detect an unreachable node.

@@ -59,9 +59,11 @@ func TestStatusNamesTheCause(t *testing.T) {
 		{"agent not ready", func(_ *facts, s *status.Status) {
 			s.Ready, s.Findings = false, finding.List{{Object: finding.Node("node1"), Severity: finding.Unready, Cause: "no uplink is up"}}
 		}, false, "node1: no uplink is up"},
-		{"transports", func(_ *facts, s *status.Status) {
-			s.Nodes = []status.Node{{Alive: true, Transport: "udp", Encrypted: true}, {Alive: true, Transport: "native"}, {Transport: "udp"}}
-		}, true, `2/3 +0 +1 native \(not encrypted\), 1 udp \(encrypted\), 1 udp \(no session\)\n.*1 ready\n$`},
+		{"a node has no session", func(_ *facts, s *status.Status) {
+			s.Transport = "udp"
+			s.Nodes = []status.Node{{Alive: true, Encrypted: true}, {Alive: true, Encrypted: true}, {}}
+		}, true, `2/3 +0 +udp \(encrypted; no session with 1\)\n.*1 ready\n$`},
+		{"native SRv6", func(_ *facts, s *status.Status) { s.Transport = "native" }, true, `native \(not encrypted\)\n`},
 		{"the controller and an agent agree", func(f *facts, s *status.Status) {
 			s.Findings = finding.List{{Code: finding.MTUTooLarge, Object: model.Ref{Kind: "Network", Name: "red"}, Severity: finding.Problem, Cause: "the MTU is 9000"}}
 			f.controller = s.Findings

@@ -15,6 +15,7 @@ import (
 
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
 )
 
 // pollEvery is the interval at which --wait queries the cluster.
@@ -72,14 +73,14 @@ const maxDropLines = 20
 
 func (r *report) print(out io.Writer) error {
 	w := tabwriter.NewWriter(out, 0, 4, 2, ' ', 0)
-	fmt.Fprintln(w, "NODE\tREADY\tIMAGE\tPORTS\tPEERS\tDROPS LAST MINUTE\tTRANSPORTS")
+	fmt.Fprintln(w, "NODE\tREADY\tIMAGE\tPORTS\tPEERS\tDROPS LAST MINUTE\tTRANSPORT")
 	for _, n := range r.Nodes {
 		if n.Error != "" {
 			fmt.Fprintf(w, "%s\tunknown\t%s\t-\t-\t-\t-\n", n.Node, cmp.Or(n.Image, "-"))
 			continue
 		}
 		fmt.Fprintf(w, "%s\t%t\t%s\t%d\t%d/%d\t%d\t%s\n", n.Node, n.Ready, n.Image, n.Ports, n.PeersReached, n.Peers, n.DroppedLastMinute,
-			transports(&n.Counts))
+			transport(&n.Counts))
 	}
 	if err := w.Flush(); err != nil {
 		return err
@@ -115,16 +116,13 @@ func (r *report) print(out io.Writer) error {
 	return nil
 }
 
-// transports counts a node's paths to other nodes by their transport, and says which are encrypted.
-func transports(c *status.Counts) string {
-	var parts []string
-	add := func(paths int, kind string) {
-		if paths > 0 {
-			parts = append(parts, fmt.Sprintf("%d %s", paths, kind))
-		}
+// transport names a node's transport, and says whether its packets are encrypted.
+func transport(c *status.Counts) string {
+	switch {
+	case c.Transport == string(model.Native):
+		return "native (not encrypted)"
+	case c.PeersEncrypted < c.Peers:
+		return fmt.Sprintf("udp (encrypted; no session with %d)", c.Peers-c.PeersEncrypted)
 	}
-	add(c.Transports["native"], "native (not encrypted)")
-	add(c.PeersEncrypted, "udp (encrypted)")
-	add(c.Transports["udp"]-c.PeersEncrypted, "udp (no session)")
-	return cmp.Or(strings.Join(parts, ", "), "-")
+	return "udp (encrypted)"
 }

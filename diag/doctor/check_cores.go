@@ -98,8 +98,8 @@ func rssCheck(a subject, c *Config, f *Facts, d *Device, n int) Check {
 		name, remedy string
 	}{
 		{unix.IPV6_FLOW, d.ForNative, native, "native SRv6", nativeRemedy},
-		{unix.UDP_V4_FLOW, f.usesUDP(), xsk.HashSourcePort, "UDP over IPv4", "ethtool -N " + d.Name + " rx-flow-hash udp4 sdfn"},
-		{unix.UDP_V6_FLOW, f.usesUDP(), xsk.HashSourcePort, "UDP over IPv6", "ethtool -N " + d.Name + " rx-flow-hash udp6 sdfn"},
+		{unix.UDP_V4_FLOW, !f.Native, xsk.HashSourcePort, "UDP over IPv4", "ethtool -N " + d.Name + " rx-flow-hash udp4 sdfn"},
+		{unix.UDP_V6_FLOW, !f.Native, xsk.HashSourcePort, "UDP over IPv6", "ethtool -N " + d.Name + " rx-flow-hash udp6 sdfn"},
 	} {
 		if fields, known := d.RSS.Fields[x.flowType]; x.used && known && fields&x.varying == 0 {
 			return a.note(finding.RSSUneven, x.remedy, "with %s the card hashes no field that differs between flows, so all packets from one node arrive on one queue", x.name)

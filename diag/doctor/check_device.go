@@ -39,7 +39,7 @@ func uplinkChecks(a subject, c *Config, f *Facts, d *Device) []Check {
 	if !d.ForNative {
 		return out // the UDP transport leaves the device to the kernel
 	}
-	out = append(out, addressCheck(a, d), sameMTUCheck(a, f, d), modeCheck(a, d), socketsCheck(a, d), queuesCheck(a, c, d), redirectTarget(a, d))
+	out = append(out, addressCheck(a, d), sameMTUCheck(a, f, d), socketsCheck(a, d), queuesCheck(a, c, d), redirectTarget(a, d))
 	return append(out, offloadChecks(a, d)...)
 }
 
@@ -111,17 +111,6 @@ func sameMTUCheck(a subject, f *Facts, d *Device) Check {
 		"its MTU is %d, and that of %s is %d: the maximum packet size depends on the uplink that a flow uses", d.MTU, widest.Name, widest.MTU)
 }
 
-func modeCheck(a subject, d *Device) Check {
-	switch {
-	case d.Generic:
-		return a.note(finding.GenericXDP, "use a device whose driver has native XDP, and start the agent without --allow-generic-xdp",
-			"its XDP program runs in generic mode, which is slower and does not see offloaded VLAN tags")
-	case !d.XDPKnown:
-		return a.none("xdp mode", "unknown: only Linux 6.3 or later reports it")
-	}
-	return a.ok("xdp mode", "native")
-}
-
 // socketsCheck shows whether the device's AF_XDP sockets use zero-copy, and why not.
 func socketsCheck(a subject, d *Device) Check {
 	var facts []string
@@ -173,18 +162,16 @@ func offloadChecks(a subject, d *Device) []Check {
 	}
 	if merged := on("rx-lro", "rx-gro-hw"); len(merged) > 0 {
 		out = append(out, a.note(finding.ReceiveMerging, "ethtool -K "+d.Name+" lro off rx-gro-hw off", "%s is on: the driver rejects native XDP, or merged frames reach the sockets", strings.Join(merged, ", ")))
-	} else if d.Generic && d.Features["rx-gro"] {
-		out = append(out, a.note(finding.ReceiveMerging, "ethtool -K "+d.Name+" gro off", "in generic mode GRO merges frames before the XDP program sees them"))
 	} else {
 		out = append(out, a.ok("receive merging", "off (LRO, hardware GRO)"))
 	}
 	switch stripped := d.Features["rx-vlan-hw-parse"] || d.Kind == "veth"; {
-	case d.Tags && !d.Generic:
+	case d.Tags:
 		out = append(out, a.ok("vlan tags", "the driver passes offloaded tags to the XDP program"))
 	case !stripped:
 		out = append(out, a.ok("vlan tags", "tags stay in the frame"))
 	case d.Kind == "veth":
-		out = append(out, a.note(finding.VLANTagsStripped, "use native XDP on Linux 6.8 or later; until then, run ethtool -K DEVICE tx-vlan-offload off at the other end", "in generic mode and before Linux 6.8 the XDP program does not see offloaded tags: tagged frames enter the untagged network"))
+		out = append(out, a.note(finding.VLANTagsStripped, "use Linux 6.8 or later; until then, run ethtool -K DEVICE tx-vlan-offload off at the other end", "before Linux 6.8 the XDP program does not see offloaded tags: tagged frames enter the untagged network"))
 	default:
 		out = append(out, a.note(finding.VLANTagsStripped, "ethtool -K "+d.Name+" rx-vlan-offload off", "the device strips tags and its driver does not pass them to the XDP program: tagged frames count as untagged"))
 	}

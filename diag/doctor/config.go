@@ -42,7 +42,7 @@ func NewConfig(ctx context.Context, a agent.Config, workloads []string, given fu
 	c.Node, c.Uplinks, c.BPFFS, c.RunDir, c.Owner = a.NodeName, a.Uplinks, a.BPFFS, a.RunDir, a.Owner
 	c.Manifests, c.uplinkQueues = a.Manifests, a.UplinkQueues()
 	c.MaxPorts, c.HugePages, c.Polling, c.FixedSource = a.MaxPorts, a.HugePages, a.Polling, a.FixedSource
-	c.AllowGeneric, c.Transport, c.UDPPort = a.AllowGeneric, a.Transport, a.UDPPort
+	c.Transport, c.UDPPort = a.Transport, a.UDPPort
 	if a.StateDir != "" {
 		c.keyFile = keys.Path(a.StateDir, a.NodeName)
 	}

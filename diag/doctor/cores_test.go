@@ -44,7 +44,7 @@ func TestFaultsOfDedicatedCores(t *testing.T) {
 			c.Workers, c.CPUs, c.Polling = 2, []int{2, 3}, true
 			rss := RSS{Table: []uint32{0, 1, 2, 3}, Fields: map[uint32]xsk.HashFields{unix.IPV6_FLOW: addresses, unix.UDP_V4_FLOW: ports}}
 			x.plant(c, &f.Host, &rss)
-			f.Agent.Status.Nodes[0].Transport = string(c.Transport)
+			f.Native = c.Transport != model.UDP
 			for i := range 2 {
 				f.Devices[i].Queues, f.Devices[i].Sockets = 4, make([]status.Socket, 4)
 			}

@@ -5,7 +5,6 @@ package doctor
 import (
 	"errors"
 	"net/netip"
-	"slices"
 
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/internal/control"
@@ -24,18 +23,17 @@ type Config struct {
 	UDPPort   uint16
 	// Workloads names the workload devices to check. If it is empty, doctor checks the agent's ports and the
 	// devices of this node's endpoints.
-	Workloads    []string
-	Manifests    string // the directory with the manifests, if picot's objects are read from files
-	BPFFS        string
-	RunDir       string
-	Owner        routes.Owner
-	Workers      int
-	CPUs         []int
-	MaxPorts     int
-	AllowGeneric bool
-	HugePages    bool
-	Polling      bool
-	FixedSource  bool
+	Workloads   []string
+	Manifests   string // the directory with the manifests, if picot's objects are read from files
+	BPFFS       string
+	RunDir      string
+	Owner       routes.Owner
+	Workers     int
+	CPUs        []int
+	MaxPorts    int
+	HugePages   bool
+	Polling     bool
+	FixedSource bool
 	// Throttled is not empty if a CPU limit is too low for the polling workers. It describes the fault.
 	Throttled finding.List
 	// OnNormalPages is true if the running agent has reported that its frames are not on huge pages.
@@ -78,11 +76,6 @@ type Facts struct {
 	Holders    []string     // sentences that name the foreign processes behind these findings
 	Native     bool         // true if the node is set to use native SRv6
 	Via        []netip.Addr // the addresses in the spec.via of the other nodes
-}
-
-// usesUDP reports whether the node is known to exchange packets with any other node by UDP.
-func (f *Facts) usesUDP() bool {
-	return !f.Native || slices.ContainsFunc(f.Agent.Status.Nodes, func(n status.Node) bool { return n.Transport == string(model.UDP) })
 }
 
 // Host describes the kernel and the resources of the node, and how much of them the agent needs.
@@ -158,7 +151,6 @@ type Device struct {
 	Features map[string]bool
 
 	Program uint32 // the ID of the device's XDP program, or 0
-	Generic bool   // true if the XDP program runs in generic mode, or will have to
 	// OwnTC is the position of picot's program among the device's tc ingress programs, counted from 1. It is 0
 	// if that program is not attached.
 	OwnTC int

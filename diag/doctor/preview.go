@@ -20,7 +20,10 @@ import (
 	"picot.dev/picot/agent/ports"
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/agent/underlay"
-	"picot.dev/picot/fastpath/udp"
+	"picot.dev/picot/agent/underlay/native"
+	"picot.dev/picot/agent/underlay/udp"
+	"picot.dev/picot/agent/underlay/uplink"
+	udpsockets "picot.dev/picot/fastpath/udp"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/xsk/xdp"
@@ -61,7 +64,6 @@ type previewer struct {
 func (f *Facts) preview(c *Config) {
 	p := previewer{Facts: f, config: c, objects: readManifests(c.Manifests), links: map[string]linkmon.Link{}}
 	f.Reported = slices.Concat(p.objects.findings, c.Throttled)
-	f.Native = cmp.Or(p.objects.Nodes[c.Node].Transport, c.Transport) == model.Native
 	all, err := netlink.LinkList()
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
 		f.PreviewErr = fmt.Errorf("list the node's devices: %w", err)
@@ -72,8 +74,8 @@ func (f *Facts) preview(c *Config) {
 		link.Up = link.Admin && link.Carrier
 		p.links[link.Name] = link
 	}
-	if portHolder(c.UDPPort) != "" {
-		p.report(underlay.PortUnavailable(c.Node, c.UDPPort, fmt.Errorf("UDP port %d: %w", c.UDPPort, udp.ErrPortInUse)))
+	if !f.Native && portHolder(c.UDPPort) != "" {
+		p.report(udp.PortUnavailable(c.Node, c.UDPPort, fmt.Errorf("UDP port %d: %w", c.UDPPort, udpsockets.ErrPortInUse)))
 	}
 	f.PreviewErr = p.checkNodes()
 	p.checkKey()
@@ -83,7 +85,8 @@ func (f *Facts) preview(c *Config) {
 
 func (p *previewer) report(f finding.Finding) { p.Reported = append(p.Reported, f) }
 
-// checkNodes checks that this node has an SRv6Node if it needs one, and that no locator covers an address in use.
+// checkNodes checks that this node has an SRv6Node if it needs one, and that no locator of native SRv6 covers an address
+// in use.
 func (p *previewer) checkNodes() error {
 	c, nodes := p.config, p.objects.Nodes
 	_, exists := nodes[c.Node]
@@ -99,8 +102,8 @@ func (p *previewer) checkNodes() error {
 	defer k.Close()
 	inUse, err := k.Addresses(c.Owner.Protocol)
 	for _, n := range nodes {
-		if covered := routes.Covered(inUse, n.Locator); covered != "" {
-			p.report(underlay.LocatorCovers(&n, c.Node, covered))
+		if covered := routes.Covered(inUse, n.Locator); covered != "" && p.Native {
+			p.report(native.LocatorCovers(&n, c.Node, covered))
 		}
 		if n.Name != c.Node {
 			p.Via = append(p.Via, n.Via...)
@@ -113,19 +116,15 @@ func (p *previewer) checkNodes() error {
 func (p *previewer) checkKey() {
 	c := p.config
 	self, exists := p.objects.Nodes[c.Node]
-	if !exists || c.keyFile == "" {
+	needsKey := exists && !p.Native && len(p.objects.Nodes) > 1
+	if !needsKey || c.keyFile == "" {
 		return
 	}
 	id, err := keys.ReadIdentity(c.keyFile)
 	if err == nil && id.Public == self.PublicKey || err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return // a user without root may not read the key
 	}
-	for name, n := range p.objects.Nodes {
-		if name != c.Node && (!p.Native || n.Transport == model.UDP) {
-			p.report(underlay.WrongKey(c.Node, id.Public))
-			return
-		}
-	}
+	p.report(udp.WrongKey(c.Node, id.Public))
 }
 
 // checkUplinks checks each entry of --uplink that leaves the agent no choice between devices.
@@ -138,7 +137,7 @@ func (p *previewer) checkUplinks() {
 	for _, s := range selectors {
 		matches, err := device.Matching(s)
 		if err != nil {
-			p.report(underlay.AttachFailed(s.String(), "--uplink", 0, err))
+			p.report(uplink.NoMatch(s.String(), "--uplink", err))
 		}
 		if len(matches) != 1 {
 			continue
@@ -153,23 +152,23 @@ func (p *previewer) checkUplinks() {
 
 func (p *previewer) uplinkFault(d *Device) (_ finding.Finding, found bool) {
 	if l := p.links[d.Name]; !l.Up {
-		return underlay.Down(l), true
+		return uplink.Down(l), true
 	}
 	if !d.ForNative {
 		return finding.Finding{}, false
 	}
 	var k device.Netlink
 	err := cmp.Or(k.CheckUplink(d.Index), k.CheckQueues(d.Index, device.MaxUplinkQueues))
-	if err == nil && d.XDPKnown && !d.Native && !p.config.AllowGeneric {
+	if err == nil && d.XDPKnown && !d.Native {
 		err = xdp.ErrNotNative
 	}
 	if err == nil {
 		err = p.occupied(d)
 	}
 	if err != nil {
-		return underlay.AttachFailed(d.Name, "--uplink", device.MaxUplinkQueues, err), true
+		return native.AttachFailed(d.Name, device.MaxUplinkQueues, err), true
 	}
-	return underlay.WithoutIPv6(d.Name), len(d.Addresses) == 0
+	return native.WithoutIPv6(d.Name), len(d.Addresses) == 0
 }
 
 // occupied returns an error if other software has an XDP program or an AF_XDP socket on a device. If doctor cannot

@@ -49,7 +49,7 @@ func read(ctx context.Context, c *Config, try func(routes.Owner) []Step) *Facts 
 // useStatus takes the transport, the devices and the paths' waypoints from the status of the running agent.
 func (f *Facts) useStatus(c *Config) {
 	s := &f.Agent.Status
-	f.Native = len(s.Findings.WithCode(finding.NativeTrustsLink)) > 0
+	f.Native = s.Transport == string(model.Native)
 	for _, u := range s.Uplinks {
 		faulty := u.Error != "" || len(s.Findings.About(finding.Device(u.Device)).AtLeast(finding.Problem)) > 0
 		f.addDevice(c, Device{Name: u.Device, Uplink: true, ForNative: len(u.Sockets) > 0, Sockets: u.Sockets, Faulty: faulty})

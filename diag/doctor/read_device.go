@@ -11,7 +11,6 @@ import (
 
 	"github.com/safchain/ethtool"
 	"github.com/vishvananda/netlink"
-	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/internal/netdev"
@@ -29,9 +28,8 @@ func (d *Device) read(c *Config) {
 	d.Index, d.MTU, d.Kind, d.Up = a.Index, a.MTU, l.Type(), a.RawFlags&unix.IFF_UP != 0
 	x, err := netdev.ReadXDP(d.Index)
 	d.XDPKnown, d.Native, d.Target, d.Tags, d.ZeroCopy = err == nil, x.Native, x.Target, x.Tags, x.ZeroCopyChunks > 0
-	d.Generic = d.XDPKnown && !d.Native
 	if a.Xdp != nil && a.Xdp.Attached {
-		d.Program, d.Generic = a.Xdp.ProgId, a.Xdp.AttachMode == nl.XDP_ATTACHED_SKB
+		d.Program = a.Xdp.ProgId
 	}
 	// Ignore the error, because some drivers do not report their queues.
 	d.Queues, d.TXQueues, _ = netdev.Queues(d.Name)

@@ -92,18 +92,17 @@ func TestRatesPerSecond(t *testing.T) {
 	}
 }
 
-// The nodes table and the status name the transport and its reason. A node's problem replaces the reason.
-func TestTransportIsShownWithItsReason(t *testing.T) {
-	s := status.Status{Nodes: []status.Node{
-		{Node: "n2", Transport: "udp", Encrypted: true, TransportReason: "native SRv6 fails", NextHops: []string{"udp 192.0.2.2:4754"}, MTU: 1438},
-		{Node: "n3", Transport: "native", TransportReason: "UDP is not available", Error: "node n3 does not answer"},
+func TestTransportAndEncryptionAreShown(t *testing.T) {
+	s := status.Status{Transport: "udp", Nodes: []status.Node{
+		{Node: "n2", Encrypted: true, NextHops: []string{"udp 192.0.2.2:4754"}, MTU: 1438},
+		{Node: "n3", Error: "node n3 does not answer"},
 	}}
 	var out strings.Builder
 	printNodes(&out, s)
 	printStatus(&out, s)
 	for _, want := range []string{
-		"\tudp\ttrue\tudp 192.0.2.2:4754\t1438\t-\t-\tnative SRv6 fails\n", "\tnative\tfalse\t\t-\t-\t-\tnode n3 does not answer\n",
-		"transport\tnative to 1 of 2 nodes\n", "encrypted\tto 1 of 2 nodes\n",
+		"\ttrue\tudp 192.0.2.2:4754\t1438\t-\t-\t\n", "\tfalse\t\t-\t-\t-\tnode n3 does not answer\n",
+		"transport\tudp\n", "encrypted\tto 1 of 2 nodes\n",
 	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("%q is missing in\n%s", want, &out)

@@ -256,7 +256,7 @@ func printWorkers(w io.Writer, s status.Status) {
 }
 
 func printNodes(w io.Writer, s status.Status) {
-	fmt.Fprintln(w, "NODE\tLOCATOR\tALIVE\tTRANSPORT\tENCRYPTED\tNEXT HOPS\tMTU\tRTT\tLOSS\tDETAILS")
+	fmt.Fprintln(w, "NODE\tLOCATOR\tALIVE\tENCRYPTED\tNEXT HOPS\tMTU\tRTT\tLOSS\tDETAILS")
 	for _, n := range s.Nodes {
 		mtu, rtt, loss := "-", "-", "-"
 		if n.MTU > 0 {
@@ -268,17 +268,15 @@ func printNodes(w io.Writer, s status.Status) {
 		if n.Answered+n.Lost > 0 {
 			loss = fmt.Sprintf("%.0f%%", 100*n.RecentLoss)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%t\t%s\t%t\t%s\t%s\t%s\t%s\t%s\n", n.Node, n.Locator, n.Alive, cmp.Or(n.Transport, "-"), n.Encrypted, strings.Join(n.NextHops, ", "),
-			mtu, rtt, loss, cli.OneLine(cmp.Or(n.Error, n.TransportReason)))
+		fmt.Fprintf(w, "%s\t%s\t%t\t%t\t%s\t%s\t%s\t%s\t%s\n", n.Node, n.Locator, n.Alive, n.Encrypted, strings.Join(n.NextHops, ", "),
+			mtu, rtt, loss, cli.OneLine(n.Error))
 	}
 }
 
 func printStatus(w io.Writer, s status.Status) {
 	fmt.Fprintf(w, "node\t%s\nlocator\t%s\nready\t%t\nsnapshot\t%d\nfdb\t%d\nneighbors\t%d\n",
 		s.Node, s.Locator, s.Ready, s.Snapshot, s.FDBSize, s.Neighbors)
-	if native := slices.DeleteFunc(slices.Clone(s.Nodes), func(n status.Node) bool { return n.Transport != "native" }); len(native) > 0 {
-		fmt.Fprintf(w, "transport\tnative to %d of %d nodes\n", len(native), len(s.Nodes))
-	}
+	fmt.Fprintf(w, "transport\t%s\n", s.Transport)
 	if encrypted := slices.DeleteFunc(slices.Clone(s.Nodes), func(n status.Node) bool { return !n.Encrypted }); len(s.Nodes) > 0 {
 		fmt.Fprintf(w, "encrypted\tto %d of %d nodes\n", len(encrypted), len(s.Nodes))
 	}

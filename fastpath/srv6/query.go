@@ -34,8 +34,6 @@ const (
 	AskExternalPort QuestionKind = 2
 	// AskExternalHolder asks which node holds that port, as far as the asked node knows.
 	AskExternalHolder QuestionKind = 3
-	// AskTransport asks which transport the node is set to. It names no network.
-	AskTransport QuestionKind = 4
 	// AskExternalReach asks whether the hosts behind the external port answer the node that holds it.
 	AskExternalReach QuestionKind = 5
 	// AskExternalHost asks for 32 bits of the address of the host that the holder asks. The question's IP selects
@@ -44,9 +42,6 @@ const (
 	// AskTicket asks for a next hop's place in the order in which routes use their next hops.
 	AskTicket QuestionKind = 7
 )
-
-// RefusesNative is a flag in the answer to AskTransport. The node does not accept native SRv6 from the asking one.
-const RefusesNative = 1 << 8
 
 // Question is one question to another node. Its answer is a number, whose meaning depends on Kind. The answer
 // is 0 if the node knows nothing about the subject.
@@ -89,18 +84,15 @@ func items(inner []byte, size int) []byte {
 // IsQuery reports whether a probe that [ParseProbe] accepted carries questions.
 func IsQuery(frame []byte, o *Outer) bool { return len(items(frame[o.Inner:o.End], questionLen)) > 0 }
 
-// QueryReply is like [ProbeReply] for a probe for which [IsQuery] is true. It takes the answers from known, and
-// udpOnly sets [RefusesNative]. The reply is shorter than the query.
-func QueryReply(frame []byte, o *Outer, token uint32, known map[Question]uint32, udpOnly bool) (n int, ok bool) {
+// QueryReply is like [ProbeReply] for a probe for which [IsQuery] is true. It takes the answers from known. The
+// reply is shorter than the query.
+func QueryReply(frame []byte, o *Outer, token uint32, known map[Question]uint32) (n int, ok bool) {
 	var answers Answers
 	questions := items(frame[o.Inner:o.End], questionLen)
 	count := len(questions) / questionLen
 	for i := range count {
 		at := questions[i*questionLen:]
 		answers[i] = known[Question{QuestionKind(at[0]), binary.BigEndian.Uint32(at) & MaxNetwork, packet.IPFrom16((*[16]byte)(at[4:]))}]
-		if udpOnly && QuestionKind(at[0]) == AskTransport {
-			answers[i] |= RefusesNative
-		}
 	}
 	if _, ok := ProbeReply(frame, o, token); !ok {
 		return 0, false

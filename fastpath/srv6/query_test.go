@@ -41,7 +41,7 @@ func TestQueryGetsItsAnswersInOrder(t *testing.T) {
 		questions, known := someQuestions(n)
 		frame := encap(t, asker, asked).Query(5, 7, questions)
 		o, _ := received(t, frame, asked)
-		size, ok := QueryReply(frame, o, 7, known, false)
+		size, ok := QueryReply(frame, o, 7, known)
 		if !ok || size > len(frame) {
 			t.Fatalf("%d questions: a reply of %d bytes to %d: %t", n, size, len(frame), ok)
 		}
@@ -103,7 +103,7 @@ func FuzzQuery(f *testing.F) {
 		if ParseAnswers(frame, &o); !IsQuery(frame, &o) {
 			return
 		}
-		if n, _ := QueryReply(bytes.Clone(frame), &o, 7, known, false); n > len(frame) {
+		if n, _ := QueryReply(bytes.Clone(frame), &o, 7, known); n > len(frame) {
 			t.Fatalf("a reply of %d bytes to a query of %d", n, len(frame))
 		}
 	})

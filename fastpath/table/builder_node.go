@@ -66,7 +66,7 @@ func (b *Builder) SetNode(c Node) error {
 		return err
 	}
 	c.NextHops = slices.Clone(c.NextHops)
-	b.sourcesDirty = b.sourcesDirty || moved || c.UDPOnly != n.spec.UDPOnly
+	b.sourcesDirty = b.sourcesDirty || moved
 	b.indexLocator(n, false)
 	n.known, n.spec = true, c
 	b.indexLocator(n, true)

@@ -189,18 +189,8 @@ func (s *Snapshot) NetworkByID(id NetworkID) (NetIndex, bool) {
 // address. It returns false for addresses in the local node's locator.
 func (s *Snapshot) NodeBySource(hi uint64) (NodeIndex, bool) {
 	for i := range s.sources {
-		if n, _ := s.sources[i].get(hi); n != 0 {
+		if n := s.sources[i].get(hi); n != 0 {
 			return n, true
-		}
-	}
-	return 0, false
-}
-
-// Sender is like NodeBySource, but also returns the node's field UDPOnly. The index is 0 for an unknown node.
-func (s *Snapshot) Sender(hi uint64) (_ NodeIndex, udpOnly bool) {
-	for i := range s.sources {
-		if n, udpOnly := s.sources[i].get(hi); n != 0 {
-			return n, udpOnly
 		}
 	}
 	return 0, false

@@ -17,23 +17,22 @@ type sourceTable struct {
 
 // sourceSlot maps one locator to its node. Node 0 marks an empty slot.
 type sourceSlot struct {
-	hi      uint64
-	node    NodeIndex
-	udpOnly bool // a copy of Node.UDPOnly, which saves the workers a cache miss
+	hi   uint64
+	node NodeIndex
 }
 
 func (t *sourceTable) home(hi uint64) uint64 { return hi * 0x9e3779b97f4a7c15 >> (t.shift & 63) }
 
-func (t *sourceTable) get(hi uint64) (_ NodeIndex, udpOnly bool) {
+func (t *sourceTable) get(hi uint64) NodeIndex {
 	hi &= t.mask
 	mask := uint64(len(t.slots)) - 1
 	for i := t.home(hi); i < uint64(len(t.slots)); i = (i + 1) & mask {
 		p := &t.slots[i]
 		if p.hi == hi || p.node == 0 {
-			return p.node, p.udpOnly
+			return p.node
 		}
 	}
-	return 0, false
+	return 0
 }
 
 // compileSources builds one table per prefix length from the locators of all known nodes. It omits locators
@@ -61,7 +60,7 @@ func compileSources(nodes []NodeView, self srv6.Locator) []sourceTable {
 			for t.slots[i].node != 0 {
 				i = (i + 1) & uint64(size-1)
 			}
-			t.slots[i] = sourceSlot{hi, n, nodes[n].UDPOnly}
+			t.slots[i] = sourceSlot{hi, n}
 		}
 		tables = append(tables, t)
 	}

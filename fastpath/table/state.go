@@ -73,13 +73,11 @@ type Node struct {
 	Locator  srv6.Locator
 	NextHops []NextHop // the paths to the node; empty while no next hop's MAC is resolved
 	PathMTU  int       // the longest SRv6 packet that reaches the node; 0 unless the probes have found a limit
-	// UDP is the address to which the UDP transport sends packets for this node. It is also set while
-	// NextHops are native, so that the node's UDP probes get an answer.
+	// UDP is the address to which the UDP transport sends packets for this node. It is zero with
+	// native SRv6.
 	UDP       netip.AddrPort
 	UDPSource netip.Addr // the source address of those packets; if it is zero, the kernel chooses one
-	// UDPOnly is true if the workers refuse native SRv6 from the node's locator.
-	UDPOnly bool
-	Alive   bool
+	Alive     bool
 	// Unreachable is true if the node does not answer this node's probes. An external port then answers no ARP
 	// or ND request for the node's hosts.
 	Unreachable bool

@@ -53,8 +53,7 @@ func (w *Walk) answerProbe(s *table.Snapshot, f *Frame, o *srv6.Outer) {
 			f.Drop(ReasonOuterRate)
 			return
 		}
-		_, udpOnly := s.Sender(o.Src.Hi())
-		n, ok = srv6.QueryReply(b, o, a.Token, s.Answers, udpOnly)
+		n, ok = srv6.QueryReply(b, o, a.Token, s.Answers)
 	case !w.peers.Take(w.Now):
 		f.Drop(ReasonOuterRate)
 	default:

@@ -91,7 +91,6 @@ const (
 	ReasonOuter
 	ReasonOuterSID
 	ReasonOuterSource
-	ReasonOuterNotNative
 	ReasonOuterNetwork
 	ReasonOuterSegments
 	ReasonOuterOption
@@ -310,7 +309,6 @@ var reasonTable = [NumReasons]ReasonInfo{
 	ReasonOuter:             {"outer_malformed", StageUplink, Fault, "the outer header is malformed", checkNode},
 	ReasonOuterSID:          {"outer_sid_unknown", StageUplink, Fault, "the outer destination is in this node's locator, but is not one of its SIDs", "that all nodes run with the same --sid-function, and the bits between the locator and bit 64"},
 	ReasonOuterSource:       {"outer_source_unknown", StageUplink, Fault, "the outer source is not in the locator of any known node, or not of the node that sealed the UDP packet", "picot show nodes, and the locator in the sender's SRv6Node"},
-	ReasonOuterNotNative:    {"outer_source_not_native", StageUplink, Fault, "a native SRv6 packet comes from the locator of a node that is set to udp", "picot pcap --dropped for a host on the link that poses as that node; otherwise the transport in picot show nodes on both nodes"},
 	ReasonOuterNetwork:      {"outer_network_unknown", StageUplink, Fault, "the SID has the ID of a network that this node does not know", "spec.id of the Network, on both nodes"},
 	ReasonOuterSegments:     {"outer_segments_left", StageUplink, Fault, "Segments Left is not 0 in the Routing header", "spec.via of this node's SRv6Node: its SIDs must come before the node's own"},
 	ReasonOuterOption:       {"outer_unknown_option", StageUplink, Fault, "an unknown IPv6 option that must not be skipped (RFC 8200 section 4.2)", checkNode},

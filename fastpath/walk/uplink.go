@@ -20,10 +20,10 @@ var outerReasons = [srv6.NumReasons]DropReason{
 // decapsulated and delivered to a local port, answered, or dropped. It is never forwarded to an uplink; only
 // answers and ICMP errors go back there.
 func (w *Walk) FromUplink(s *table.Snapshot, uplink int, frames []Frame) {
-	mac, native := s.UplinkMAC(uplink), uplink < len(s.Uplinks)
+	mac := s.UplinkMAC(uplink)
 	n := min(len(frames), table.Batch)
 	for i := range frames[:n] {
-		w.keys[i], w.reasons[i] = checkOuter(s, mac, native, &frames[i], &w.outers[i], &w.nodes[i])
+		w.keys[i], w.reasons[i] = checkOuter(s, mac, &frames[i], &w.outers[i], &w.nodes[i])
 	}
 	s.FDBBatch(&w.keys, n, &w.targets)
 	w.policy.batch++
@@ -49,7 +49,7 @@ func (w *Walk) Decapsulated(i int) (inner int, network table.NetworkID) {
 }
 
 // checkOuter checks the outer headers, stores the node that sent them, and returns the FDB key of the inner frame.
-func checkOuter(s *table.Snapshot, uplinkMAC uint64, native bool, f *Frame, o *srv6.Outer, node *table.NodeIndex) (uint64, DropReason) {
+func checkOuter(s *table.Snapshot, uplinkMAC uint64, f *Frame, o *srv6.Outer, node *table.NodeIndex) (uint64, DropReason) {
 	b := f.Bytes()
 	// Drop frames that are not addressed to the uplink's MAC. An uplink in promiscuous mode receives frames
 	// for other hosts when a switch floods them (RFC 894, IEEE 802.3 section 3.2.4).
@@ -59,11 +59,10 @@ func checkOuter(s *table.Snapshot, uplinkMAC uint64, native bool, f *Frame, o *s
 	if r := srv6.Decap(b, s.Self, s.Function, o); r != srv6.OK {
 		return 0, outerReasons[r]
 	}
-	var udpOnly bool
-	if *node, udpOnly = s.Sender(o.Src.Hi()); *node == 0 {
+	var known bool
+	*node, known = s.NodeBySource(o.Src.Hi())
+	if !known {
 		return 0, ReasonOuterSource
-	} else if udpOnly && native {
-		return 0, ReasonOuterNotNative
 	}
 	net, ok := s.NetworkByID(table.NetworkID(o.Network))
 	if !ok {

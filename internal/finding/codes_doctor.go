@@ -52,8 +52,6 @@ const (
 	TooFewQueues Code = "TooFewQueues"
 	// RSSUneven is a note: a network card does not spread picot's packets over all workers.
 	RSSUneven Code = "RSSUneven"
-	// GenericXDP is a note: an uplink's XDP program runs in the slower generic mode.
-	GenericXDP Code = "GenericXDP"
 	// ReceiveMerging is a note: a device merges received frames before the XDP program sees them.
 	ReceiveMerging Code = "ReceiveMerging"
 	// VLANTagsStripped is a note: the XDP program of a device does not see offloaded VLAN tags.

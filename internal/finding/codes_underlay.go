@@ -3,13 +3,18 @@
 package finding
 
 // These codes concern the node's own connection to the underlay.
-// Package agent/underlay makes their findings.
+// Package agent/underlay and the packages below it make their findings.
 const (
+	// TransportDiffers means that two nodes have different values of --transport, and so do not reach each other.
+	TransportDiffers Code = "TransportDiffers"
+	// OldTransportRemains means that the agent cannot remove the rules, routes, programs or nftables tables that an
+	// earlier agent with the other transport has left.
+	OldTransportRemains Code = "OldTransportRemains"
 	// NativeTrustsLink is a note: the node accepts native SRv6, which any host on its link can forge.
 	NativeTrustsLink Code = "NativeTrustsLink"
 	// SRv6NodeMissing means that this node, or a node that FDB entries refer to, has no SRv6Node.
 	SRv6NodeMissing Code = "SRv6NodeMissing"
-	// LocatorRefused means that the agent does not use a node's locator, because it covers an address that this
+	// LocatorRefused means that a native agent does not use a node's locator, because it covers an address that this
 	// node needs.
 	LocatorRefused Code = "LocatorRefused"
 	// NodeSettingRefused means that the controller has refused an annotation of a Node, or a field of its SRv6Node.
@@ -50,8 +55,10 @@ const (
 	RoutesFailed Code = "RoutesFailed"
 	// RoutesContested means that another program keeps removing picot's routes or rules.
 	RoutesContested Code = "RoutesContested"
-	// NoRouteToNode means that the kernel has no route to another node's address, or to its locator.
+	// NoRouteToNode means that the kernel has no route to another node's address.
 	NoRouteToNode Code = "NoRouteToNode"
+	// NoRouteToLocator means that the kernel has no route to another node's locator, which native SRv6 needs.
+	NoRouteToLocator Code = "NoRouteToLocator"
 	// RouteAvoidsUplink means that the route to another node's locator leaves by a device that is not an uplink.
 	RouteAvoidsUplink Code = "RouteAvoidsUplink"
 	// UnderlayNextHopSilent means that the next hop to another node's locator does not answer neighbour discovery.

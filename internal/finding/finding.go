@@ -40,6 +40,14 @@ const (
 // AtLeast reports whether s is as severe as other, or more severe.
 func (s Severity) AtLeast(other Severity) bool { return s.rank() >= other.rank() }
 
+// UnreadyIf returns Unready for a fault that cuts the node off, and otherwise Problem.
+func UnreadyIf(cutOff bool) Severity {
+	if cutOff {
+		return Unready
+	}
+	return Problem
+}
+
 func (s Severity) rank() int { return slices.Index([]Severity{Note, Workload, Problem, Unready}, s) }
 
 // Finding describes one fault of one object. Code and Object together identify it.
@@ -62,6 +70,11 @@ func Device(name string) model.Ref { return model.Ref{Kind: "Device", Name: name
 
 // File returns the object of a finding about a file or directory of the node that reports it.
 func File(path string) model.Ref { return model.Ref{Kind: "File", Name: path} }
+
+// Unreachable returns a problem about another node to which this one has no path.
+func Unreachable(node string, code Code, cause, remedy string) Finding {
+	return Finding{Code: code, Object: Node(node), Severity: Problem, Cause: "it is unreachable: " + cause, Remedy: remedy}
+}
 
 // String returns the finding as one line: "Kind name: cause: remedy".
 func (f Finding) String() string { return f.Object.String() + ": " + f.Text() }

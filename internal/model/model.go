@@ -208,10 +208,8 @@ type Node struct {
 	PublicKey PublicKey
 	// Uplink overrides the setting --uplink on this node, unless it is empty.
 	Uplink string
-	// Transport overrides the setting --transport on this node, unless it is empty.
-	Transport Transport
 	// Receives is nil if the node's agent has published nothing, as with manifests. The node is then assumed
-	// to receive UDP at its Addresses.
+	// to have the same transport as the reader, and to be at its Addresses.
 	Receives *Receives
 	// Dead is true if the controller found the node's Lease stale. The node may still be forwarding, which
 	// each agent checks with its own probes.
@@ -222,3 +220,6 @@ type Node struct {
 	Refusal  string
 	Unusable bool
 }
+
+// Ref returns the reference to the node's SRv6Node.
+func (n *Node) Ref() Ref { return Ref{Kind: "SRv6Node", Name: n.Name} }

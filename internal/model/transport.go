@@ -3,11 +3,10 @@
 package model
 
 import (
-	"fmt"
 	"net/netip"
 )
 
-// Transport names a way to carry SRv6 packets between two nodes.
+// Transport names a way to carry SRv6 packets between nodes. All nodes of a cluster have the same.
 type Transport string
 
 const (
@@ -18,17 +17,8 @@ const (
 	UDP Transport = "udp"
 )
 
-// ParseTransport returns the transport that a setting names. Earlier versions had the setting "auto", which may
-// still be stored in a cluster. It means UDP.
-func ParseTransport(text string) (Transport, error) {
-	switch t := Transport(text); t {
-	case Native, UDP:
-		return t, nil
-	case "auto":
-		return UDP, nil
-	}
-	return "", fmt.Errorf("unknown transport %.50q: use udp or native", text)
-}
+// DefaultTransport is the default of the agents' setting --transport.
+const DefaultTransport = UDP
 
 // DefaultUDPPort is the port of the UDP transport. It is not 4500, the usual port of ESP in UDP, because an IPsec
 // daemon of the node may have that one.
@@ -56,29 +46,44 @@ func UDPOverhead(to netip.Addr) int {
 // multiple of 4.
 func UDPPadding(mtu int) int { return mtu % 4 }
 
-// Receives lists the transports by which a node can receive packets, as its agent has published them.
+// Receives describes how a node receives packets, as its agent has published it.
 type Receives struct {
-	// UDP lists the addresses at which the node receives UDP packets, with the preferred address first. It is
-	// empty if the node does not use the UDP transport.
-	UDP []netip.AddrPort
-	// Native is true if the node is set to native SRv6, and has begun to receive it.
-	Native bool
-	// LinkLocal is the IPv6 link-local address of the node's uplink, or the zero Addr. Nodes on the same link
-	// use it as the next hop for native SRv6.
-	LinkLocal netip.Addr
-	// PublicKey is the key that the node's agent has.
+	Transport Transport
+	// Addresses lists the addresses at which the other nodes reach this one, with the preferred address first.
+	Addresses []netip.Addr
+	// UDPPort and PublicKey are set with the transport UDP.
+	UDPPort   uint16
 	PublicKey PublicKey
+	// LinkLocal is set with the transport Native. It is the IPv6 link-local address of the node's uplink, which nodes
+	// on the same link use as the next hop.
+	LinkLocal netip.Addr
 }
 
-// UDPAddresses returns the addresses that the node's agent has published for the UDP transport. If there are
-// none, it returns the node's Addresses with the given port. The caller must not change the result.
-func (n *Node) UDPAddresses(port uint16) []netip.AddrPort {
-	if n.Receives != nil && len(n.Receives.UDP) > 0 {
-		return n.Receives.UDP
+// Transport returns the transport that the node's agent has published, or "". It only tells whether the node can be
+// reached: no agent takes its own transport from an object.
+func (n *Node) Transport() Transport {
+	if n.Receives == nil {
+		return ""
 	}
-	list := make([]netip.AddrPort, len(n.Addresses))
-	for i, a := range n.Addresses {
-		list[i] = netip.AddrPortFrom(a, port)
+	return n.Receives.Transport
+}
+
+// UnderlayAddresses returns the addresses that the node's agent has published, or else those of the node's spec. The
+// caller must not change the result.
+func (n *Node) UnderlayAddresses() []netip.Addr {
+	if n.Receives != nil && len(n.Receives.Addresses) > 0 {
+		return n.Receives.Addresses
+	}
+	return n.Addresses
+}
+
+// UDPAddresses returns the node's UnderlayAddresses with its published port, or else with the given one.
+func (n *Node) UDPAddresses(port uint16) (list []netip.AddrPort) {
+	if n.Receives != nil && n.Receives.UDPPort != 0 {
+		port = n.Receives.UDPPort
+	}
+	for _, a := range n.UnderlayAddresses() {
+		list = append(list, netip.AddrPortFrom(a, port))
 	}
 	return list
 }

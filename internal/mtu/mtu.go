@@ -53,26 +53,20 @@ type Limit struct {
 	Padded   bool   // true for the UDP transport, whose packets have a length that is a multiple of 4
 }
 
-// Published returns the narrowest limit among the MTUs that the living nodes have published. The headers of UDP
-// count unless all of these nodes use native SRv6.
+// Published returns the narrowest limit among the MTUs that the living nodes have published.
 func Published(nodes iter.Seq[*model.Node]) (narrowest Limit) {
-	usesUDP := false
-	for n := range nodes {
-		usesUDP = usesUDP || !n.Dead && n.Receives != nil && !n.Receives.Native
-	}
 	for n := range nodes {
 		if n.Dead || n.UnderlayMTU == 0 {
 			continue
 		}
-		extra, padded := 0, false
-		if n.Receives == nil || n.Receives.Native {
-			extra = srhLength(n)
+		l := Limit{Where: "node " + n.Name, MTU: n.UnderlayMTU, Overhead: model.SRv6Overhead}
+		if n.Transport() != model.UDP {
+			l.Overhead += srhLength(n)
+		} else if addresses := n.UnderlayAddresses(); len(addresses) > 0 {
+			l.Overhead += model.UDPOverhead(addresses[0]) + model.UDPPadding(n.UnderlayMTU)
+			l.Padded = true
 		}
-		if usesUDP && n.Receives != nil && len(n.Receives.UDP) > 0 {
-			udp := model.UDPOverhead(n.Receives.UDP[0].Addr()) + model.UDPPadding(n.UnderlayMTU)
-			extra, padded = max(extra, udp), udp >= extra
-		}
-		narrowest = narrowest.Narrower(Limit{"node " + n.Name, n.UnderlayMTU, model.SRv6Overhead + extra, padded})
+		narrowest = narrowest.Narrower(l)
 	}
 	return narrowest
 }

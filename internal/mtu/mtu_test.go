@@ -51,7 +51,7 @@ func TestEachAdviceOfTheRemedyClearsTheFinding(t *testing.T) {
 
 func TestFindingsOverUDP(t *testing.T) {
 	check := func(underlay int, n model.Network, workloads ...Workload) string {
-		node := &model.Node{UnderlayMTU: underlay, Receives: &model.Receives{UDP: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:4754")}}}
+		node := &model.Node{UnderlayMTU: underlay, Receives: &model.Receives{Transport: model.UDP, Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.1")}}}
 		f, _ := Published(slices.Values([]*model.Node{node})).Check(&n, workloads...)
 		return f.Cause + ": " + f.Remedy
 	}

@@ -12,12 +12,11 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 )
 
-// This file derives the fields addresses, uplink, nextHop and transport of an SRv6Node from its Kubernetes Node.
+// This file derives the fields addresses, uplink and nextHop of an SRv6Node from its Kubernetes Node.
 
 // These are the limits that the CRD sets for spec.addresses and spec.uplink.
 const (
@@ -27,19 +26,19 @@ const (
 
 // attachment holds the fields of an SRv6Node's spec that describe how the node is connected to the underlay.
 // The addresses are separated by commas, so that two attachments can be compared with ==.
-type attachment struct{ addresses, uplink, nextHop, transport string }
+type attachment struct{ addresses, uplink, nextHop string }
 
 func attachmentOf(s *v1alpha1.SRv6NodeSpec) attachment {
 	texts := make([]string, len(s.Addresses))
 	for i, a := range s.Addresses {
 		texts[i] = string(a)
 	}
-	return attachment{addresses: strings.Join(texts, ","), uplink: s.Uplink, nextHop: string(s.NextHop), transport: s.Transport}
+	return attachment{addresses: strings.Join(texts, ","), uplink: s.Uplink, nextHop: string(s.NextHop)}
 }
 
 // spec returns the spec of an SRv6Node with this attachment and the given locator.
 func (a attachment) spec(locator netip.Prefix) v1alpha1.SRv6NodeSpec {
-	s := v1alpha1.SRv6NodeSpec{Locator: locator.String(), Uplink: a.uplink, NextHop: v1alpha1.IPAddress(a.nextHop), Transport: a.transport}
+	s := v1alpha1.SRv6NodeSpec{Locator: locator.String(), Uplink: a.uplink, NextHop: v1alpha1.IPAddress(a.nextHop)}
 	for _, text := range items(a.addresses) {
 		s.Addresses = append(s.Addresses, v1alpha1.IPAddress(text))
 	}
@@ -49,7 +48,7 @@ func (a attachment) spec(locator netip.Prefix) v1alpha1.SRv6NodeSpec {
 // patch returns the spec as a JSON merge patch, in which null removes a field (RFC 7386).
 func (a attachment) patch(locator netip.Prefix) map[string]any {
 	return map[string]any{"locator": locator.String(), "addresses": a.spec(locator).Addresses,
-		"uplink": client.OrNull(a.uplink), "nextHop": client.OrNull(a.nextHop), "transport": client.OrNull(a.transport)}
+		"uplink": client.OrNull(a.uplink), "nextHop": client.OrNull(a.nextHop)}
 }
 
 // attachment returns the attachment that the Node's SRv6Node should have, given its current one. If an
@@ -72,7 +71,6 @@ func (h *host) attachment(current attachment) (next attachment, first error) {
 		h.addresses, current.addresses)
 	next.uplink = annotated(v1alpha1.UplinkAnnotation, h.annotated.uplink, current.uplink, parseUplink)
 	next.nextHop = annotated(v1alpha1.NextHopAnnotation, h.annotated.nextHop, current.nextHop, parseNextHop)
-	next.transport = annotated(v1alpha1.TransportAnnotation, h.annotated.transport, current.transport, parseTransport)
 	return next, first
 }
 
@@ -132,11 +130,6 @@ func parseNextHop(value string) (string, error) {
 		return "", fmt.Errorf("%.50q is not a global or link-local IPv6 address: give the address of the node's uplink, without a zone", value)
 	}
 	return ip.String(), nil
-}
-
-func parseTransport(value string) (string, error) {
-	t, err := model.ParseTransport(value)
-	return string(t), err
 }
 
 // items splits a list at its commas and removes the spaces around each item.

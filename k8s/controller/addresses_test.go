@@ -16,7 +16,7 @@ import (
 
 func TestAttachmentFollowsTheNode(t *testing.T) {
 	const address, uplink, nextHop = v1alpha1.AddressAnnotation, v1alpha1.UplinkAnnotation, v1alpha1.NextHopAnnotation
-	current := attachment{"10.7.0.1", "eth7", "fe80::7", "native"}
+	current := attachment{"10.7.0.1", "eth7", "fe80::7"}
 	for name, c := range map[string]struct {
 		internal, external string
 		key, value         string // an annotation of the Node
@@ -34,9 +34,6 @@ func TestAttachmentFollowsTheNode(t *testing.T) {
 			want: attachment{addresses: "10.7.0.1"}, problem: "without prefix lengths"},
 		"invalid address of a new node": {internal: "10.0.0.1", key: address, value: "fe80::1", want: attachment{addresses: "10.0.0.1"}, problem: address},
 		"invalid uplink":                {key: uplink, value: "10.0.0.0/33", current: attachment{uplink: "eth7"}, want: attachment{uplink: "eth7"}, problem: uplink},
-		"native transport":              {key: v1alpha1.TransportAnnotation, value: "native", want: attachment{transport: "native"}},
-		"a stored auto means udp":       {key: v1alpha1.TransportAnnotation, value: "auto", want: attachment{transport: "udp"}},
-		"invalid transport":             {key: v1alpha1.TransportAnnotation, value: "srv6", current: attachment{transport: "native"}, want: attachment{transport: "native"}, problem: "use udp or native"},
 		"invalid pattern":               {key: uplink, value: "eth[0", problem: uplink},
 		"next hop with a zone":          {key: nextHop, value: "fe80::1%eth0", current: attachment{nextHop: "fe80::7"}, want: attachment{nextHop: "fe80::7"}, problem: "without a zone"},
 	} {

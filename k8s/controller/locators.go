@@ -100,8 +100,7 @@ func (p *allocator) setHost(o *corev1.Node, gone bool) bool {
 		return false
 	}
 	h := host{locator: o.Annotations[v1alpha1.LocatorAnnotation], addresses: primaryAddresses(o), annotated: attachment{
-		addresses: o.Annotations[v1alpha1.AddressAnnotation], uplink: o.Annotations[v1alpha1.UplinkAnnotation], nextHop: o.Annotations[v1alpha1.NextHopAnnotation],
-		transport: o.Annotations[v1alpha1.TransportAnnotation]}}
+		addresses: o.Annotations[v1alpha1.AddressAnnotation], uplink: o.Annotations[v1alpha1.UplinkAnnotation], nextHop: o.Annotations[v1alpha1.NextHopAnnotation]}}
 	h.hasKubelet = o.Status.NodeInfo.KubeletVersion != ""
 	h.otherOS = cmp.Or(o.Status.NodeInfo.OperatingSystem, "linux") != "linux"
 	for _, s := range o.Spec.PodCIDRs {
@@ -171,7 +170,7 @@ func (p *allocator) decide(name string, stored map[string]srv6Node) writer.Op {
 		return writer.Op{}
 	}
 	attached, annotationErr := h.attachment(x.attachment)
-	if !has && h.hasKubelet && attached == (attachment{transport: attached.transport}) && annotationErr == nil {
+	if !has && h.hasKubelet && attached == (attachment{}) && annotationErr == nil {
 		// A cloud provider adds the Node's addresses shortly after the kubelet has registered it. Without
 		// them, the other agents would report that they cannot reach the node.
 		return writer.Op{}

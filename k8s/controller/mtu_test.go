@@ -20,15 +20,15 @@ import (
 )
 
 func TestDefaultMTUFitsEveryTransport(t *testing.T) {
-	udp4 := &model.Receives{UDP: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:4754")}}
+	udp4 := &model.Receives{Transport: model.UDP, Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.1")}}
 	for name, c := range map[string]struct {
 		nodes           []*model.Node
 		wait            bool
 		want, maxPacket int
 	}{
 		"IPv4 nodes leave room for IPv6 nodes": {[]*model.Node{{UnderlayMTU: 1500, Receives: udp4}}, true, 1364, 1384},
-		"no UDP address is published yet":      {[]*model.Node{{UnderlayMTU: 1500, Receives: &model.Receives{Native: true}}}, true, 1364, 1446},
-		"native only":                          {[]*model.Node{{UnderlayMTU: 1500, Receives: &model.Receives{Native: true, UDP: udp4.UDP}}}, true, 1364, 1446},
+		"no UDP address is published yet":      {[]*model.Node{{UnderlayMTU: 1500, Receives: &model.Receives{Transport: model.Native}}}, true, 1364, 1446},
+		"native only":                          {[]*model.Node{{UnderlayMTU: 1500, Receives: &model.Receives{Transport: model.Native, Addresses: udp4.Addresses}}}, true, 1364, 1446},
 		"another node uses UDP":                {[]*model.Node{{UnderlayMTU: 1500}, {UnderlayMTU: 9000, Receives: udp4}}, true, 1364, 1446},
 		"a segment list":                       {[]*model.Node{{UnderlayMTU: 1500, Via: make([]netip.Addr, 4)}}, true, 1358, 1358},
 		"the smallest node decides":            {[]*model.Node{{UnderlayMTU: 9000}, {UnderlayMTU: 1460, Receives: udp4}}, true, 1324, 1344},
@@ -44,13 +44,13 @@ func TestDefaultMTUFitsEveryTransport(t *testing.T) {
 }
 
 func TestStoredDefaultMTUIsReplacedOnlyIfItDoesNotFit(t *testing.T) {
-	udp4 := &model.Receives{UDP: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:4754")}}
+	udp4 := &model.Receives{Transport: model.UDP, Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.1")}}
 	for name, c := range map[string]struct {
 		nodes        []*model.Node
 		stored, want int32
 	}{
 		"from before the encryption":       {[]*model.Node{{UnderlayMTU: 1500, Receives: udp4}}, 1386, 1364},
-		"native nodes still carry it":      {[]*model.Node{{UnderlayMTU: 1500, Receives: &model.Receives{Native: true}}}, 1386, 1386},
+		"native nodes still carry it":      {[]*model.Node{{UnderlayMTU: 1500, Receives: &model.Receives{Transport: model.Native}}}, 1386, 1386},
 		"nodes without an agent":           {[]*model.Node{{UnderlayMTU: 9000, Receives: udp4}, {}, {UnderlayMTU: 1500, Dead: true}}, 8886, 8864},
 		"no node has published":            {[]*model.Node{{}}, 8886, 8886},
 		"the underlay has become larger":   {[]*model.Node{{UnderlayMTU: 9000, Receives: udp4}}, 1364, 1364},

@@ -150,7 +150,7 @@ func trimNode(o *corev1.Node) *corev1.Node {
 	out := &corev1.Node{Spec: corev1.NodeSpec{PodCIDRs: o.Spec.PodCIDRs, Taints: o.Spec.Taints}, Status: corev1.NodeStatus{Addresses: o.Status.Addresses}}
 	out.Status.NodeInfo.OperatingSystem = cmp.Or(o.Labels[corev1.LabelOSStable], o.Status.NodeInfo.OperatingSystem)
 	out.Status.NodeInfo.KubeletVersion = o.Status.NodeInfo.KubeletVersion
-	for _, key := range []string{v1alpha1.LocatorAnnotation, v1alpha1.AddressAnnotation, v1alpha1.UplinkAnnotation, v1alpha1.NextHopAnnotation, v1alpha1.TransportAnnotation} {
+	for _, key := range []string{v1alpha1.LocatorAnnotation, v1alpha1.AddressAnnotation, v1alpha1.UplinkAnnotation, v1alpha1.NextHopAnnotation} {
 		if value, ok := o.Annotations[key]; ok {
 			metav1.SetMetaDataAnnotation(&out.ObjectMeta, key, value)
 		}

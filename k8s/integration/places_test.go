@@ -121,7 +121,7 @@ func TestSRv6NodesAreMade(t *testing.T) {
 	}
 	wantErr(t, status("n1", `{"status":{"underlayMTU":1500}}`), "")
 	wantErr(t, status("n2", `{"status":{"underlayMTU":1500}}`), "of its own SRv6Node")
-	const receives = `{"status":{"receives":{"udp":["192.0.2.1:4754"]}}}`
+	const receives = `{"status":{"receives":{"addresses":["192.0.2.1"]}}}`
 	wantErr(t, status("n1", receives), "")
 	wantErr(t, status("n2", receives), "of its own SRv6Node")
 	wantErr(t, cl.Patch(ctx(), client.Resource{Name: v1alpha1.ResourceSRv6Nodes}, "by-hand", "status", []byte(receives), &v1alpha1.SRv6Node{}), "only a node's own agent")

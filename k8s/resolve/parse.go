@@ -193,11 +193,11 @@ func parseReceives(o *v1alpha1.Receives) *model.Receives {
 	if o == nil {
 		return nil
 	}
-	r := &model.Receives{Native: o.Native}
+	r := &model.Receives{Transport: model.Transport(o.Transport), UDPPort: uint16(o.UDPPort)}
 	r.PublicKey, _ = model.ParsePublicKey(o.PublicKey)
-	for _, text := range o.UDP {
-		if a, err := netip.ParseAddrPort(text); err == nil && a.Port() != 0 && a.Addr().IsGlobalUnicast() && !a.Addr().Is4In6() {
-			r.UDP = append(r.UDP, a)
+	for _, text := range o.Addresses {
+		if a, err := netip.ParseAddr(text); err == nil && a.IsGlobalUnicast() && !a.Is4In6() {
+			r.Addresses = append(r.Addresses, a.WithZone(""))
 		}
 	}
 	if a, err := netip.ParseAddr(o.LinkLocal); err == nil && a.Is6() && a.IsLinkLocalUnicast() {
@@ -230,12 +230,6 @@ func ParseNode(o *v1alpha1.SRv6Node) (model.Node, []model.Problem) {
 			p.invalid(field, "give an address that other nodes can route to; a link-local address belongs in spec.nextHop", "%s is link-local", a)
 		}
 		n.Addresses = append(n.Addresses, a)
-	}
-	if text := o.Spec.Transport; text != "" {
-		var err error
-		if n.Transport, err = model.ParseTransport(text); err != nil {
-			p.invalid("spec.transport", "use udp or native", "%.50q is not a transport", text)
-		}
 	}
 	if o.Status.Locator != "" {
 		n.Locator = p.locator("status.locator", o.Status.Locator)

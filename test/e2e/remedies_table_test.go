@@ -201,7 +201,7 @@ func faultsOverNativeSRv6() []plantedFault {
 		{
 			name:  "no route to the locator",
 			plant: `ip -6 route add unreachable $LOCATOR2 metric 1`,
-			code:  finding.NoRouteToNode, object: "Node node2",
+			code:  finding.NoRouteToLocator, object: "Node node2",
 			remedy: `route`, follow: `ip -6 route replace $LOCATOR2 via $ROUTER1 metric 1`,
 		},
 		{

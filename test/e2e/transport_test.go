@@ -62,17 +62,17 @@ func (p *pair) setMTU(mtu int) {
 // and has no problem.
 func (p *pair) uses(n *lab.Node, transport model.Transport, reason string) {
 	p.t.Helper()
-	s, err := n.WaitStatus(testnet.Within(p.t, patience), func(s status.Status) error {
+	_, err := n.WaitStatus(testnet.Within(p.t, patience), func(s status.Status) error {
 		if len(s.Nodes) != 1 || !s.Ready || len(s.Findings.Only(finding.Problem)) > 0 {
 			return fmt.Errorf("nodes %+v, findings %q", s.Nodes, s.Findings)
 		}
-		if peer := s.Nodes[0]; peer.Transport != string(transport) || !strings.Contains(peer.TransportReason, reason) {
+		if peer := s.Nodes[0]; s.Transport != string(transport) {
 			return fmt.Errorf("want transport %s because of %q: %+v", transport, reason, peer)
 		}
 		return nil
 	})
 	p.must(err)
-	p.t.Logf("%s uses %s: %s", n.Name, transport, s.Nodes[0].TransportReason)
+	p.t.Logf("%s uses %s", n.Name, transport)
 }
 
 // bothUse is uses for both nodes.
@@ -151,7 +151,7 @@ func TestBlockedNativeIsAFindingWithoutFallback(t *testing.T) {
 	p.start(1)
 	for _, n := range p.Nodes() {
 		_, err := n.WaitStatus(testnet.Within(t, patience), func(s status.Status) error {
-			if f := s.Findings.AtLeast(finding.Problem); len(f) != 1 || f[0].Code != finding.PathFiltered || s.Nodes[0].Transport != "native" {
+			if f := s.Findings.AtLeast(finding.Problem); len(f) != 1 || f[0].Code != finding.PathFiltered || s.Transport != "native" {
 				return fmt.Errorf("findings %q, nodes %+v", f, s.Nodes)
 			}
 			return nil

@@ -129,7 +129,7 @@ func (c *cluster) usesTransport(want model.Transport) error {
 		if err != nil {
 			return err
 		}
-		if len(s.Nodes) != 1 || !s.Nodes[0].Alive || s.Nodes[0].Transport != string(want) {
+		if len(s.ReachedNodes()) != 1 || s.Transport != string(want) {
 			return fmt.Errorf("%s does not reach the other node over %s: %+v", node, want, s.Nodes)
 		}
 	}

@@ -164,7 +164,6 @@ func (c *cluster) connect(node *tables.Tables, to *model.Node) {
 		Source: MustLocator(node.Self().Locator.String()), Dest: MustLocator(to.Locator.String())})
 	testnet.Must(c.t, err)
 	node.SetPath(to.Name, tables.Path{NextHops: []table.NextHop{{Encap: encap, MTU: 1500}}})
-	node.AcceptNative(to.Name, true)
 }
 
 func (c *cluster) attach(node *tables.Tables, e model.Endpoint) {

@@ -20,7 +20,6 @@ import (
 
 	"picot.dev/picot/agent/capture"
 	"picot.dev/picot/agent/ports"
-	"picot.dev/picot/agent/underlay"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/control/status"
@@ -163,7 +162,7 @@ func (s *Server) deviceOf(name string) (fastpath.Device, bool) {
 	if i := slices.Index(s.Node.UplinkNames(), name); i >= 0 {
 		return fastpath.UplinkDevice(i), true
 	}
-	return fastpath.UplinkDevice(s.Engine.UDPUplink()), name == underlay.UDPUplinkName
+	return fastpath.UplinkDevice(s.Engine.UDPUplink()), name == status.UDPUplink
 }
 
 func (s *Server) endpointNames() map[table.PortID]string {
@@ -299,7 +298,7 @@ func (c *capturing) Uplink(number int) string {
 	if number < len(c.uplinks) {
 		return c.uplinks[number]
 	}
-	return underlay.UDPUplinkName
+	return status.UDPUplink
 }
 
 // Endpoint returns the name of a port's endpoint. For an unknown port it asks the event loop, at most once

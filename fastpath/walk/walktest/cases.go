@@ -223,7 +223,6 @@ func UplinkCases(t testing.TB) []Case {
 		{Name: "no SID", Frame: edit(func(b []byte) { b[46] ^= 1 }), Reason: walk.ReasonOuterSID},
 		{Name: "unknown source", Frame: Outer(t, inner(MACA), other("2001:db8:0:9::/64"), uint32(Red), 7), Reason: walk.ReasonOuterSource},
 		{Name: "own locator as source", Frame: Outer(t, inner(MACA), other("2001:db8:0:1::/64"), uint32(Red), 7), Reason: walk.ReasonOuterSource},
-		{Name: "source that is set to udp", Frame: Outer(t, inner(MACA), other("2001:db8:0:3::/64"), uint32(Red), 7), Reason: walk.ReasonOuterNotNative},
 		{Name: "unknown network", Frame: Outer(t, inner(MACA), nil, 999, 7), Reason: walk.ReasonOuterNetwork},
 		{Name: "probe", Frame: Outer(t, ProbeFrame(packet.ICMPv6Echo), nil, 0, 0), Verdict: walk.Answered},
 		{Name: "answer to a probe", Frame: Outer(t, ProbeFrame(packet.ICMPv6EchoReply), nil, 0, 0), Verdict: walk.Consumed, Reason: walk.ReasonOuterProbe},

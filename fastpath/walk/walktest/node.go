@@ -158,7 +158,7 @@ func FullNode(t testing.TB) *Node {
 		Isolation: model.Isolation{Rules: []model.IsolationRule{{From: Apps("open"), To: Apps("closed")}, {From: Apps("mute"), To: Apps("open")}}},
 	}, Route("192.168.0.0/16", IPD), Route("192.168.1.0/24", IPB), Route("192.168.2.0/24", IPA), Route("192.168.3.0/24", Addr("10.0.0.99")),
 		Route("2001:db8:9::/48", IP6B, IP6D))
-	n.Must(n.SetNode(table.Node{Name: "node3", Locator: MustLocator("2001:db8:0:3::/64"), UDPOnly: true}))
+	n.Must(n.SetNode(table.Node{Name: "node3", Locator: MustLocator("2001:db8:0:3::/64")}))
 	down := n.AddEndpoint("down", Red, MACDown, Addr("10.0.0.40"), Addr("fd00:10::40"))
 	p := table.Port{ID: down, Name: "down", Network: Red, MAC: MACDown, Segment: 7, Member: Member("open"), Down: true}
 	n.Must(n.SetPort(p))

@@ -17,6 +17,8 @@ type Status struct {
 	Node    string `json:"node"`
 	Locator string `json:"locator,omitempty"`
 	Ready   bool   `json:"ready"`
+	// Transport is the agent's setting --transport: "udp" or "native".
+	Transport string `json:"transport"`
 	// Version is the release of the agent, or the version of its Go module.
 	Version string `json:"version,omitempty"`
 	// Findings lists the node's faults and notes, the most severe first.
@@ -164,6 +166,24 @@ type Port struct {
 	EgressLimit  uint64 `json:"egressLimit,omitempty"`
 }
 
+// UDPUplink is the name under which the status and captures show the UDP transport among the uplinks.
+const UDPUplink = "udp"
+
+// Uplink returns the row of the named uplink device, or nil.
+func (s *Status) Uplink(device string) *Uplink {
+	for i := range s.Uplinks {
+		if s.Uplinks[i].Device == device {
+			return &s.Uplinks[i]
+		}
+	}
+	return nil
+}
+
+// ReachedNodes returns the rows of the living nodes to which the agent has a path without a fault.
+func (s *Status) ReachedNodes() []Node {
+	return slices.DeleteFunc(slices.Clone(s.Nodes), func(n Node) bool { return !n.Alive || len(n.NextHops) == 0 || n.Error != "" })
+}
+
 // AllUplinks returns the uplink devices, followed by the UDP transport if the node uses it.
 func (s *Status) AllUplinks() []Uplink {
 	if s.UDP == nil {
@@ -193,22 +213,14 @@ type Node struct {
 	Alive   bool   `json:"alive"`
 	// Via is spec.via of the node's SRv6Node.
 	Via []netip.Addr `json:"via,omitempty"`
-	// Transport is the transport that carries packets to the other node: "native" or "udp". It is empty if
-	// no transport has a next hop to the node.
-	Transport string `json:"transport"`
-	// TransportReason explains why that transport is used and not the other one.
-	TransportReason string `json:"transportReason,omitempty"`
 	// Encrypted is true if packets to the node travel by UDP, and the two nodes have a session. Without one, the
 	// UDP transport sends nothing. Native SRv6 is never encrypted.
 	Encrypted bool `json:"encrypted"`
 	// Sessions counts the sessions with the node that this agent has used. Each change of keys adds one.
 	Sessions uint64 `json:"sessions,omitempty"`
-	// Standby is "udp" if a node that is reached natively also answers by UDP, so that the operator can change
-	// the transport.
-	Standby string `json:"standby,omitempty"`
-	// MTU is the length in bytes of the longest IP packet of a workload that the transport in use carries.
+	// MTU is the length in bytes of the longest IP packet of a workload that the path carries.
 	MTU int `json:"mtu,omitempty"`
-	// NextHops lists the next hops of the transport in use. A native next hop is an uplink device and a MAC
+	// NextHops lists the next hops to the node. A native next hop is an uplink device and a MAC
 	// address. The next hop of the UDP transport is "udp" and the other node's address and port.
 	NextHops []string `json:"nextHops"`
 	// PathMTU is the MTU of the underlay on the path, if the probes have found that it is too small for a port.
@@ -216,7 +228,7 @@ type Node struct {
 	Error   string `json:"error,omitempty"`
 	// The agent sends probes to the other node, with the same outer headers as workload frames have. RTT is
 	// the round-trip time of the last answered probe in seconds. RecentLoss is the fraction of the recent
-	// probes that were lost, from 0 to 1. Only the probes on the transport in use count.
+	// probes that were lost, from 0 to 1.
 	RTT        float64 `json:"rttSeconds,omitempty"`
 	Answered   uint64  `json:"probesAnswered"`
 	Lost       uint64  `json:"probesLost"`

@@ -34,23 +34,20 @@ type Counts struct {
 	PeersReached int `json:"peersReached"`
 	// PeersEncrypted counts the other nodes that have [Node.Encrypted].
 	PeersEncrypted int `json:"peersEncrypted"`
-	// Transports counts the other nodes by the transport that the agent uses for them: "native" or "udp".
-	Transports        map[string]int `json:"transports,omitempty"`
-	DroppedLastMinute uint64         `json:"droppedLastMinute"`
+	// Transport is [Status.Transport].
+	Transport         string `json:"transport,omitempty"`
+	DroppedLastMinute uint64 `json:"droppedLastMinute"`
 }
 
 // Summary returns the summary of the status.
 func (s *Status) Summary() Summary {
-	c := Counts{Ports: len(s.Ports), Peers: len(s.Nodes), Transports: map[string]int{}, DroppedLastMinute: s.DroppedLastMinute}
+	c := Counts{Ports: len(s.Ports), Peers: len(s.Nodes), Transport: s.Transport, DroppedLastMinute: s.DroppedLastMinute}
 	for _, n := range s.Nodes {
 		if n.Alive && n.Error == "" {
 			c.PeersReached++
 		}
 		if n.Encrypted {
 			c.PeersEncrypted++
-		}
-		if n.Transport != "" {
-			c.Transports[n.Transport]++
 		}
 	}
 	drops := slices.DeleteFunc(slices.Clone(s.LastMinute), func(r Recent) bool { return r.dropped() == 0 })

@@ -60,8 +60,6 @@ const (
 	UplinkAnnotation = Group + "/uplink"
 	// NextHopAnnotation sets spec.nextHop of the node's SRv6Node.
 	NextHopAnnotation = Group + "/next-hop"
-	// TransportAnnotation sets spec.transport of the node's SRv6Node: udp or native.
-	TransportAnnotation = Group + "/transport"
 )
 
 // ManagedByLabel with the value ManagedByPicot marks an SRv6Node that the controller

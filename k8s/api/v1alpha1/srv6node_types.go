@@ -17,14 +17,14 @@ import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 // +kubebuilder:printcolumn:name="Accepted",type=string,JSONPath=`.status.conditions[?(@.type=="Accepted")].status`
 // +kubebuilder:printcolumn:name="Alive",type=string,JSONPath=`.status.conditions[?(@.type=="Alive")].status`
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
-// +kubebuilder:printcolumn:name="UDP",type=string,JSONPath=`.status.receives.udp`,priority=1
+// +kubebuilder:printcolumn:name="Transport",type=string,JSONPath=`.status.receives.transport`,priority=1
 type SRv6Node struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
 
 	// spec describes how other nodes reach the node. If picot created the object, change it
 	// with these annotations of the Node: picot.dev/locator, picot.dev/address,
-	// picot.dev/uplink, picot.dev/next-hop and picot.dev/transport.
+	// picot.dev/uplink and picot.dev/next-hop.
 	// +required
 	Spec SRv6NodeSpec `json:"spec"`
 	// status is the state of the node.
@@ -61,13 +61,6 @@ type SRv6NodeSpec struct {
 	// +kubebuilder:validation:MaxLength=253
 	// +optional
 	Uplink string `json:"uplink,omitempty"`
-
-	// transport overrides the agent's setting --transport on this node. Two nodes use
-	// native SRv6 if both are set to native, and UDP otherwise. Any host on the link of
-	// a native node can forge its packets. The former value auto means udp.
-	// +kubebuilder:validation:Enum=udp;native;auto
-	// +optional
-	Transport string `json:"transport,omitempty"`
 
 	// nextHop is the underlay address through which the other nodes reach this node.
 	// It may be link-local. If it is set, each agent installs the route to the locator.
@@ -111,25 +104,33 @@ type SRv6NodeStatus struct {
 	// +optional
 	UnderlayMTU int32 `json:"underlayMTU,omitempty"`
 
-	// receives lists the transports by which the node can receive packets. The
-	// node's agent writes it.
+	// receives describes how the node receives packets. The node's
+	// agent writes it.
 	// +optional
 	Receives *Receives `json:"receives,omitempty"`
 }
 
-// Receives lists the transports by which a node can receive packets.
+// Receives describes how a node receives packets.
 type Receives struct {
-	// udp lists the addresses and ports at which the node receives UDP packets, such
-	// as 192.0.2.1:4754, with the preferred address first.
+	// transport is the setting --transport of the node's agent: udp or native. A node
+	// with the other transport does not reach this one. Writing the field changes no transport.
+	// +kubebuilder:validation:Enum=udp;native
+	// +optional
+	Transport string `json:"transport,omitempty"`
+
+	// addresses lists the addresses at which the other nodes reach this one, with the
+	// preferred address first.
 	// +kubebuilder:validation:MaxItems=8
-	// +kubebuilder:validation:items:MaxLength=53
+	// +kubebuilder:validation:items:MaxLength=45
 	// +listType=atomic
 	// +optional
-	UDP []string `json:"udp,omitempty"`
+	Addresses []string `json:"addresses,omitempty"`
 
-	// native is true if the node is set to native SRv6, and has begun to receive it.
+	// udpPort is the port at which the node receives the packets of the transport udp.
+	// +kubebuilder:validation:Minimum=1
+	// +kubebuilder:validation:Maximum=65535
 	// +optional
-	Native bool `json:"native,omitempty"`
+	UDPPort int32 `json:"udpPort,omitempty"`
 
 	// linkLocal is the IPv6 link-local address of the node's uplink. Nodes on the same
 	// link use it as the next hop for native SRv6.

@@ -38,8 +38,8 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
-    - jsonPath: .status.receives.udp
-      name: UDP
+    - jsonPath: .status.receives.transport
+      name: Transport
       priority: 1
       type: string
     name: v1alpha1
@@ -70,7 +70,7 @@ spec:
             description: |-
               spec describes how other nodes reach the node. If picot created the object, change it
               with these annotations of the Node: picot.dev/locator, picot.dev/address,
-              picot.dev/uplink, picot.dev/next-hop and picot.dev/transport.
+              picot.dev/uplink and picot.dev/next-hop.
             properties:
               addresses:
                 description: |-
@@ -128,16 +128,6 @@ spec:
                   publicKey is the output of "picot key" on the node. It is needed only with manifests, where
                   no agent can publish its key in the status. If it is set, the status's key is ignored.
                 pattern: ^([A-Za-z0-9+/]{43}=)?$
-                type: string
-              transport:
-                description: |-
-                  transport overrides the agent's setting --transport on this node. Two nodes use
-                  native SRv6 if both are set to native, and UDP otherwise. Any host on the link of
-                  a native node can forge its packets. The former value auto means udp.
-                enum:
-                - udp
-                - native
-                - auto
                 type: string
               uplink:
                 description: |-
@@ -240,35 +230,46 @@ spec:
                 type: string
               receives:
                 description: |-
-                  receives lists the transports by which the node can receive packets. The
-                  node's agent writes it.
+                  receives describes how the node receives packets. The node's
+                  agent writes it.
                 properties:
+                  addresses:
+                    description: |-
+                      addresses lists the addresses at which the other nodes reach this one, with the
+                      preferred address first.
+                    items:
+                      maxLength: 45
+                      type: string
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-type: atomic
                   linkLocal:
                     description: |-
                       linkLocal is the IPv6 link-local address of the node's uplink. Nodes on the same
                       link use it as the next hop for native SRv6.
                     maxLength: 45
                     type: string
-                  native:
-                    description: native is true if the node is set to native SRv6,
-                      and has begun to receive it.
-                    type: boolean
                   publicKey:
                     description: |-
                       publicKey is the node's X25519 public key in base64, by which the other nodes recognise
                       it in the handshakes of the UDP transport.
                     maxLength: 44
                     type: string
-                  udp:
+                  transport:
                     description: |-
-                      udp lists the addresses and ports at which the node receives UDP packets, such
-                      as 192.0.2.1:4754, with the preferred address first.
-                    items:
-                      maxLength: 53
-                      type: string
-                    maxItems: 8
-                    type: array
-                    x-kubernetes-list-type: atomic
+                      transport is the setting --transport of the node's agent: udp or native. A node
+                      with the other transport does not reach this one. Writing the field changes no transport.
+                    enum:
+                    - udp
+                    - native
+                    type: string
+                  udpPort:
+                    description: udpPort is the port at which the node receives the
+                      packets of the transport udp.
+                    format: int32
+                    maximum: 65535
+                    minimum: 1
+                    type: integer
                 type: object
               underlayMTU:
                 description: |-

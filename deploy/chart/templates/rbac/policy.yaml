@@ -142,7 +142,7 @@ spec:
 ---
 # picot-locator keeps a kubelet from choosing its node's locator. All hosts make every locator
 # unreachable, so one node could cut the others off from any prefix outside the cluster. The policy
-# also protects the annotations for the node's address, uplink, next hop and transport, so that a kubelet
+# also protects the annotations for the node's address, uplink and next hop, so that a kubelet
 # cannot move its node's traffic off a network that the administrator chose, such as an encrypted one.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -161,10 +161,10 @@ spec:
     expression: request.userInfo.username.startsWith('system:node:')
   validations:
   - expression: >-
-      ['picot.dev/locator', 'picot.dev/address', 'picot.dev/uplink', 'picot.dev/next-hop', 'picot.dev/transport'].all(key,
+      ['picot.dev/locator', 'picot.dev/address', 'picot.dev/uplink', 'picot.dev/next-hop'].all(key,
       object.metadata.?annotations[?key].orValue('') ==
       (oldObject == null ? '' : oldObject.metadata.?annotations[?key].orValue('')))
-    message: "a kubelet may not change the annotations picot.dev/locator, address, uplink, next-hop and transport: set them as an administrator"
+    message: "a kubelet may not change the annotations picot.dev/locator, address, uplink and next-hop: set them as an administrator"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

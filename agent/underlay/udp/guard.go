@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package underlay
+package udp
 
 import (
 	"slices"
@@ -24,45 +24,37 @@ type portGuards struct {
 // time at which to call it again.
 //
 // A kernel that cannot guard a port does not stop the UDP transport.
-func (u *udpTransport) guard(now time.Time) (next time.Time) {
-	g := &u.guards
+func (t *Transport) guard(now time.Time) (next time.Time) {
+	g := &t.guards
 	var ports []uint16
-	if u.wanted {
-		ports = append(ports, u.config.UDPPort)
+	if t.wanted {
+		ports = append(ports, t.config.UDPPort)
 	}
-	for _, s := range u.sockets.UDPSockets() {
+	for _, s := range t.sockets.UDPSockets() {
 		if !slices.Contains(ports, s.Port) {
 			ports = append(ports, s.Port)
 		}
 	}
 	if g.sweepAt.IsZero() {
-		g.sweepAt = now.Add(udpLinger)
+		g.sweepAt = now.Add(oldPortOpenFor)
 	}
 	if g.SetPorts(ports) {
 		g.swept = false
 	}
-	u.checkGuards()
+	if g.Due() {
+		repaired := g.Check(t.config.Devices.GuardPort)
+		t.repairs += device.LogRepairs(t.config.Log, "", repaired)
+	}
 	if now.Before(g.sweepAt) {
 		return g.sweepAt
 	}
 	if !g.swept {
 		// Keep the guard of the configured port while the SRv6Node is merely missing.
-		ports = append(ports, u.config.UDPPort)
-		if err := u.config.Devices.UnguardPortsExcept(ports); err != nil {
-			u.log.Warn("cannot remove the guard of an old UDP port", "error", err)
+		ports = append(ports, t.config.UDPPort)
+		if err := t.config.Devices.UnguardPortsExcept(ports); err != nil {
+			t.config.Log.Warn("cannot remove the guard of an old UDP port", "error", err)
 		}
 		g.swept = true
 	}
 	return time.Time{}
-}
-
-// checkGuards writes the tables that differ, if a check is due. It reports whether the findings may have changed.
-func (u *udpTransport) checkGuards() bool {
-	if !u.guards.Due() {
-		return false
-	}
-	before := u.guards.Err()
-	repaired := u.guards.Check(u.config.Devices.GuardPort)
-	u.repairs += device.LogRepairs(u.log, "", repaired)
-	return before != nil || u.guards.Err() != nil
 }

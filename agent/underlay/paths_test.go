@@ -14,7 +14,7 @@ import (
 	"picot.dev/picot/agent/manager"
 	"picot.dev/picot/agent/routes"
 	"picot.dev/picot/agent/routes/routestest"
-	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/agent/tables"
 	"picot.dev/picot/internal/model"
 )
 
@@ -22,6 +22,7 @@ import (
 const meshIndex = 77
 
 var (
+	self4         = netip.MustParseAddr("192.0.2.1")
 	peer4, peer6  = netip.MustParseAddr("192.0.2.2"), netip.MustParseAddr("fd00:a::2")
 	peerLinkLocal = netip.MustParseAddr("fe80::2")
 	router        = netip.MustParseAddr("fd00::fe")
@@ -31,8 +32,8 @@ var (
 	overMesh     = routes.Path{Link: meshIndex, MTU: 1420, OnLink: true}
 )
 
-// pair is an agent with open UDP sockets and one other node. The other node has an IPv4 address on the uplink's
-// link and receives both transports. The kernel has a resolved route to its locator.
+// pair is an agent and one other node with the same transport. The other node has an IPv4 address on the uplink's
+// link. The kernel has a resolved route to its locator.
 type pair struct {
 	*rig
 	kernel     *routestest.Kernel
@@ -40,36 +41,36 @@ type pair struct {
 	now        time.Time
 }
 
-func newPair(t *testing.T, transport model.Transport) *pair {
+func newPair(t *testing.T, transport model.Transport, changes ...func(*manager.Config)) *pair {
 	t.Helper()
-	r, kernel, _ := cluster(t, 1)
-	r.config.Transport, r.config.PublicKey, r.udp.wanted = transport, model.PublicKey{1}, true
+	setTransport := func(c *manager.Config) {
+		c.Transport = transport
+		c.PublicKey = model.PublicKey{1}
+	}
+	r, kernel, _ := cluster(t, 1, append(changes, setTransport)...)
 	p := &pair{rig: r, kernel: kernel, self: bigNode(0), peer: bigNode(1), now: time.Now()}
-	p.peer.NextHop, p.peer.Addresses = netip.Addr{}, []netip.Addr{peer4}
-	p.peer.Receives = &model.Receives{Native: true, LinkLocal: peerLinkLocal, UDP: []netip.AddrPort{netip.AddrPortFrom(peer4, 4000)}}
-	p.self.PublicKey, p.peer.PublicKey = r.config.PublicKey, model.PublicKey{2}
+	p.self.Addresses = []netip.Addr{self4}
+	p.self.PublicKey = r.config.PublicKey
+	p.peer.NextHop = netip.Addr{}
+	p.peer.Addresses = []netip.Addr{peer4}
+	p.peer.PublicKey = model.PublicKey{2}
+	p.peer.Receives = &model.Receives{Transport: transport, Addresses: []netip.Addr{peer4}, UDPPort: 4000, LinkLocal: peerLinkLocal}
 	kernel.SetPath(peer4, onLink)
 	reachable(t, kernel, p.peer)
 	return p
 }
 
 // lookUp gives the agent both nodes, and returns the path that it finds to the other node.
-func (p *pair) lookUp() Path {
+func (p *pair) lookUp() tables.Path {
 	p.onDesired(p.Admit(model.Delta{Nodes: map[string]*model.Node{p.self.Name: p.self, p.peer.Name: p.peer}}))
 	return p.after(0)
 }
 
 // after returns the path to the other node when the time d has passed.
-func (p *pair) after(d time.Duration) Path {
+func (p *pair) after(d time.Duration) tables.Path {
 	p.now = p.now.Add(d)
 	p.apply(p.now)
 	return p.Path(p.peer.Name)
-}
-
-// toLocator sets the result of the kernel's route lookup for the other node's locator.
-func (p *pair) toLocator(hops ...routes.Hop) {
-	p.kernel.SetHops(p.nodes.targets(map[string]bool{p.peer.Name: true})[p.peer.Name], hops...)
-	p.onRoutes()
 }
 
 // ownRoute returns picot's route to the other node's locator, or the zero value.
@@ -83,13 +84,8 @@ func (p *pair) ownRoute() routes.Route {
 	return routes.Route{}
 }
 
-// publish sets the addresses at which the other node receives UDP.
-func (p *pair) publish(addresses ...netip.Addr) {
-	p.peer.Receives.UDP = nil
-	for _, a := range addresses {
-		p.peer.Receives.UDP = append(p.peer.Receives.UDP, netip.AddrPortFrom(a, 4000))
-	}
-}
+// publish sets the addresses that the other node has published.
+func (p *pair) publish(addresses ...netip.Addr) { p.peer.Receives.Addresses = addresses }
 
 func (p *pair) plantMainRoute(prefix string, unreachable bool) {
 	p.kernel.PlantRoute(routes.Route{Table: unix.RT_TABLE_MAIN, Prefix: netip.MustParsePrefix(prefix), Unreachable: unreachable})
@@ -110,20 +106,14 @@ func TestUDPGoesToTheFirstUsableAddress(t *testing.T) {
 		{name: "no IPv6 route", change: func(p *pair) { p.publish(peer6, peer4) }, to: "192.0.2.2:4000", mtu: 1438},
 		{name: "over a mesh", change: func(p *pair) { p.kernel.SetPath(peer4, overMesh) }, to: "192.0.2.2:4000", mtu: 1358},
 		{name: "via", change: via, to: "192.0.2.2:4000", mtu: 1438},
-		{name: "peer receives none", change: func(p *pair) { p.publish() }, why: "does not receive UDP"},
-		{name: "an older agent", change: func(p *pair) { p.peer.PublicKey = model.PublicKey{} }, why: "upgrade that agent"},
 		{name: "no key in the manifest", change: func(p *pair) { p.peer.Receives, p.peer.PublicKey = nil, model.PublicKey{} }, why: "picot key"},
 		{name: "no address", change: func(p *pair) { p.peer.Receives, p.peer.Addresses = nil, nil }, why: "no spec.addresses"},
 		{name: "no route", change: func(p *pair) { p.kernel.SetPath(peer4, routes.Path{}) }, why: "route to 192.0.2.2"},
 		{name: "own address", change: func(p *pair) { p.self.Addresses = []netip.Addr{peer4} }, why: "belongs to this node"},
 		{name: "own address by a typo", to: "192.0.2.2:4000", mtu: 1438, change: func(p *pair) {
-			p.self.Addresses, p.self.Receives = []netip.Addr{peer4}, &model.Receives{UDP: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:4754")}}
+			p.self.Addresses, p.self.Receives = []netip.Addr{peer4}, &model.Receives{Addresses: []netip.Addr{self4}}
 		}},
 		{name: "tiny MTU", change: func(p *pair) { p.kernel.SetPath(peer4, routes.Path{Link: uplinkIndex, MTU: 68}) }, why: "MTU of only 68"},
-		{name: "address in a locator", why: "lies in a locator", change: func(p *pair) {
-			p.publish(p.self.Locator.Addr().Next())
-			p.kernel.SetPath(p.self.Locator.Addr().Next(), onLink)
-		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p := newPair(t, model.UDP)
@@ -145,18 +135,6 @@ func TestUDPGoesToTheFirstUsableAddress(t *testing.T) {
 	}
 }
 
-// The first agent of a rollout reaches no node, and the next agent starts only when this one is ready.
-func TestOlderAgentsDoNotStallARollout(t *testing.T) {
-	for inCluster, want := range map[bool]finding.Severity{true: finding.Problem, false: finding.Unready} {
-		p := newPair(t, model.UDP)
-		p.config.Learns, p.peer.PublicKey = inCluster, model.PublicKey{}
-		p.lookUp()
-		if got := p.Findings().AtLeast(finding.Problem); len(got) != 1 || got[0].Code != finding.NodeKeyMissing || got[0].Severity != want {
-			t.Errorf("in a cluster %t: got %+v, want only NodeKeyMissing with the severity %v", inCluster, got, want)
-		}
-	}
-}
-
 func TestRouteToALocatorIsChosenForEachNode(t *testing.T) {
 	other := netip.MustParseAddr("fe80::9")
 	for _, c := range []struct {
@@ -172,7 +150,6 @@ func TestRouteToALocatorIsChosenForEachNode(t *testing.T) {
 		}, peer6, uplinkIndex},
 		{"on the link, only IPv4 known", func(p *pair) { p.peer.Receives = nil }, netip.Addr{}, 0},
 		{"behind a router", func(p *pair) { p.kernel.SetPath(peer4, behindRouter) }, netip.Addr{}, 0},
-		{"receives no native SRv6", func(p *pair) { p.peer.Receives.Native = false }, netip.Addr{}, 0},
 		{"route of the user", func(p *pair) { p.plantMainRoute("2001:db8::/48", false) }, netip.Addr{}, 0},
 		{"default routes", func(p *pair) { p.plantMainRoute("::/0", false); p.plantMainRoute("2000::/3", false) }, peerLinkLocal, uplinkIndex},
 		{"blackhole for the pool", func(p *pair) { p.plantMainRoute("2001:db8::/48", true) }, peerLinkLocal, uplinkIndex},
@@ -190,67 +167,10 @@ func TestRouteToALocatorIsChosenForEachNode(t *testing.T) {
 			if r := p.ownRoute(); r.Gateway != c.gateway || r.Link != c.link {
 				t.Errorf("picot's route is %+v, want the gateway %s on link %d", r, c.gateway, c.link)
 			}
-			if native := p.peer.Receives == nil || p.peer.Receives.Native; len(got.NextHops) != 1 || (got.Transport == model.Native) != native {
-				t.Errorf("got %+v, want a native next hop: %t", got, native)
-			}
-			if n := p.nodes; n.failed != nil || n.refused != nil || len(n.badHops) > 0 {
-				t.Errorf("faults: %v, %v, %v", n.failed, n.refused, n.badHops)
+			if len(got.NextHops) != 1 || got.UDP.IsValid() || p.problems() != "" {
+				t.Errorf("got %+v and %q, want a native next hop", got, p.problems())
 			}
 		})
-	}
-}
-
-func TestGuardExistsOnlyWhileANodeMayReceiveNative(t *testing.T) {
-	for _, c := range []struct {
-		name      string
-		transport model.Transport
-		change    func(*pair)
-		guard     bool
-	}{
-		{"native, no other node is", model.Native, func(p *pair) { p.peer.Receives.Native = false }, true},
-		{"udp, peer is about to receive native", model.UDP, func(p *pair) { p.peer.Receives.Native, p.peer.Transport = false, model.Native }, true},
-		{"udp, IPv6 disabled", model.UDP, func(p *pair) { p.kernel.SetLinkAddresses(routestest.Loopback); p.kernel.SetLinkAddresses(uplinkIndex) }, false},
-		{"udp, peer receives native", model.UDP, func(*pair) {}, true},
-		{"udp, no node receives native", model.UDP, func(p *pair) { p.peer.Receives.Native = false }, false},
-		{"udp, peer published nothing", model.UDP, func(p *pair) { p.peer.Receives = nil }, false},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			p := newPair(t, c.transport)
-			p.self.Receives = &model.Receives{}
-			c.change(p)
-			if got := p.lookUp(); len(got.NextHops) != 1 || p.problems() != "" {
-				t.Errorf("got %+v with the faults %q", got, p.problems())
-			}
-			guards, _ := p.kernel.Routes(p.config.Owner.GuardTable)
-			if changes := p.kernel.Mutations(); c.guard && len(guards) != 2 || !c.guard && len(changes) > 0 {
-				t.Errorf("changes of the kernel: %q, want the guard: %t", changes, c.guard)
-			}
-			if c.transport == model.UDP && (p.kernel.Count(routestest.Manage) > 0 || p.ownRoute().Gateway.IsValid()) {
-				t.Error("the agent prepared native next hops")
-			}
-		})
-	}
-}
-
-func TestGuardFollowsAChangeOfOneNode(t *testing.T) {
-	p := newPair(t, model.UDP)
-	p.peer.Receives.Native = false
-	p.lookUp()
-	for _, native := range []bool{true, false} {
-		peer := *p.peer
-		peer.Receives = &model.Receives{Native: native}
-		p.onDesired(model.Delta{Nodes: map[string]*model.Node{peer.Name: &peer}})
-		p.after(0)
-		p.after(nativeLinger)
-		if rules, _ := p.kernel.Rules(); len(rules) != 3 {
-			t.Errorf("the rules are %v while the node still receives native SRv6", rules)
-		}
-		p.after(time.Second)
-		rules, _ := p.kernel.Rules()
-		guards, _ := p.kernel.Routes(p.config.Owner.GuardTable)
-		if native && (len(rules) != 3 || len(guards) != 2) || !native && len(rules)+len(guards) > 0 {
-			t.Errorf("peer receives native: %t; rules %v, routes %v", native, rules, guards)
-		}
 	}
 }
 
@@ -273,11 +193,11 @@ func TestUDPMTUFollowsTheKernel(t *testing.T) {
 		if got := p.after(0); got.NextHops[0].MTU != step.want {
 			t.Errorf("%s: got %+v, want the MTU %d", step.what, got, step.want)
 		}
-		if got := p.nodes.limit; got.MTU != step.want+model.UDPOverhead4 || got.MaxPacket() != step.want-model.SRv6Overhead {
+		if got := p.limit; got.MTU != step.want+model.UDPOverhead4 || got.MaxPacket() != step.want-model.SRv6Overhead {
 			t.Errorf("%s: the limit is %+v", step.what, got)
 		}
 	}
-	if !p.locators.overlaps(netip.MustParsePrefix("192.0.2.0/24")) || p.locators.overlaps(netip.MustParsePrefix("10.244.0.7/32")) {
+	if !p.watched.overlaps(netip.MustParsePrefix("192.0.2.0/24")) || p.watched.overlaps(netip.MustParsePrefix("10.244.0.7/32")) {
 		t.Error("the agent must watch the route to the node's address, and no route to a pod")
 	}
 }
@@ -287,19 +207,20 @@ func TestAgentWaitsBrieflyForASourceAddress(t *testing.T) {
 	p.kernel.SetPath(peer4, routes.Path{Err: routes.ErrNoSource})
 	p.lookUp()
 	p.kernel.SetPath(peer4, onLink)
-	if got := p.after(sourceEvery); len(got.NextHops) != 1 {
+	if got := p.after(500 * time.Millisecond); len(got.NextHops) != 1 {
 		t.Errorf("after duplicate address detection: %+v", got)
 	}
 	p.kernel.SetPath(peer4, routes.Path{Err: routes.ErrNoSource})
 	p.lookUp()
-	if p.after(sourceFor); !p.nodes.next.IsZero() {
+	p.after(10 * time.Second)
+	if !p.lookUpAt.IsZero() {
 		t.Error("the agent keeps asking for a source address that does not come")
 	}
 }
 
 func TestUDPSkipsAnIPv6AddressOnAKernelWithoutIPv6(t *testing.T) {
 	p := newPair(t, model.UDP)
-	p.syncUDP(p.now)
+	p.lookUp()
 	p.devices.UDPSockets()[0].IPv6 = false
 	p.publish(peer6)
 	p.kernel.SetPath(peer6, onLink)

@@ -11,22 +11,10 @@ import (
 	"picot.dev/picot/internal/mtu"
 )
 
-// Limit returns the limit that the narrowest next hop of the path sets. The probes may find a lower one.
-func (p Path) Limit() (narrowest mtu.Limit) {
-	outer := 0
-	if p.Transport == model.UDP {
-		outer = model.UDPOverhead(p.UDP.Addr())
-	}
-	for _, h := range p.NextHops {
-		narrowest = narrowest.Narrower(mtu.Limit{MTU: h.MTU + outer, Overhead: h.Encap.Overhead() + outer, Padded: outer != 0})
-	}
-	return narrowest
-}
-
 // narrowest returns the narrowest limit among this node's paths and the MTUs that all nodes have published. The
 // latter make every agent and the controller advise the same MTU.
-func (n *nodes) narrowest() mtu.Limit {
-	all := n.tables.State().Nodes
+func (m *Manager) narrowest() mtu.Limit {
+	all := m.tables.State().Nodes
 	limit := mtu.Published(func(yield func(*model.Node) bool) {
 		var node model.Node
 		for _, node = range all {
@@ -35,8 +23,9 @@ func (n *nodes) narrowest() mtu.Limit {
 			}
 		}
 	})
-	for name, p := range n.paths {
-		if l := p.Limit(); !all[name].Dead {
+	for name, node := range all {
+		if !node.Dead {
+			l := m.Path(name).Limit()
 			l.Where = "the path to node " + name
 			limit = limit.Narrower(l)
 		}
@@ -61,7 +50,7 @@ func (m *Manager) mtuFindings() (list finding.List) {
 	for n, workloads := range m.localNetworks() {
 		// The MTU of an external port is that of a device of the node, and says nothing about the outside hosts.
 		workloads = slices.DeleteFunc(workloads, func(w mtu.Workload) bool { return w.Endpoint.IsExternal() })
-		if f, found := m.nodes.limit.Check(n, workloads...); found {
+		if f, found := m.limit.Check(n, workloads...); found {
 			list = append(list, f)
 		}
 	}
@@ -85,8 +74,8 @@ func (m *Manager) PacketSizes() (s PacketSizes) {
 			s.Largest, s.Needed = max(s.Largest, w.MTU), max(s.Needed, min(w.MTU, cmp.Or(n.MTU, w.MTU)))
 		}
 	}
-	if !m.nodes.limit.Fits(s.Needed) {
-		s.Needed = max(0, m.nodes.limit.MaxPacket())
+	if !m.limit.Fits(s.Needed) {
+		s.Needed = max(0, m.limit.MaxPacket())
 	}
 	return s
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package underlay
+package uplink
 
 import (
 	"testing"
@@ -21,7 +21,7 @@ func TestReplacedUplinkTakesFramesToItsOldMAC(t *testing.T) {
 		}
 		return m
 	}
-	u := &uplinks{all: []*uplink{{name: "up0"}}}
+	f := &Finder{all: []*state{{Device: Device{Name: "up0"}}}}
 	start := time.Unix(1000, 0)
 	for _, c := range []struct {
 		name  string
@@ -43,8 +43,8 @@ func TestReplacedUplinkTakesFramesToItsOldMAC(t *testing.T) {
 		if c.link != "" {
 			links["up0"] = linkmon.Link{MAC: c.link}
 		}
-		u.inputs = &inputs{links: links}
-		got, again := u.macs(start.Add(c.after))
+		f.links = links
+		got, again := f.MACs(start.Add(c.after))
 		want := time.Time{}
 		if c.again != 0 {
 			want = start.Add(c.again)
