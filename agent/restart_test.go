@@ -148,9 +148,9 @@ func TestLeftoversOfEarlierLivesAreRecognised(t *testing.T) {
 			return xdp.AttachOptions{IfIndex: index, Kind: xdp.Workload, Queues: 1, Name: name}
 		}
 		w.devices.Plant(workload(101, "v1"), true)
-		generic := workload(102, "v2")
-		generic.Mode = xdp.Generic
-		w.devices.Plant(generic, false)
+		otherMode := workload(102, "v2")
+		otherMode.Mode = xdp.TC
+		w.devices.Plant(otherMode, false)
 		w.devices.Plant(workload(109, "v9"), true)
 		w.devices.Plant(xdp.AttachOptions{
 			IfIndex: uplinkIndex, Kind: xdp.Uplink, Queues: 1, Name: uplinkName, Locator: netip.MustParsePrefix("2001:db8:dead::/64"),

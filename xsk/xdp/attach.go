@@ -95,56 +95,41 @@ func attachFresh(o *AttachOptions, dev *device, dir string) (*Program, error) {
 	if len(dev.programs) > 0 {
 		return nil, foreignError(dev)
 	}
-	objs, l, mode, err := attachAnyMode(o, dev)
+	objs, l, err := attachMode(o, o.Mode)
 	if err != nil {
-		return nil, err
+		return nil, explainAttach(o, dev, err)
 	}
 	if _, err := keepPins(dir, objs, l); err != nil {
 		return nil, errors.Join(fmt.Errorf("attach %s: %w", dev.name, err),
 			detach(l), l.Close(), objs.close(), clearDir(dir))
 	}
-	return newProgram(o, dir, objs, l, mode, false), nil
+	return newProgram(o, dir, objs, l, o.Mode, false), nil
 }
 
-func attachAnyMode(o *AttachOptions, dev *device) (*objects, hook, Mode, error) {
-	objs, l, err := attachMode(o, o.Mode)
-	if err == nil {
-		return objs, l, o.Mode, nil
-	}
+// explainAttach returns the error for a program that the kernel has refused to attach.
+func explainAttach(o *AttachOptions, dev *device, err error) error {
 	if errors.Is(err, unix.EBUSY) || errors.Is(err, unix.EEXIST) {
 		// The kernel reports that the device already has an XDP program. Query the device again to name that
 		// program in the error, because another process may have attached it after the first query.
 		if now, qerr := queryDevice(o.IfIndex); qerr == nil && len(now.programs) > 0 {
-			return nil, nil, 0, foreignError(now)
+			return foreignError(now)
 		}
 	}
 	if o.Mode != Native {
-		return nil, nil, 0, fmt.Errorf("attach to %s in %s mode: %w", dev.name, o.Mode, err)
+		return fmt.Errorf("attach to %s in %s mode: %w", dev.name, o.Mode, err)
 	}
-	err = fmt.Errorf("%w to %s: %w", ErrNotNative, dev.name, err)
-	if !o.AllowGeneric {
-		return nil, nil, 0, err
-	}
-	objs, l, gerr := attachMode(o, Generic)
-	if gerr != nil {
-		return nil, nil, 0, errors.Join(err, fmt.Errorf("attach %s XDP to %s: %w", Generic, dev.name, gerr))
-	}
-	return objs, l, Generic, nil
+	return fmt.Errorf("%w to %s: %w", ErrNotNative, dev.name, err)
 }
 
 func attachMode(o *AttachOptions, mode Mode) (*objects, hook, error) {
 	if mode == TC {
 		return attachTC(o)
 	}
-	objs, err := load(o, mode, nil)
+	objs, err := load(o, nil)
 	if err != nil {
 		return nil, nil, err
 	}
-	flags := link.XDPDriverMode
-	if mode == Generic {
-		flags = link.XDPGenericMode
-	}
-	l, err := link.AttachXDP(link.XDPOptions{Program: objs.program, Interface: o.IfIndex, Flags: flags})
+	l, err := link.AttachXDP(link.XDPOptions{Program: objs.program, Interface: o.IfIndex, Flags: link.XDPDriverMode})
 	if err != nil {
 		objs.close()
 		return nil, nil, err
@@ -161,7 +146,7 @@ func takeOver(o *AttachOptions, dev *device, dir string, old *pinned) (*Program,
 		return nil, fmt.Errorf("attach %s: pin %s belongs to interface index %d, which still exists; detach that first, or use another name: %w",
 			dev.name, dir, old.ifindex, ErrPinBusy)
 	}
-	mode := dev.mode
+	mode := Native
 	if old.tc {
 		mode = TC
 	}
@@ -176,7 +161,7 @@ func takeOver(o *AttachOptions, dev *device, dir string, old *pinned) (*Program,
 			return nil, fmt.Errorf("attach %s: %w", dev.name, err)
 		}
 	}
-	if mode != o.Mode && !(mode == Generic && o.AllowGeneric) {
+	if mode != o.Mode {
 		return nil, fmt.Errorf("attach %s: pin %s is in %s mode, wanted %s; set the device down, detach, and attach again: %w",
 			dev.name, dir, mode, o.Mode, ErrMode)
 	}
@@ -210,14 +195,14 @@ func (o *AttachOptions) ensureProgram(dev *device, mode Mode, old *pinned, runni
 		}
 		return running, nil
 	}
-	current, err := o.Cache.current(o, mode, running)
+	current, err := o.Cache.current(o, running)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("attach %s: inspect the program: %w", dev.name, err), running.close())
 	}
 	if current {
 		return running, nil
 	}
-	wanted, err := load(o, mode, running)
+	wanted, err := load(o, running)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("attach %s: %w", dev.name, err), running.close())
 	}

@@ -110,7 +110,7 @@ func TestDriverWithoutMetadataGetsThePlainProgram(t *testing.T) {
 	ns.IP(t, "link add d0 type ifb") // its driver has no metadata functions
 	o := AttachOptions{IfIndex: ns.Link(t, "d0").Attrs().Index, Queues: 1, Name: "d0"}
 	ns.Run(t, func() {
-		objs, err := load(&o, Native, nil)
+		objs, err := load(&o, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -121,51 +121,18 @@ func TestDriverWithoutMetadataGetsThePlainProgram(t *testing.T) {
 	})
 }
 
-func TestGenericOnlyWhenAllowed(t *testing.T) {
+func TestDriverWithoutXDPIsRefused(t *testing.T) {
 	ns, dir := testnet.New(t, "ifb"), testnet.BPFFS(t)
 	ns.IP(t, "link add d0 type ifb") // its driver has no XDP
 	o := AttachOptions{IfIndex: ns.Link(t, "d0").Attrs().Index, Queues: 1, PinDir: dir, Name: "d0"}
 	ns.Run(t, func() {
 		if _, err := Attach(o); !errors.Is(err, ErrNotNative) || !strings.Contains(err.Error(), "d0") {
-			t.Fatalf("attach without leave for generic mode: %v", err)
+			t.Fatalf("got %v, want ErrNotNative with the name of the device", err)
 		}
 		if pins, err := List(dir); err != nil || len(pins) != 0 {
 			t.Errorf("a failed attach left pins %+v, %v", pins, err)
 		}
-		o.AllowGeneric = true
-		p, err := Attach(o)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if p.Mode() != Generic {
-			t.Errorf("mode %v, want generic", p.Mode())
-		}
-		if err := p.Close(); err != nil {
-			t.Error(err)
-		}
-		// A fresh process that allows it keeps the fallback.
-		if p, err = Attach(o); err != nil {
-			t.Fatal(err)
-		}
-		if p.Mode() != Generic || !p.Reused() {
-			t.Errorf("mode %v, reused %v; want generic, true", p.Mode(), p.Reused())
-		}
-		if err := p.Detach(); err != nil {
-			t.Error(err)
-		}
 	})
-}
-
-func TestGenericModeRedirectsAndDrops(t *testing.T) {
-	w := newWire(t, 1500, 1)
-	o := w.options(Workload)
-	o.Mode = Generic
-	p := w.attach(t, o)
-	w.send(t, repeat(frame("generic"), 10)...)
-	wantCounters(t, p, Counters{DroppedEmpty: 10})
-	if n := w.stackSaw(t, "generic"); n != 0 {
-		t.Errorf("%d frames reached the stack", n)
-	}
 }
 
 func TestOptionsAreChecked(t *testing.T) {

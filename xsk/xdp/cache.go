@@ -92,8 +92,8 @@ func (c *Cache) record(kind Kind, p *ebpf.Program) {
 // The method "current" reports whether a device's XDP program is up to date. It is if loading a program with
 // the options o would give the same code, constants and maps. The result is false if the cache has no
 // fingerprint to compare the program with.
-func (c *Cache) current(o *AttachOptions, mode Mode, running *objects) (bool, error) {
-	if c == nil || o.Kind != Workload || running.tags != (mode == Native) || running.xsks == nil || running.counters == nil {
+func (c *Cache) current(o *AttachOptions, running *objects) (bool, error) {
+	if c == nil || o.Kind != Workload || !running.tags || running.xsks == nil || running.counters == nil {
 		return false, nil
 	}
 	name, id, err := identify(running.program)

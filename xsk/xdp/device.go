@@ -18,7 +18,7 @@ type device struct {
 	index     int
 	offloaded bool // true if the network card itself runs the XDP program
 	name      string
-	mode      Mode // Generic if the device has only a generic program, and otherwise Native
+	inStack   bool // true if the kernel's network stack runs the XDP program, and not the driver
 	programs  []ebpf.ProgramID
 }
 
@@ -59,9 +59,7 @@ func (d *device) parse(b []byte) error {
 		switch a.Attr.Type {
 		case unix.IFLA_XDP_ATTACHED:
 			d.offloaded = a.Value[0] == nl.XDP_ATTACHED_HW
-			if a.Value[0] == nl.XDP_ATTACHED_SKB {
-				d.mode = Generic
-			}
+			d.inStack = a.Value[0] == nl.XDP_ATTACHED_SKB
 		case unix.IFLA_XDP_DRV_PROG_ID, unix.IFLA_XDP_SKB_PROG_ID, unix.IFLA_XDP_HW_PROG_ID:
 			d.programs = append(d.programs, ebpf.ProgramID(binary.NativeEndian.Uint32(a.Value)))
 		}

@@ -58,7 +58,7 @@ func detachRemedy(dev *device) string {
 	switch {
 	case dev.offloaded:
 		mode = "xdpoffload"
-	case dev.mode == Generic:
+	case dev.inStack:
 		mode = "xdpgeneric"
 	}
 	remedy := "remove it with its owner's tool, or run: ip link set dev " + dev.name + " " + mode + " off"

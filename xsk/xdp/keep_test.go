@@ -108,7 +108,7 @@ func TestKeepPutsOurProgramBack(t *testing.T) {
 	var opening *objects
 	w.hostNS.Run(t, func() {
 		var err error
-		if opening, err = load(&o, Native, nil); err != nil {
+		if opening, err = load(&o, nil); err != nil {
 			t.Fatal(err)
 		}
 	})

@@ -72,16 +72,11 @@ func kindOf(program string) (k Kind, ours bool) {
 	return Workload, strings.HasPrefix(program, prefix)
 }
 
-// load loads the XDP program that o describes into the kernel. In native mode it first tries the variant of
+// load loads the XDP program that o describes into the kernel. It first tries the variant of
 // the program that can read VLAN tags which the NIC has stripped. The argument "keep" holds the previous
 // program's BPF maps. They are reused if their layout matches.
-func load(o *AttachOptions, mode Mode, keep *objects) (*objects, error) {
-	// In generic mode, load the XDP program that does not read offloaded VLAN tags. The program that reads
-	// them must be bound to a device, which the kernel allows only in native mode.
-	if mode == Generic {
-		return loadVariant(o, false, keep)
-	}
-	objs, err := loadVariant(o, true, keep)
+func load(o *AttachOptions, keep *objects) (*objects, error) {
+	objs, err := loadVariant(o, !o.withoutTags, keep)
 	// Fall back to the XDP program that does not read offloaded VLAN tags if the driver cannot report them,
 	// or if the kernel is older than Linux 6.8.
 	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, ebpf.ErrNotSupported) {

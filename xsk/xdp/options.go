@@ -20,19 +20,13 @@ type Mode uint8
 const (
 	// Native runs in the driver, before an skb is made.
 	Native Mode = iota
-	// Generic runs on skbs. It is slower, and cannot see an offloaded VLAN
-	// tag: turn tx-vlan-offload off at the sending end of a veth.
-	Generic
 	// TC is for a workload port that a packet socket serves. Its program is no XDP program: it runs at tc
 	// ingress and drops every frame. It has no XSKMAP and no counters.
 	TC
 )
 
 func (m Mode) String() string {
-	switch m {
-	case Generic:
-		return "generic"
-	case TC:
+	if m == TC {
 		return "tc"
 	}
 	return "native"
@@ -65,8 +59,7 @@ type AttachOptions struct {
 
 	Locator netip.Prefix // the node's SRv6 locator, 32 to 64 bits long; only for an uplink
 
-	Mode         Mode // the mode to try first
-	AllowGeneric bool // if true, Attach falls back to generic XDP mode when native mode fails
+	Mode Mode
 
 	// OnlyPinned makes Attach fail with [ErrLost] unless a program of this Mode is attached and pinned. Set it
 	// while another process still manages the device.
@@ -75,7 +68,8 @@ type AttachOptions struct {
 	// Cache, if not nil, speeds up Attach. Share one among all calls of a process.
 	Cache *Cache
 
-	withoutTCX bool // tests set it, to attach in the mode TC as on Linux before 6.6
+	withoutTCX  bool // tests set it, to attach in the mode TC as on Linux before 6.6
+	withoutTags bool // tests set it, to load the program that cannot read offloaded VLAN tags, as on Linux before 6.8
 }
 
 // maxQueues is the largest number of XSKMAP slots; more must be a mistake.

@@ -188,11 +188,9 @@ func TestForeignProgramIsLeftAlone(t *testing.T) {
 	}
 	defer l.Close()
 	o := w.options(Workload)
-	for _, o.AllowGeneric = range []bool{false, true} {
-		_, err = w.try(o)
-		if !errors.Is(err, ErrForeignProgram) {
-			t.Fatalf("attach over a foreign program: %v", err)
-		}
+	_, err = w.try(o)
+	if !errors.Is(err, ErrForeignProgram) {
+		t.Fatalf("attach over a foreign program: %v", err)
 	}
 	t.Log(err)
 	w.send(t, frame("theirs"))
@@ -243,27 +241,6 @@ func TestPinOfAnotherLiveDeviceIsKept(t *testing.T) {
 	}
 	w.send(t, frame("kept"))
 	wantCounters(t, p, Counters{DroppedEmpty: 1})
-}
-
-func TestModeOfAPinIsNotChangedSilently(t *testing.T) {
-	w := newWire(t, 1500, 1)
-	o := w.options(Workload)
-	p := w.attach(t, o)
-	o.Mode = Generic
-	if _, err := w.try(o); !errors.Is(err, ErrMode) {
-		t.Errorf("generic over native: %v", err)
-	}
-	if err := p.Detach(); err != nil {
-		t.Fatal(err)
-	}
-	p = w.attach(t, o)
-	o.Mode = Native
-	if _, err := w.try(o); !errors.Is(err, ErrMode) {
-		t.Errorf("native over generic: %v", err)
-	}
-	if err := p.Detach(); err != nil {
-		t.Fatal(err)
-	}
 }
 
 func TestDetachAndRemoveLeaveNothing(t *testing.T) {

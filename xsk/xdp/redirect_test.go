@@ -195,16 +195,15 @@ func TestUplinkTakesPriorityTaggedFrames(t *testing.T) {
 		{"outside", tagged(outside, 0x8100, 0), 0, 0, false},
 		{"cut", tagged(inside, 0x8100, 0)[:57], 0, 0, false},
 	} {
-		for _, generic := range []bool{false, true} {
-			if generic && tc.tpid != 0 {
+		for _, plain := range []bool{false, true} {
+			if plain && tc.tpid != 0 {
 				continue // the _plain program cannot read a tag outside the frame
 			}
-			t.Run(fmt.Sprintf("%s/generic=%t", tc.name, generic), func(t *testing.T) {
+			t.Run(fmt.Sprintf("%s/plain=%t", tc.name, plain), func(t *testing.T) {
 				w := newWire(t, 1500, 1)
 				o := w.options(Uplink)
-				if o.Locator = locator; generic {
-					o.Mode = Generic
-				}
+				o.Locator = locator
+				o.withoutTags = plain
 				p := w.attach(t, o)
 				s := w.open(t, p, 0)
 				stop := func() {}
@@ -321,12 +320,12 @@ func TestControlWithoutReinsertionTheTagIsLost(t *testing.T) {
 	}
 }
 
-// Generic mode cannot see a tag outside the frame; its fix is to have the sender
-// put the tag into the frame.
-func TestGenericModeNeedsTheTagInTheFrame(t *testing.T) {
+// Before Linux 6.8 the program cannot see a tag outside the frame. The remedy is to have the sender put the tag into
+// the frame.
+func TestPlainProgramNeedsTheTagInTheFrame(t *testing.T) {
 	w := newWire(t, 1500, 1)
 	o := w.options(Workload)
-	o.Mode = Generic
+	o.withoutTags = true
 	p := w.attach(t, o)
 	if p.ReadsTags() {
 		t.Error("reports that it reads tags")

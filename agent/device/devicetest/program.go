@@ -68,7 +68,7 @@ func (k *Kernel) newLink(o xdp.AttachOptions, version int) *link {
 }
 
 func (k *Kernel) takeOver(o xdp.AttachOptions, l *link) (device.Program, error) {
-	if l.mode != o.Mode && !(l.mode == xdp.Generic && o.AllowGeneric) {
+	if l.mode != o.Mode {
 		return nil, fmt.Errorf("attach %s: %w", o.Name, xdp.ErrMode)
 	}
 	if l.o.Kind != o.Kind || l.o.Locator != o.Locator || l.version != currentVersion || l.o.Queues < o.Queues {

@@ -5,7 +5,7 @@
 //
 // Each port kind has two programs. The _tag one reads the VLAN tag that the
 // driver keeps beside the frame and must be bound to its device; the _plain one
-// is for drivers that offer no such metadata, and for generic mode.
+// is for drivers that offer no such metadata.
 
 #include <linux/bpf.h>
 #include <linux/if_ether.h>
