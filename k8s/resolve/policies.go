@@ -140,7 +140,9 @@ func (r *Resolver) resolvePolicies() {
 		}
 		publish(r.state.Policies, &r.delta.Policies, k, next)
 	}
-	clear(r.policies.dirty)
+	if len(r.policies.dirty) > 0 {
+		r.policies.dirty = map[model.PolicyKey]bool{} // a cleared map keeps its size, and the next loop would visit all of it
+	}
 	for namespace := range review {
 		for i, name := range slices.Sorted(maps.Keys(r.policies.faulty[namespace])) {
 			if k := (model.PolicyKey{Namespace: namespace, Name: name}); i < maxReported {

@@ -9,11 +9,15 @@ import (
 	"reflect"
 	"testing"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/policy"
 )
 
-// largeCluster is a projection of that many Networks and half as many SRv6Nodes,
+// largeCluster is a projection of that many Networks and half as many SRv6Nodes and policies,
 // taken once.
 func largeCluster(networks int) *projection {
 	p := newProjection("n1")
@@ -22,6 +26,7 @@ func largeCluster(networks int) *projection {
 	}
 	for i := range networks / 2 {
 		p.SetNode(nameOf(i), bigNode(i))
+		setPolicy(p, i)
 	}
 	p.Take()
 	return p
@@ -35,6 +40,12 @@ func bigNetwork(i int) *v1alpha1.Network {
 
 func bigNode(i int) *v1alpha1.SRv6Node {
 	return node(nameOf(i), fmt.Sprintf("2001:db8:%x:%x::/64", i>>16, i&0xffff), 1)
+}
+
+// setPolicy sets policy i, which applies to Network i.
+func setPolicy(p *projection, i int) {
+	meta := metav1.ObjectMeta{Namespace: "shop", Name: nameOf(i), Annotations: map[string]string{policy.ForAnnotation: nameOf(i)}}
+	p.SetPolicy(model.PolicyKey{Namespace: meta.Namespace, Name: meta.Name}, &policy.Object{ObjectMeta: meta})
 }
 
 // singleChanges are changes of one object in a cluster of n Networks; round tells
@@ -58,6 +69,7 @@ var singleChanges = []struct {
 		o := network("twin", int32(n/2), 9)
 		p.SetNetwork(o.Name, unlessGone(o, round%2 == 1))
 	}},
+	{"a policy is new", func(p *projection, n, round int) { setPolicy(p, n/2+round) }},
 	{"an SRv6Node is new", func(p *projection, n, round int) { p.SetNode(nameOf(n+round), bigNode(n+round)) }},
 	{"an SRv6Node has another next hop", func(p *projection, n, round int) {
 		o := bigNode(n / 4)
@@ -66,7 +78,7 @@ var singleChanges = []struct {
 	}},
 }
 
-// One more change of a Network or an SRv6Node costs the same work in a small and in a large cluster.
+// One more change of a Network, a policy or an SRv6Node costs the same work in a small and in a large cluster.
 func TestOneChangeCostsTheSameInALargeCluster(t *testing.T) {
 	const small, large = 200, 30_000
 	testnet.InOwnProcess(t, func() {
@@ -93,7 +105,7 @@ func TestOneChangeCostsTheSameInALargeCluster(t *testing.T) {
 	})
 }
 
-// BenchmarkListLargeCluster lists 10,000 Networks and 5,000 SRv6Nodes.
+// BenchmarkListLargeCluster lists 10,000 Networks, 5,000 SRv6Nodes and 5,000 policies.
 func BenchmarkListLargeCluster(b *testing.B) {
 	for b.Loop() {
 		if p := largeCluster(10_000); len(p.State().Networks) != 10_000 || len(p.State().Nodes) != 5_000 {
