@@ -115,11 +115,12 @@ func TestPlantedFaultsAndTheirRemedies(t *testing.T) {
 		{"foreign XDP program of a link", func(n *node) { held = foreignLink(n.t, n.ns, "up0") },
 			finding.UplinkHasForeignProgram, "up0", "stop its owner, or remove the pin", release},
 		{"foreign XDP program that stays", func(n *node) { foreignXDP(n.t, n.ns, "up0", unix.XDP_FLAGS_DRV_MODE) },
-			finding.UplinkHasForeignProgram, "up0", "to udp", useUDP},
+			finding.UplinkHasForeignProgram, "up0", "the transport udp", useUDP},
 		{"foreign XDP program on a port", func(n *node) { foreignXDP(n.t, n.ns, "w0", unix.XDP_FLAGS_DRV_MODE) },
 			finding.PortForeignProgram, "a", "ip link set dev w0 xdp off", nil},
 		{"foreign AF_XDP socket", func(n *node) { held = n.hold("up0") }, finding.UplinkQueueBusy, "up0", "stop the process", release},
 		{"UDP port in use", func(n *node) {
+			n.c.Transport = model.UDP
 			var err error
 			n.ns.Run(n.t, func() { held, err = net.ListenUDP("udp4", &net.UDPAddr{Port: model.DefaultUDPPort}) })
 			testnet.Must(n.t, err)
@@ -136,9 +137,9 @@ func TestPlantedFaultsAndTheirRemedies(t *testing.T) {
 		{"the uplink has no native XDP", func(n *node) {
 			testnet.Veth(n.t, testnet.End{NS: n.ns, Name: "up1", Queues: 1}, testnet.End{NS: n.far, Name: "r1", Queues: 2})
 			n.c.Uplinks = []string{"up1"}
-		}, finding.UplinkUnsuitable, "up1", "--allow-generic-xdp, or set the transport of this node to udp", useUDP},
+		}, finding.UplinkUnsuitable, "up1", "whose driver has XDP, or use the transport udp", useUDP},
 		{"IPv6 off", sh("sysctl -w net.ipv6.conf.all.disable_ipv6=1"), finding.UplinkUnsuitable, "up0", "sysctl -w net/ipv6/conf/up0/disable_ipv6=0", nil},
-		{"IPv6 stays off", sh("sysctl -w net.ipv6.conf.all.disable_ipv6=1"), finding.UplinkUnsuitable, "up0", "to udp", useUDP},
+		{"IPv6 stays off", sh("sysctl -w net.ipv6.conf.all.disable_ipv6=1"), finding.UplinkUnsuitable, "up0", "the transport udp", useUDP},
 		{"no IPv6 address", sh("ip -6 addr flush dev up0"), finding.UplinkUnsuitable, "up0", "ip -6 addr add ADDRESS/64 dev up0", sh("ip -6 addr add fe80::5/64 dev up0")},
 		{"device gone", sh("ip link del w0"), finding.PortDeviceMissing, "a", "create it", func(n *node) { n.plug(1, 1) }},
 		{"endpoint on the uplink", edit("w0", "up0"), finding.PortDeviceRefused, "a", "correct spec.interface", edit()},
