@@ -105,5 +105,7 @@ func (b *Builder) compileRules() {
 			n.rulesView, b.dirtyNetworks = view, append(b.dirtyNetworks, n)
 		}
 	}
-	clear(b.dirtyRules)
+	if len(b.dirtyRules) > 0 {
+		b.dirtyRules = map[*network]struct{}{} // a cleared map keeps its size, and the next loop would visit all of it
+	}
 }

@@ -3,6 +3,7 @@
 package table
 
 import (
+	"fmt"
 	"net/netip"
 	"testing"
 
@@ -94,4 +95,28 @@ func TestAnIsolationRuleAffectsOnlyWhatItNames(t *testing.T) {
 			}
 		}
 	}
+}
+
+// A member of a known class changes the rules of no network, so its snapshot need not visit the other networks.
+func TestKnownMemberCostsTheSameAmongManyNetworks(t *testing.T) {
+	testnet.InOwnProcess(t, func() {
+		member := rules.Member{Namespace: "shop", Profile: model.NewProfile(nil, nil)}
+		pages := func(networks int) int {
+			b := NewBuilder()
+			for id := 1; id <= networks; id++ {
+				testnet.Must(t, b.SetNetwork(model.Network{ID: uint32(id), Name: fmt.Sprint("net", id)}))
+			}
+			testnet.Must(t, b.SetMember(1, "n1", 1, member))
+			b.Snapshot()
+			return testnet.PagesVisited(t, func(round int) {
+				testnet.Must(t, b.SetMember(1, "n1", Segment(2+round), member))
+				b.Snapshot()
+			})
+		}
+		few := pages(200)
+		many := pages(30_000)
+		if many > few*3/2 {
+			t.Errorf("a new member visits %d pages of memory among few networks, and %d among many", few, many)
+		}
+	})
 }
