@@ -71,7 +71,7 @@ func TestToolsNameTheCause(t *testing.T) {
 			[][2]string{
 				{"status", `node1: Node node2: it does not answer[^\n]*02:00:00:00:77:77.*node2: from uplink eth0: \d+ dropped as outer_wrong_mac`},
 				// After less than a minute node2's entry for node1 expires, and its packets no longer arrive either.
-				{"status", `node1: Node node2: it does not answer native SRv6[^\n]*02:00:00:00:77:77`},
+				{"status", `node1: Node node2: it does not answer: check that its agent runs[^\n]*02:00:00:00:77:77`},
 				{trace, `result: +node node1: the underlay has a problem.*node node2 counted .* outer_wrong_mac`},
 			}},
 		{"stuck rollout and a pod that does not start", `kubectl run typo --image=picot.dev/peer:test --annotations=picot.dev/networks=wset -- /peer serve
