@@ -121,7 +121,6 @@ func (c *Config) locatorPool() string {
 
 // UplinkQueues returns the number of queues for which the data path reserves frame memory, for each uplink.
 // That memory gets pages only while an uplink is attached.
-// The result does not depend on the transport, which an annotation can change while the agent runs.
 // It reads the devices of the calling thread's network namespace. The settings must be valid.
 func (c *Config) UplinkQueues() []int {
 	selectors, _ := device.ParseSelectors(c.Uplinks)

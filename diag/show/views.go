@@ -30,7 +30,7 @@ func Views() []View {
 		{"drops", "dropped frames by port and reason", "/status", decoded(printDrops), dropRows, "FRAMES"},
 		{"consumed", "frames that end at picot by design and are no loss, by port and reason", "/status", decoded(printConsumed), consumedRows, "FRAMES"},
 		{"workers", "worker threads and frame memory", "/status", decoded(printWorkers), workerRows, ""},
-		{"nodes", "other nodes, their transports and next hops", "/status", decoded(printNodes), nodeRows, ""},
+		{"nodes", "other nodes and their next hops", "/status", decoded(printNodes), nodeRows, ""},
 		{"moves", "learned bindings that moved, newest first", "/moves", decoded(printMoves), nil, ""},
 		{"status", "readiness of the agent, and its problems", "/status", decoded(printStatus), nil, ""},
 	}
