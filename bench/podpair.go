@@ -315,7 +315,7 @@ func (p *podPair) verify(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if len(s.Nodes) > 0 && s.Transport != p.transport {
+		if p.transport != "" && s.Transport != p.transport {
 			return fmt.Errorf("%w: the transport is %s", errWrongPath, s.Transport)
 		}
 	}
