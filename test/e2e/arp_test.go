@@ -482,9 +482,13 @@ func TestUnicastRequestGetsExactlyTheOwnersReply(t *testing.T) {
 			}
 			return nil
 		})
-		// This frame follows the replies, so a further reply would arrive before it.
-		sendRaw(t, to.Netns(), lab.PodDevice, probes(t, to, d.a, 0)[0])
-		testnet.Until(t, "the last frame arrives", func() bool { return len(arrived(c)) > 0 })
+		// This frame follows the replies, so a further reply would arrive before it. It is no IP packet, which
+		// would make pod a resolve the sender's address.
+		last := []byte(strings.Repeat("last frame", 5))
+		sendRaw(t, to.Netns(), lab.PodDevice, ether(t, to, d.a, 0x88b5, last))
+		testnet.Until(t, "the last frame arrives", func() bool {
+			return len(c.all(func(f captured) bool { return bytes.Contains(f.data, last) })) > 0
+		})
 		if n := len(c.all(replies)); n != 2 {
 			t.Errorf("%d replies from %s, want one each", n, to.Name)
 		}

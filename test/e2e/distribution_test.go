@@ -31,7 +31,7 @@ func TestSettingsOfDistributions(t *testing.T) {
 				t.Parallel()
 				p := newPair(t, lab.Options{Transport: transport, Underlay: c.underlay, Families: c.families, Discover: true})
 				c.start(p)
-				p.bothUse(transport, "")
+				p.bothUse(transport)
 				p.carriesTCP()
 			})
 		}

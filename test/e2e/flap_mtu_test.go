@@ -29,7 +29,7 @@ func TestMTUChangeUnderTraffic(t *testing.T) {
 		to           *lab.Pod
 	}{
 		{"port", s.a2.Device, 1300, 1300, 1446, s.a2},
-		{"uplink", lab.UplinkDevice, underlayMTU(s.Lab, 1400), 1400 - 54, underlayMTU(s.Lab, 1500), s.b1},
+		{"uplink", lab.UplinkDevice, underlayMTU(s.Lab, 1402), 1402 - 54, underlayMTU(s.Lab, 1500), s.b1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := *s

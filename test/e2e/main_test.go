@@ -52,13 +52,13 @@ func newLab(t *testing.T, underlay lab.Underlay) *lab.Lab {
 	return newLabWith(t, lab.Options{Underlay: underlay, ExtraMTU: lab.RoomForUDP})
 }
 
-// underlayMTU returns the MTU with which a lab's transport carries the packets that native SRv6 carries with the given
-// MTU, which must be a multiple of 4.
-func underlayMTU(l *lab.Lab, native int) int {
+// underlayMTU returns the smallest MTU with which a lab's transport carries an SRv6 packet of the given length. ESP pads
+// its packets to a multiple of 4, so both transports fit the same packets only if the length is 2 less than one.
+func underlayMTU(l *lab.Lab, length int) int {
 	if l.Transport() == model.UDP {
-		return native + lab.RoomForUDP
+		return (length + model.UDPOverhead6 + 3) / 4 * 4
 	}
-	return native
+	return length
 }
 
 // nativeOnly matches the tests that examine native packets, the routes to the locators, or the XDP program

@@ -25,6 +25,14 @@ const (
 // given cgroup.
 func newMeteredSite(t *testing.T, in testnet.Cgroup, queues int, o lab.Options) *site {
 	t.Helper()
+	s := buildMeteredSite(t, in, queues, o)
+	s.startAll()
+	return s
+}
+
+// buildMeteredSite is like newMeteredSite, but does not start the agents.
+func buildMeteredSite(t *testing.T, in testnet.Cgroup, queues int, o lab.Options) *site {
+	t.Helper()
 	o.Underlay, o.ExtraMTU = lab.Shared, lab.RoomForUDP
 	l := newLabWith(t, o)
 	s := &site{cluster: cluster{Lab: l, t: t, ctx: testnet.Within(t, wholeTest)}}
@@ -32,7 +40,6 @@ func newMeteredSite(t *testing.T, in testnet.Cgroup, queues int, o lab.Options) 
 	s.n1 = s.node(lab.NodeOptions{Queues: queues, Args: []string{"--max-ports=256", "--deletion-hold=0"}})
 	s.n2 = s.node(lab.NodeOptions{})
 	s.n1.SetCgroup(in.Dir)
-	s.startAll()
 	return s
 }
 
@@ -176,12 +183,21 @@ func TestMemoryLimitRefusesPortsUntilThereIsRoom(t *testing.T) {
 	}
 }
 
-// The chart requests 800 MiB for native SRv6, of which 70 are for the rest of the pod and for the API client.
-func TestMemoryOfNativeSRv6FitsTheChartsRequest(t *testing.T) {
+func TestMemoryOfNativeSRv6IsRefusedUntilThereIsRoom(t *testing.T) {
 	t.Parallel()
 	pod, container := testnet.PodCgroups(t)
+	pod.SetLimit(200)
+	s := buildMeteredSite(t, container, testnet.Size(4, 64), lab.Options{Transport: model.Native})
+	for _, n := range s.Nodes() {
+		s.must(n.Start(s.ctx))
+	}
+	s.told(s.n1, "up0", "raise the limit")
+	if got := s.status(s.n1).Findings; len(got.WithCode(finding.UplinkExceedsMemoryLimit)) != 1 {
+		t.Errorf("the findings are %q, want %s", got, finding.UplinkExceedsMemoryLimit)
+	}
+
+	// The chart requests 800 MiB for native SRv6, of which 70 are for the rest of the pod and for the API client.
 	pod.SetLimit(730)
-	s := newMeteredSite(t, container, testnet.Size(4, 64), lab.Options{Transport: model.Native})
 	s.addThreePods()
 	idle := testnet.Size(2, 108)
 	s.setIdlePorts(0, idle)

@@ -60,7 +60,7 @@ func TestForgedICMPErrorHasNoEffect(t *testing.T) {
 			t.Parallel()
 			p := newPair(t, lab.Options{Transport: model.UDP, Families: families, Discover: true})
 			p.start(1)
-			p.bothUse(model.UDP, "")
+			p.bothUse(model.UDP)
 			from, to := p.n1.Addresses[0], p.n2.Addresses[0]
 			pod, err := p.AddPod(lab.PodOptions{Name: "primary", Node: p.n1, Addresses: []string{"10.244.1.2", "fd77:1::2"}, NoEndpoint: true})
 			p.must(err)
@@ -82,7 +82,7 @@ func TestForgedICMPErrorHasNoEffect(t *testing.T) {
 					t.Fatalf("a packet of full size: %v\n%s", err, out)
 				}
 				p.carriesTCP()
-				p.bothUse(model.UDP, "")
+				p.bothUse(model.UDP)
 				p.must(p.n1.TakeOver(p.ctx)) // a new agent reads the routes again
 			}
 		})
@@ -145,7 +145,7 @@ func TestPodsWithTooLargeAnMTUKeepTCP(t *testing.T) {
 				p.on(pod.Node, fmt.Sprintf("ip link set %s mtu %d", pod.Device, old))
 			}
 			p.start(1)
-			p.bothUse(model.UDP, "")
+			p.bothUse(model.UDP)
 			var existing [][2]net.Conn
 			for _, to := range p.b.Addresses {
 				client, server, err := lab.Connect(p.ctx, p.a, p.b, to)

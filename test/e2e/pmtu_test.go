@@ -13,6 +13,7 @@ import (
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
 )
 
 // iperf runs iperf3 from one pod to another, and checks that it succeeds.
@@ -42,11 +43,15 @@ func (d *duo) iperf(from, to *lab.Pod, args ...string) {
 func jumbo(o *lab.PodOptions) { o.MTU = 9000 }
 
 // TestSendersSettleOnTheWaysMTU: pods have 9,000 bytes, the way between nodes
-// 1,446. Locally the whole length is used; TCP and UDP to the other node settle.
+// about 1,446. Locally the whole length is used; TCP and UDP to the other node settle.
 func TestSendersSettleOnTheWaysMTU(t *testing.T) {
 	t.Parallel()
 	testnet.RequireTool(t, "tracepath")
 	d := newDuo(t, "", jumbo)
+	fits := 1446
+	if d.Transport() == model.UDP {
+		fits += 2 // lab.RoomForUDP includes ESP's padding, which this packet does not need
+	}
 	for _, v6 := range []bool{false, true} {
 		ip := func(p *lab.Pod) string {
 			if v6 {
@@ -62,12 +67,12 @@ func TestSendersSettleOnTheWaysMTU(t *testing.T) {
 		d.run(d.a, "ping", "-M", "do", "-c", "2", "-W", pingPatience, "-s", fmt.Sprint(9000-headers), ip(d.b))
 		// Remote: told what fits, then it works.
 		out, err := d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-M", "do", "-c", "1", "-W", pingPatience, "-s", fmt.Sprint(9000-headers), ip(d.c))
-		if err == nil || !strings.Contains(out, "1446") {
+		if err == nil || !strings.Contains(out, fmt.Sprint(fits)) {
 			t.Errorf("ping of 9000 bytes to the other node: %v\n%s", err, out)
 		}
-		d.run(d.a, "ping", "-M", "do", "-c", "2", "-W", pingPatience, "-s", fmt.Sprint(1446-headers), ip(d.c))
+		d.run(d.a, "ping", "-M", "do", "-c", "2", "-W", pingPatience, "-s", fmt.Sprint(fits-headers), ip(d.c))
 		out = d.run(d.b, "tracepath", "-n", ip(d.c))
-		if !strings.Contains(out, "pmtu 1446") {
+		if !strings.Contains(out, fmt.Sprint("pmtu ", fits)) {
 			t.Errorf("tracepath:\n%s", out)
 		}
 		for _, to := range []*lab.Pod{d.b, d.c} {
@@ -86,7 +91,7 @@ func TestSendersSettleOnTheWaysMTU(t *testing.T) {
 func TestUnderlayLowersThePathMTU(t *testing.T) {
 	t.Parallel()
 	d := newDuo(t, "", nil)
-	out, err := d.Underlay().Run(testnet.Within(t, 10*time.Second), "ip", "link", "set", d.n2.RouterIf, "mtu", fmt.Sprint(underlayMTU(d.Lab, 1400)))
+	out, err := d.Underlay().Run(testnet.Within(t, 10*time.Second), "ip", "link", "set", d.n2.RouterIf, "mtu", fmt.Sprint(underlayMTU(d.Lab, 1402)))
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
@@ -95,7 +100,7 @@ func TestUnderlayLowersThePathMTU(t *testing.T) {
 	_, _ = d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-M", "do", "-c", "3", "-i", "0.3", "-W", "1", "-s", full, d.c.IP4().String())
 	_, err = d.n1.WaitStatus(testnet.Within(t, patience), func(s status.Status) error {
 		for _, n := range s.Nodes {
-			if n.Node == d.n2.Name && n.PathMTU == underlayMTU(d.Lab, 1400) {
+			if n.Node == d.n2.Name && n.PathMTU == underlayMTU(d.Lab, 1402) {
 				return nil
 			}
 		}
@@ -103,13 +108,13 @@ func TestUnderlayLowersThePathMTU(t *testing.T) {
 	})
 	testnet.Must(t, err)
 	out, err = d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-M", "do", "-c", "2", "-W", pingPatience, "-s", full, d.c.IP4().String())
-	if err == nil || !strings.Contains(out, "1346") {
+	if err == nil || !strings.Contains(out, "1348") {
 		t.Errorf("ping after the path MTU was lowered: %v\n%s", err, out)
 	}
-	d.run(d.a, "ping", "-M", "do", "-c", "2", "-W", pingPatience, "-s", fmt.Sprint(1346-28), d.c.IP4().String())
+	d.run(d.a, "ping", "-M", "do", "-c", "2", "-W", pingPatience, "-s", fmt.Sprint(1348-28), d.c.IP4().String())
 	testnet.Must(t, lab.Upload(d.a, d.c, d.c.IP6(), 2<<20))
 	// The other direction was never narrow on its first link.
-	d.run(d.c, "ping", "-M", "do", "-c", "2", "-W", pingPatience, "-s", fmt.Sprint(1346-28), d.a.IP4().String())
+	d.run(d.c, "ping", "-M", "do", "-c", "2", "-W", pingPatience, "-s", fmt.Sprint(1348-28), d.a.IP4().String())
 }
 
 // TestTooNarrowForIPv6IsACondition: a Packet Too Big below 1280 is never sent;
@@ -118,14 +123,14 @@ func TestTooNarrowForIPv6IsACondition(t *testing.T) {
 	t.Parallel()
 	d := newDuo(t, "", nil)
 	for _, device := range []string{lab.UplinkDevice} {
-		out, err := d.n1.Run(testnet.Within(t, 10*time.Second), "ip", "link", "set", device, "mtu", fmt.Sprint(underlayMTU(d.Lab, 1320)))
+		out, err := d.n1.Run(testnet.Within(t, 10*time.Second), "ip", "link", "set", device, "mtu", fmt.Sprint(underlayMTU(d.Lab, 1322)))
 		if err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}
 	}
 	_, err := d.n1.WaitStatus(testnet.Within(t, 40*time.Second), func(s status.Status) error {
 		for _, p := range s.Findings.Only(finding.Problem).Strings() {
-			if strings.Contains(p, fmt.Sprint("MTU ", underlayMTU(d.Lab, 1320))) &&
+			if strings.Contains(p, fmt.Sprint("MTU ", underlayMTU(d.Lab, 1322))) &&
 				strings.Contains(p, fmt.Sprint("): raise the MTU of the underlay to ", underlayMTU(d.Lab, 1500))) {
 				return nil
 			}
@@ -142,7 +147,7 @@ func TestTooNarrowForIPv6IsACondition(t *testing.T) {
 	}
 	// IPv4 has no such floor.
 	out, err := d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-M", "do", "-c", "2", "-W", pingPatience, "-s", fmt.Sprint(1300-28), d.c.IP4().String())
-	if err == nil || !strings.Contains(out, "1266") {
+	if err == nil || !strings.Contains(out, "1268") {
 		t.Errorf("IPv4: %v\n%s", err, out)
 	}
 }

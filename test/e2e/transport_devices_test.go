@@ -37,7 +37,7 @@ func TestBondFailsOverDuringAStream(t *testing.T) {
 				p.moveAddresses(n, lab.UplinkDevice, device)
 			}
 			p.start(1)
-			p.bothUse(model.UDP, "")
+			p.bothUse(model.UDP)
 			active := func(member string) {
 				testnet.Until(t, member+" is the bond's active link", func() bool {
 					out, _ := p.n1.Run(p.ctx, "ip", "-d", "link", "show", "bond0")
@@ -53,7 +53,7 @@ func TestBondFailsOverDuringAStream(t *testing.T) {
 			t.Logf("the stream paused for %v and lost %d requests", pause, lost)
 			s.stop() // the counters add up only on an idle node
 			p.carriesTCP()
-			p.bothUse(model.UDP, "")
+			p.bothUse(model.UDP)
 			p.account()
 		})
 	}
@@ -75,7 +75,7 @@ func TestUDPTravelsThroughAWireGuardMesh(t *testing.T) {
 		}))
 	}
 	p.start(1)
-	p.bothUse(model.UDP, "")
+	p.bothUse(model.UDP)
 	testnet.Until(t, "the packets are visible", func() bool { return onTheLink() > 0 })
 
 	keys := t.TempDir()
@@ -105,7 +105,7 @@ func TestUDPTravelsThroughAWireGuardMesh(t *testing.T) {
 			return err == nil && strings.Contains(fmt.Sprint(s.Nodes), "udp 100.64.0.")
 		})
 	}
-	p.bothUse(model.UDP, "")
+	p.bothUse(model.UDP)
 	if n := onTheLink(); n > 0 {
 		t.Errorf("%d packets travel outside the mesh", n)
 	}

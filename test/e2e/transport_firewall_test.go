@@ -29,7 +29,7 @@ func TestUDPComesFromTheNodesAddress(t *testing.T) {
 			}
 			p.start(1)
 			p.carriesTCP()
-			p.bothUse(model.UDP, "")
+			p.bothUse(model.UDP)
 		})
 	}
 }

@@ -142,7 +142,7 @@ func TestForgedPacketsReachNoNetwork(t *testing.T) {
 	t.Parallel()
 	p := newPair(t, lab.Options{Families: lab.DualStack, Discover: true})
 	p.start(1)
-	p.bothUse(model.UDP, "")
+	p.bothUse(model.UDP)
 	victim := watchNetns(t, "pod a", p.a.Netns(), forgedMark, genuineMark)
 	intercepted := p.intercept()
 	forged := p.forgeries(intercepted)
@@ -163,7 +163,7 @@ func TestPrimaryPodsCannotSendNativeSRv6(t *testing.T) {
 	t.Parallel()
 	p := newPair(t, lab.Options{Transport: model.Native, Families: lab.DualStack, Discover: true})
 	p.start(1)
-	p.bothUse(model.Native, "")
+	p.bothUse(model.Native)
 	victim := watchNetns(t, "pod a", p.a.Netns(), forgedMark, genuineMark)
 	for _, pod := range p.primaryPods() {
 		p.sendNative(pod.Host, p.srv6Packet(forgedMark))

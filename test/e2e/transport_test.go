@@ -58,28 +58,19 @@ func (p *pair) setMTU(mtu int) {
 	p.must(p.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, fmt.Sprint("mtu: ", mtu)))
 }
 
-// uses waits until a node reaches the other node by a transport, for a reason that contains the given text,
-// and has no problem.
-func (p *pair) uses(n *lab.Node, transport model.Transport, reason string) {
+// bothUse waits until both agents use a transport, have a path to each other, and have no problem.
+func (p *pair) bothUse(transport model.Transport) {
 	p.t.Helper()
-	_, err := n.WaitStatus(testnet.Within(p.t, patience), func(s status.Status) error {
-		if len(s.Nodes) != 1 || !s.Ready || len(s.Findings.Only(finding.Problem)) > 0 {
-			return fmt.Errorf("nodes %+v, findings %q", s.Nodes, s.Findings)
-		}
-		if peer := s.Nodes[0]; s.Transport != string(transport) {
-			return fmt.Errorf("want transport %s because of %q: %+v", transport, reason, peer)
-		}
-		return nil
-	})
-	p.must(err)
-	p.t.Logf("%s uses %s", n.Name, transport)
-}
-
-// bothUse is uses for both nodes.
-func (p *pair) bothUse(transport model.Transport, reason string) {
-	p.t.Helper()
-	p.uses(p.n1, transport, reason)
-	p.uses(p.n2, transport, reason)
+	for _, n := range []*lab.Node{p.n1, p.n2} {
+		_, err := n.WaitStatus(testnet.Within(p.t, patience), func(s status.Status) error {
+			healthy := s.Ready && len(s.ReachedNodes()) == 1 && len(s.Findings.Only(finding.Problem)) == 0
+			if !healthy || s.Transport != string(transport) {
+				return fmt.Errorf("transport %s, want %s; nodes %+v, findings %q", s.Transport, transport, s.Nodes, s.Findings)
+			}
+			return nil
+		})
+		p.must(err)
+	}
 }
 
 // carriesTCP checks that TCP streams of both families arrive unchanged in both directions.
@@ -162,7 +153,7 @@ func TestBlockedNativeIsAFindingWithoutFallback(t *testing.T) {
 		t.Errorf("a ping passes:\n%s", out)
 	}
 	unblock()
-	p.bothUse(model.Native, "")
+	p.bothUse(model.Native)
 	p.carriesTCP()
 }
 
@@ -193,7 +184,7 @@ func TestAgentsFindTheirUplinks(t *testing.T) {
 			}
 			before := uplink()
 			p.start(1)
-			p.bothUse(c.want, "")
+			p.bothUse(c.want)
 			p.carriesTCP()
 			if after := uplink(); (after == before) != (c.want == model.UDP) {
 				t.Errorf("the uplink has %q, and had %q", after, before)

@@ -47,7 +47,7 @@ func inBothUnderlays(t *testing.T, test func(*testing.T, *pair)) {
 			// A veth device passes a batch of UDP packets on as one large packet. A real wire has single packets.
 			p.on(p.n1, "ethtool -K "+lab.UplinkDevice+" tx-udp-segmentation off")
 			p.start(1)
-			p.bothUse(model.UDP, "")
+			p.bothUse(model.UDP)
 			test(t, p)
 			p.account()
 		})
@@ -119,7 +119,7 @@ func udpLen(frame []byte) int { return 8 + esp.SealedLen(40+len(frame)) }
 func (p *pair) checkTrace() {
 	out, err := p.n1.Run(p.ctx, picot, "trace", "-v", "--run-dir", p.n1.RunDir(), "--in", p.a.Device, "--dst", p.b.IP4().String())
 	to := netip.AddrPortFrom(p.n2.Addresses[0], model.DefaultUDPPort).String()
-	if err != nil || !strings.Contains(out, "set to udp") || !strings.Contains(out, to) {
+	if err != nil || !strings.Contains(out, "via UDP to "+to) {
 		p.t.Errorf("want a trace over UDP to %s: %v\n%s", to, err, out)
 	}
 }

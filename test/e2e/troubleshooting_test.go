@@ -22,7 +22,7 @@ const troubleshooting = "../../docs/troubleshooting.md"
 var part = regexp.MustCompile("(?m)^## (.+)$|(?ms)^```console\n(.*?)^```$")
 
 // varies is what differs from run to run: numbers, MACs, times, and the width of columns.
-var varies = regexp.MustCompile(`([0-9a-f]{2}:){5}[0-9a-f]{2}|\b0x[0-9a-f]+\b|\b[0-9.]+(µs|ms)\b|\b\d+\b| +`)
+var varies = regexp.MustCompile(`([0-9a-f]{2}:){5}[0-9a-f]{2}|\b0x[0-9a-f]+\b|\b[0-9.]+(µs|ms|s)\b|\b\d+\b| +`)
 
 // The commands of docs/troubleshooting.md print what the page has, while the fault is there that
 // each section is about. PICOT_UPDATE=1 writes the page.

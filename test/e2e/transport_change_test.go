@@ -1,0 +1,111 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
+)
+
+// showKernel prints all that an agent can change in its node's kernel, without the numbers and MAC addresses that
+// differ between two labs. It leaves out the neighbours that the kernel caches and ages by itself. Its argument is the
+// directory of the agent's pins.
+const showKernel = `
+for family in -4 -6; do
+	ip $family rule
+	ip $family route show table all | grep -Ev 'fe80::[0-9a-f]'
+	ip $family neigh show nud all | grep -E 'managed|proto 112' | cut -d' ' -f1-3
+done
+for device in up0 v-pod1; do
+	ip -d link show $device | grep -Eo '<[^>]*>|mtu [0-9]+|prog/xdp|promiscuity [0-9]+|allmulti [0-9]+' | sed "s/^/$device: /"
+	ethtool -k $device | sed "s/^/$device: /"
+	tc qdisc show dev $device
+done
+sysctl -e net.ipv4.conf net.ipv6.conf 2>/dev/null | grep -v stable_secret
+nft -s list ruleset
+ss -Hanu | awk '{print "udp", $4}'
+cd "$1" && find . | sort
+`
+
+// kernelState returns the lines that showKernel prints on the first node.
+func (p *pair) kernelState() []string {
+	p.t.Helper()
+	out, err := p.n1.Run(p.ctx, "sh", "-c", showKernel, "sh", p.site().pinDir(p.n1))
+	p.must(err)
+	return strings.Split(out, "\n")
+}
+
+// startPairWith starts a pair whose agents could use either transport. Its nodes share a link, so that native agents
+// add routes and neighbours of their own.
+func startPairWith(t *testing.T, transport model.Transport) *pair {
+	t.Helper()
+	p := newPair(t, lab.Options{Transport: transport, Underlay: lab.Shared, Families: lab.DualStack, Discover: true})
+	p.start(1)
+	p.bothUse(transport)
+	p.carriesTCP()
+	return p
+}
+
+// A new agent with the other transport leaves the old one running, and no frame is lost. Its message says to stop all
+// agents. After that the nodes use the new transport, and their kernels are like those of nodes that always had it.
+func TestTransportChangesOnlyWhenAllAgentsStop(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		from, to model.Transport
+		killed   bool
+	}{
+		{model.UDP, model.Native, false},
+		{model.UDP, model.Native, true},
+		{model.Native, model.UDP, false},
+		{model.Native, model.UDP, true},
+	} {
+		t.Run(fmt.Sprintf("%s to %s, killed=%t", c.from, c.to, c.killed), func(t *testing.T) {
+			t.Parallel()
+			p, always := startPairWith(t, c.from), startPairWith(t, c.to)
+			likeAlways := func() error { return testnet.Changed(always.kernelState(), p.kernelState()) }
+			if likeAlways() == nil {
+				t.Fatal("the kernels are the same with both transports, so the comparison below could not fail")
+			}
+			p.wantRolloutRefused(c.to)
+
+			for _, n := range p.Nodes() {
+				n.AddArgs("--transport", string(c.to))
+				if c.killed {
+					p.must(n.Kill())
+				} else {
+					p.must(n.Stop(p.ctx))
+				}
+			}
+			p.start(1)
+			p.bothUse(c.to)
+			p.carriesTCP()
+			testnet.Eventually(t, patience, "nothing of the old transport is left", likeAlways)
+		})
+	}
+}
+
+// wantRolloutRefused checks that an agent with another transport does not replace that of the first node, and that the
+// pods lose no frame meanwhile.
+func (p *pair) wantRolloutRefused(transport model.Transport) {
+	p.t.Helper()
+	wantNoLoss := startLosslessFloods(p.t, p.a, p.b)
+	pid, before := p.n1.PID(), p.kernelState()
+	for _, workers := range []string{"1", "2"} { // with 2, the new agent would ask the old one to leave for a cold start
+		out, err := p.site().agentWith("--transport", string(transport), "--workers", workers).CombinedOutput()
+		if err == nil || p.n1.PID() != pid {
+			p.t.Fatalf("with %s workers, the new agent has replaced the old one: %v\n%s", workers, err, out)
+		}
+		if err := holds(string(out), []string{"keeps forwarding", "transport", "delete all agents' pods at once"}); err != nil {
+			p.t.Error(err)
+		}
+	}
+	wantNoLoss()
+	if err := testnet.Changed(before, p.kernelState()); err != nil {
+		p.t.Errorf("the refused agent has changed the kernel: %v", err)
+	}
+}
