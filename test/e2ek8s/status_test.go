@@ -63,7 +63,7 @@ func TestStatusNeedsOnlyToRead(t *testing.T) {
 		t.Log(&out)
 		return nil
 	}
-	const healthy = ` +true +\S+ +2 +1/1 +\d+ +1 udp \(encrypted\)\n`
+	const healthy = ` +true +\S+ +2 +1/1 +\d+ +udp \(encrypted\)\n`
 	c.eventually(time.Minute, "a healthy cluster", func() error { return shows("watcher", "node1"+healthy+"node2"+healthy+".*error: <nil>") })
 	if err := shows("watcher", "UpgradeRoomUnknown"); err == nil {
 		t.Error("the role lacks a right to check the room for an upgrade")
