@@ -1,0 +1,248 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ek8s
+
+import (
+	"bytes"
+	"encoding/base64"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"sync/atomic"
+	"testing"
+
+	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/k8s/apitest"
+)
+
+const (
+	secretText = "a pod's secret"
+	forgedText = "a forged frame"
+)
+
+// tappedCluster has two nodes on one link, each with a pod of red. An attacker on the link reads all packets, and
+// sends its own.
+type tappedCluster struct {
+	*cluster
+	ends     [2]*tappedNode
+	markers  int          // the number of SRv6Nodes that catchUp has created
+	readable atomic.Int64 // packets on the link that contain secretText
+	entered  atomic.Int64 // frames with forgedText that a pod has received
+}
+
+// tappedNode is one node of a tappedCluster.
+type tappedNode struct {
+	*lab.Node
+	pod           *lab.Pod
+	inPod, onLink *wire
+	uplinkMAC     net.HardwareAddr
+	locator       netip.Prefix // the last one that the agent has reported
+	secrets       atomic.Int64 // frames with secretText that the pod has received
+	passed        atomic.Int64 // packets with forgedText that no XDP program has taken from the uplink
+}
+
+// countText adds 1 to a counter if a frame contains a text.
+func countText(counter *atomic.Int64, frame []byte, text string) {
+	if bytes.Contains(frame, []byte(text)) {
+		counter.Add(1)
+	}
+}
+
+// newTappedCluster returns a cluster in which the controller writes the SRv6Nodes. Native SRv6 needs no route there,
+// so nothing but the agents' setting keeps them from using it.
+func newTappedCluster(t *testing.T, transport model.Transport) *tappedCluster {
+	underlay := lab.Options{Transport: transport, Underlay: lab.Shared, Discover: true, ExtraMTU: lab.RoomForUDP}
+	c := &tappedCluster{cluster: newClusterOn(t, underlay, apitest.Options{})}
+	c.addRed()
+	for i, n := range c.Nodes() {
+		c.register(n)
+		end := &tappedNode{Node: n, pod: c.addPod(n, string(rune('a'+i)))}
+		testnet.Must(t, n.Do(func() error {
+			uplink, err := net.InterfaceByName(lab.UplinkDevice)
+			if err == nil {
+				end.uplinkMAC = uplink.HardwareAddr
+			}
+			return err
+		}))
+		end.inPod = c.newWire(end.pod)
+		end.inPod.onFrame(func(frame []byte) {
+			countText(&c.entered, frame, forgedText)
+			countText(&end.secrets, frame, secretText)
+		})
+		end.onLink = c.newWireAt(c.Underlay().Do, n.RouterIf)
+		end.onLink.onFrame(func(frame []byte) { countText(&c.readable, frame, secretText) })
+		c.newWireAt(n.Do, lab.UplinkDevice).onFrame(func(frame []byte) { countText(&end.passed, frame, forgedText) })
+		c.ends[i] = end
+	}
+	c.start(1)
+	c.wantSecretsDelivered()
+	return c
+}
+
+// frame returns a frame with a text from one node's pod to the other's.
+func (c *tappedCluster) frame(from, to *tappedNode, text string) []byte {
+	return slices.Concat(parsedMAC(to.pod.MAC), parsedMAC(from.pod.MAC), []byte{0x88, 0xb5}, []byte(text), make([]byte, 46))
+}
+
+// wantSecretsDelivered waits until each pod has received a new frame from the other.
+func (c *tappedCluster) wantSecretsDelivered() {
+	c.t.Helper()
+	for i, from := range c.ends {
+		to := c.ends[1-i]
+		before := to.secrets.Load()
+		testnet.Until(c.t, "a frame to reach the pod on "+to.Name, func() bool {
+			from.inPod.send(c.frame(from, to, secretText))
+			return to.secrets.Load() > before
+		})
+	}
+}
+
+// catchUp waits until the agents have seen all earlier writes to SRv6Nodes. It creates one more SRv6Node, which their
+// watches deliver after those writes.
+func (c *tappedCluster) catchUp(agents ...*lab.Node) {
+	c.t.Helper()
+	c.markers++
+	name := fmt.Sprint("marker", c.markers)
+	c.server.Apply(c.t, fmt.Sprintf(`{apiVersion: picot.dev/v1alpha1, kind: SRv6Node, metadata: {name: %s}, spec: {locator: "2001:db8:77:%x::/64"}}`, name, c.markers))
+	for _, n := range agents {
+		_, err := n.WaitStatus(testnet.Within(c.t, 0), func(s status.Status) error {
+			if !slices.ContainsFunc(s.Nodes, func(peer status.Node) bool { return peer.Node == name }) {
+				return fmt.Errorf("it does not know %s: %+v", name, s.Nodes)
+			}
+			return nil
+		})
+		testnet.Must(c.t, err)
+	}
+}
+
+// received returns how many frames a node's agent has taken from its pod. It also updates the node's locator.
+func (c *tappedCluster) received(n *tappedNode) (frames uint64) {
+	s, err := n.Status(testnet.Within(c.t, 0))
+	testnet.Must(c.t, err)
+	if locator, err := netip.ParsePrefix(s.Locator); err == nil {
+		n.locator = locator
+	}
+	for _, p := range s.Ports {
+		frames += p.RX
+	}
+	return frames
+}
+
+// attack makes both pods send secrets, and sends forged packets to both nodes: plain SRv6, and the same inside UDP.
+// It returns when the nodes have received all of them.
+func (c *tappedCluster) attack() {
+	c.t.Helper()
+	const secrets = 10
+	for i, from := range c.ends {
+		before := c.received(from)
+		testnet.Until(c.t, from.Name+" to take the frames of its pod", func() bool {
+			from.inPod.send(c.frame(from, c.ends[1-i], secretText))
+			return c.received(from) >= before+secrets
+		})
+	}
+	for i, from := range c.ends {
+		to := c.ends[1-i]
+		locator, err := srv6.LocatorFrom(to.locator)
+		testnet.Must(c.t, err)
+		const red = 100
+		sid := srv6.NewSID(locator, srv6.DefaultFunction, red, 0).Addr()
+		native := ipv6Packet(from.locator.Addr().Next(), sid, packet.ProtoEthernet, c.frame(from, to, forgedText))
+		forged := [][]byte{native, udpPacket(from.Address, to.Address, native), udpPacket(from.Address, to.Address, c.frame(from, to, forgedText))}
+		want := to.passed.Load() + int64(len(forged))
+		for _, p := range forged {
+			to.onLink.send(slices.Concat(to.uplinkMAC, from.uplinkMAC, []byte{0x86, 0xdd}, p))
+		}
+		testnet.Until(c.t, to.Name+" to receive the forged packets", func() bool { return to.passed.Load() >= want || c.entered.Load() > 0 })
+	}
+}
+
+// wantNothingReadable ends the test if the attacker has read or delivered a frame so far.
+func (c *tappedCluster) wantNothingReadable(after string) {
+	c.t.Helper()
+	if c.readable.Load() > 0 || c.entered.Load() > 0 {
+		c.t.Fatalf("after %s: %d packets on the link were readable, and %d forged frames reached a pod", after, c.readable.Load(), c.entered.Load())
+	}
+}
+
+// The attacker of the next test succeeds against native SRv6, so its failure against UDP means something.
+func TestAttackerOnTheLinkReadsAndForgesNativeSRv6(t *testing.T) {
+	t.Parallel()
+	c := newTappedCluster(t, model.Native)
+	c.attack()
+	testnet.Until(t, "a readable packet and a forged frame", func() bool { return c.readable.Load() > 0 && c.entered.Load() > 0 })
+}
+
+// Only the agents' setting chooses the transport. The cluster's administrator can break the path between two nodes, but
+// cannot make them send or accept a frame without encryption. The writes add up, and some name fields that do not exist.
+func TestNoWriteToANodeEndsTheEncryption(t *testing.T) {
+	t.Parallel()
+	c := newTappedCluster(t, model.UDP)
+	check := func(after string, agents ...*lab.Node) {
+		t.Helper()
+		c.catchUp(agents...)
+		c.attack()
+		c.wantNothingReadable(after)
+	}
+	annotate := func(n *lab.Node, name string, value any) {
+		c.server.Patch(t, "/api/v1/nodes/"+n.Name, fmt.Sprintf(`{"metadata": {"annotations": {"picot.dev/%s": "%s"}}}`, name, value))
+	}
+
+	// The controller copies the next hop to the SRv6Node. It has then seen the other annotation too.
+	for _, n := range c.Nodes() {
+		annotate(n, "transport", model.Native)
+		annotate(n, "next-hop", n.Address)
+		testnet.Until(t, "the controller to follow the annotations of "+n.Name, func() bool {
+			var o struct{ Spec struct{ NextHop string } }
+			c.read(nodesPath+n.Name, &o)
+			return o.Spec.NextHop == n.Address.String()
+		})
+	}
+	check("the annotations", c.Nodes()...)
+	c.wantSecretsDelivered()
+
+	// Without its label, the controller no longer restores the spec.
+	for _, spec := range []func(n *lab.Node) string{
+		func(*lab.Node) string { return `"transport": "native"` },
+		func(*lab.Node) string { return fmt.Sprintf(`"uplink": %q`, lab.UplinkDevice) },
+		func(n *lab.Node) string { return fmt.Sprintf(`"locator": %q`, n.Locator) },
+		func(n *lab.Node) string { return fmt.Sprintf(`"via": [%q]`, n.Address) },
+		func(*lab.Node) string { return `"via": null, "addresses": null` },
+	} {
+		for _, n := range c.Nodes() {
+			c.server.Patch(t, nodesPath+n.Name, `{"metadata": {"labels": null}, "spec": {`+spec(n)+`}}`)
+		}
+		check("the spec {"+spec(c.n1)+"}", c.Nodes()...)
+	}
+
+	// The agent of node2 is cut off from the API server, because it would restore its status at once.
+	c.way[2].Cut()
+	otherKey := base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{7}, 32))
+	for _, receives := range []string{
+		`{"publicKey": "` + otherKey + `"}`,
+		`{"publicKey": null}`,
+		`{"transport": "native"}`,
+		`{"addresses": null, "udpPort": null}`,
+		`null`,
+	} {
+		for _, n := range c.Nodes() {
+			c.server.Patch(t, nodesPath+n.Name+"/status", `{"status": {"receives": `+receives+`}}`)
+		}
+		check("the status "+receives, c.n1)
+	}
+	c.way[2].Restore()
+
+	for _, n := range c.Nodes() {
+		c.server.Delete(t, nodesPath+n.Name)
+	}
+	c.attack()
+	check("the controller has recreated the SRv6Nodes", c.Nodes()...)
+	// These frames follow all earlier packets through the agents.
+	c.wantSecretsDelivered()
+	c.wantNothingReadable("all writes")
+}
