@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"net"
 
-	"picot.dev/picot/agent/cleanup"
-	"picot.dev/picot/agent/keys"
-	"picot.dev/picot/agent/upgrade"
+	"picot.dev/picot/agent/lifecycle/cleanup"
+	"picot.dev/picot/agent/lifecycle/upgrade"
+	"picot.dev/picot/agent/node/keys"
 )
 
 // Cleanup removes the BPF programs, pins, routes, rules, managed neighbour flags, nftables tables, VLAN devices

@@ -7,14 +7,14 @@ import (
 	"path/filepath"
 	"testing"
 
-	"picot.dev/picot/agent/checkpoint"
-	"picot.dev/picot/agent/external"
-	"picot.dev/picot/agent/nexthop"
+	"picot.dev/picot/agent/lifecycle/checkpoint"
+	"picot.dev/picot/agent/node/external"
+	"picot.dev/picot/agent/node/nexthop"
 	"picot.dev/picot/internal/control"
-	"picot.dev/picot/internal/lab/testnet"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	cniserver "picot.dev/picot/k8s/cni/server"
 	"picot.dev/picot/learning/learner"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func TestCleanupRemovesOnlyOwnFiles(t *testing.T) {

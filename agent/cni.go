@@ -13,8 +13,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"picot.dev/picot/agent/device"
-	"picot.dev/picot/agent/linkmon"
+	"picot.dev/picot/agent/kernel/device"
+	"picot.dev/picot/agent/kernel/linkmon"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	cniapi "picot.dev/picot/k8s/cni/api"

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/agent/manager"
+	"picot.dev/picot/agent/node/manager"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/model"
 )

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/agent/manager"
-	"picot.dev/picot/agent/routes/routestest"
+	"picot.dev/picot/agent/kernel/routes/routestest"
+	"picot.dev/picot/agent/node/manager"
 	"picot.dev/picot/internal/model"
 )
 

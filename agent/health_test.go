@@ -14,9 +14,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"picot.dev/picot/agent/device"
-	"picot.dev/picot/agent/device/devicetest"
-	"picot.dev/picot/agent/health"
+	"picot.dev/picot/agent/kernel/device"
+	"picot.dev/picot/agent/kernel/device/devicetest"
+	"picot.dev/picot/agent/lifecycle/health"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/finding/publish"
 	"picot.dev/picot/xsk/xdp"

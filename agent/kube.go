@@ -13,7 +13,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"picot.dev/picot/agent/metrics"
-	"picot.dev/picot/agent/ports"
+	"picot.dev/picot/agent/node/ports"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"

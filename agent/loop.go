@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"picot.dev/picot/agent/manager"
+	"picot.dev/picot/agent/node/manager"
 	"picot.dev/picot/fastpath/outbox"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/model"

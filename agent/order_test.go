@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/agent/device/devicetest"
-	"picot.dev/picot/agent/ports"
+	"picot.dev/picot/agent/kernel/device/devicetest"
+	"picot.dev/picot/agent/node/ports"
 	"picot.dev/picot/internal/model"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"picot.dev/picot/agent/linkmon"
-	"picot.dev/picot/agent/routes"
+	"picot.dev/picot/agent/kernel/linkmon"
+	"picot.dev/picot/agent/kernel/routes"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/agent/routes"
+	"picot.dev/picot/agent/kernel/routes"
 	"picot.dev/picot/fastpath/outbox"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/walk"

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // For every kind of removal the pin's device is reported; new pins are not.

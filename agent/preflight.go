@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/agent/checkpoint"
-	"picot.dev/picot/agent/device"
+	"picot.dev/picot/agent/kernel/device"
+	"picot.dev/picot/agent/lifecycle/checkpoint"
 	"picot.dev/picot/internal/metricshttp"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/client"

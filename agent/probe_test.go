@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/agent/linkmon"
-	"picot.dev/picot/agent/manager"
+	"picot.dev/picot/agent/kernel/linkmon"
+	"picot.dev/picot/agent/node/manager"
 	"picot.dev/picot/internal/model"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/resolve"

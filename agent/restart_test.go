@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/agent/routes"
+	"picot.dev/picot/agent/kernel/routes"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/xsk/xdp"
 )

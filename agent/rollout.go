@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"picot.dev/picot/agent/manager"
-	"picot.dev/picot/agent/upgrade"
+	"picot.dev/picot/agent/lifecycle/upgrade"
+	"picot.dev/picot/agent/node/manager"
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"

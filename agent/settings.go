@@ -5,8 +5,8 @@ package agent
 import (
 	"net/http"
 
-	"picot.dev/picot/agent/cpus"
-	"picot.dev/picot/agent/routes"
+	"picot.dev/picot/agent/kernel/cpus"
+	"picot.dev/picot/agent/kernel/routes"
 )
 
 // Settings is the part of a running agent's configuration that "picot doctor" reads from the control socket.

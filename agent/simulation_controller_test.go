@@ -11,9 +11,9 @@ import (
 	"sync"
 	"time"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/apisim"
 	"picot.dev/picot/k8s/controller"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // simReplica runs a replica of the controller with its own connection to the simulated API server.

@@ -17,18 +17,18 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/agent/metrics"
-	"picot.dev/picot/agent/ports"
+	"picot.dev/picot/agent/node/ports"
 	"picot.dev/picot/arpnd"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/fastpath/observe"
 	"picot.dev/picot/fastpath/outbox"
 	"picot.dev/picot/fastpath/table"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apisim"
 	"picot.dev/picot/learning"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // simCluster is the control planes of agents on a simulated API server, in a synctest bubble.

@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apisim"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 var (

@@ -12,13 +12,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/agent/device"
-	"picot.dev/picot/agent/linkmon"
-	"picot.dev/picot/agent/manifests"
+	"picot.dev/picot/agent/kernel/device"
+	"picot.dev/picot/agent/kernel/linkmon"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/nft"
 	"picot.dev/picot/internal/retry"
+	"picot.dev/picot/k8s/manifests"
 )
 
 // update is a message to the event loop about a change of the desired state, from the goroutine that watches

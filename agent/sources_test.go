@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"picot.dev/picot/internal/atomicfile"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // A restart must not lift a policy whose manifest was broken meanwhile.

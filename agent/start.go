@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"picot.dev/picot/agent/upgrade"
+	"picot.dev/picot/agent/lifecycle/upgrade"
 	"picot.dev/picot/internal/finding"
 )
 

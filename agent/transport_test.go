@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/agent/routes"
+	"picot.dev/picot/agent/kernel/routes"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"

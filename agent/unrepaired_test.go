@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/agent/manager"
+	"picot.dev/picot/agent/node/manager"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/xsk/xdp"
 )

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"time"
 
-	"picot.dev/picot/agent/cpus"
-	"picot.dev/picot/agent/device"
-	"picot.dev/picot/agent/upgrade"
+	"picot.dev/picot/agent/kernel/cpus"
+	"picot.dev/picot/agent/kernel/device"
+	"picot.dev/picot/agent/lifecycle/upgrade"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/model"

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/agent/ports"
+	"picot.dev/picot/agent/node/ports"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 )

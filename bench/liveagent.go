@@ -17,9 +17,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/netns"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/test/lab"
 )
 
 // patience limits the wait for a step of another process. Only a failure waits that long, but on a busy machine an

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/agent/keys"
+	"picot.dev/picot/agent/node/keys"
 	"picot.dev/picot/internal/netns"
 )
 

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"picot.dev/picot/agent/flowfile"
+	"picot.dev/picot/agent/node/flowfile"
 	"picot.dev/picot/internal/packet"
 )
 

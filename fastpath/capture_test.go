@@ -16,9 +16,9 @@ import (
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/optiontest"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/test/lab/testnet"
 	"picot.dev/picot/xsk"
 )
 

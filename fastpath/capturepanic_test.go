@@ -7,7 +7,7 @@ import (
 
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func TestPanicInACaptureLosesNoFrame(t *testing.T) {

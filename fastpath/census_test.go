@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	. "picot.dev/picot/fastpath/walk/walktest"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // census counts the frames by their places.

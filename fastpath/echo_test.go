@@ -12,7 +12,7 @@ import (
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // An echo request leaves by an uplink, also one that fills several chunks, and what comes

@@ -9,7 +9,7 @@ import (
 
 	"picot.dev/picot/fastpath/table"
 	. "picot.dev/picot/fastpath/walk/walktest"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // Ports A and C have the same MAC in two networks. Each must get exactly the frames of its own network, for every

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"picot.dev/picot/fastpath/udp"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/optiontest"
+	"picot.dev/picot/test/lab/testnet"
 	"picot.dev/picot/xsk"
 	"picot.dev/picot/xsk/xsktest"
 )

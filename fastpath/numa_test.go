@@ -7,8 +7,8 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/optiontest"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func TestShardsPreferTheNodeOfTheirWorker(t *testing.T) {

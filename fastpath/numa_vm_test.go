@@ -10,8 +10,8 @@ import (
 	"regexp"
 	"testing"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/optiontest"
+	"picot.dev/picot/test/lab/testnet"
 	"picot.dev/picot/xsk"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	. "picot.dev/picot/fastpath/walk/walktest"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // An idle polling worker stays awake, and neither the garbage collector nor a change of the tables waits for it

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func TestWorkerAsksForAShortSliceAndKeepsAnotherPolicy(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/optiontest"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // A worker that cannot run must not leave the others running, nor Stop waiting

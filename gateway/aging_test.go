@@ -16,8 +16,8 @@ import (
 
 	"picot.dev/picot/gateway/flows"
 	"picot.dev/picot/gateway/topology"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/test/lab/ovn"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // The source's row takes the timestamp of a follower that uses the same binding. A follower's row with

@@ -12,7 +12,7 @@ import (
 	"picot.dev/picot/gateway/mirror"
 	db "picot.dev/picot/gateway/ovsdb"
 	"picot.dev/picot/gateway/topology"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // Only the audit notices a deleted copy. OVN holds a follower's packets for 10 s while it waits for a binding.

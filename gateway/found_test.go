@@ -15,8 +15,8 @@ import (
 	"picot.dev/picot/gateway/flows"
 	db "picot.dev/picot/gateway/ovsdb"
 	"picot.dev/picot/gateway/static"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/test/lab/ovn"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // plant writes static rows as another program would, for addresses that picot would write too and

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"picot.dev/picot/gateway/flows"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/test/lab/ovn"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // This test measures the tables in docs/gateway.md at the age threshold of ovn-kubernetes. It mostly waits.

@@ -20,7 +20,7 @@ import (
 	db "picot.dev/picot/gateway/ovsdb"
 	"picot.dev/picot/gateway/topology"
 	"picot.dev/picot/internal/finding"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // ofctl stands for ovs-ofctl: it prints dump for dump-flows, and notes its arguments. It gives what was

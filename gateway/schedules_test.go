@@ -16,8 +16,8 @@ import (
 	"picot.dev/picot/gateway/flows"
 	db "picot.dev/picot/gateway/ovsdb"
 	"picot.dev/picot/gateway/static"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/test/lab/ovn"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // world is what random schedules change, and from which follows what must be there at rest.

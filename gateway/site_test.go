@@ -19,7 +19,7 @@ import (
 	"picot.dev/picot/gateway/static"
 	"picot.dev/picot/gateway/topology"
 	"picot.dev/picot/internal/finding"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // These tests run the whole controller on three real ovsdb-servers with hand-made rows, without

@@ -13,9 +13,9 @@ import (
 
 	"picot.dev/picot/arpnd"
 	"picot.dev/picot/fastpath/observe"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // The model is the contract, read slowly: one truth for the whole cluster, no

@@ -18,7 +18,7 @@ import (
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/guard"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func solicitation() []byte { return []byte{133, 0, 0, 0, 0, 0, 0, 0} }

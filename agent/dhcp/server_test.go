@@ -15,9 +15,9 @@ import (
 
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 var (

@@ -7,11 +7,11 @@ import (
 	"sync"
 	"time"
 
-	"picot.dev/picot/agent/linkmon"
-	"picot.dev/picot/agent/manager"
-	"picot.dev/picot/agent/manifests"
+	"picot.dev/picot/agent/kernel/linkmon"
+	"picot.dev/picot/agent/node/manager"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/manifests"
 )
 
 // SetDataPath sets the engine that receives the sockets and the table snapshots.
@@ -89,7 +89,7 @@ func (n *Node) OnUnpinned(device string) { n.update(manager.Update{Unpinned: dev
 func (n *Node) Refresh() { n.update(manager.Update{Refresh: true}) }
 
 // Probe starts the periodic checks. Call it every [manager.ProbeEvery], even while Apply cannot run yet. All managers
-// share one netlink dump of the XDP programs (see BenchmarkAttached in agent/device). It is made only if a device may
+// share one netlink dump of the XDP programs (see BenchmarkAttached in agent/kernel/device). It is made only if a device may
 // lack its program.
 func (n *Node) Probe(now time.Time) {
 	programs := sync.OnceValue(func() map[int]uint32 {

@@ -11,19 +11,19 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/agent/device/devicetest"
-	"picot.dev/picot/agent/keys"
-	"picot.dev/picot/agent/linkmon"
-	"picot.dev/picot/agent/manager"
-	"picot.dev/picot/agent/routes"
-	"picot.dev/picot/agent/routes/routestest"
-	"picot.dev/picot/agent/tables"
+	"picot.dev/picot/agent/kernel/device/devicetest"
+	"picot.dev/picot/agent/kernel/linkmon"
+	"picot.dev/picot/agent/kernel/routes"
+	"picot.dev/picot/agent/kernel/routes/routestest"
+	"picot.dev/picot/agent/node/keys"
+	"picot.dev/picot/agent/node/manager"
+	"picot.dev/picot/agent/node/tables"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/fastpath/srv6"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/optiontest"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 const uplinkIndex, uplinkName = 10, "up0"

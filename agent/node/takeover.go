@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"picot.dev/picot/agent/keys"
-	"picot.dev/picot/agent/manager"
+	"picot.dev/picot/agent/node/keys"
+	"picot.dev/picot/agent/node/manager"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/model"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func TestMissingConfigMapMeansTheDefaultsUnlessItWasDeleted(t *testing.T) {

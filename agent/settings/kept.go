@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"picot.dev/picot/agent/supervise"
+	"picot.dev/picot/agent/lifecycle/supervise"
 	"picot.dev/picot/internal/atomicfile"
 	"picot.dev/picot/internal/control"
 )

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func TestValuesWithoutAFlagFollowTheFlags(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"picot.dev/picot/fastpath/table"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func TestTraceSaysWhyAGuestGetsNoLease(t *testing.T) {

@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"picot.dev/picot/fastpath/table"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func TestTraceListsTheCopiesOfAGroup(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"picot.dev/picot/fastpath/table"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // A packet is not called forwarded while its sender gets no answer to ARP or ND for the destination.

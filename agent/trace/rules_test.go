@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"picot.dev/picot/fastpath/table"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // nodeWithPolicies is testNode with policies that select va and vb. They may receive TCP on 5432 from members, and all

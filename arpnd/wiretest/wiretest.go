@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // Wire is a packet socket through which a test receives and sends the frames of one network device.

@@ -14,8 +14,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }

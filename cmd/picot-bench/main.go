@@ -17,7 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"picot.dev/picot/bench"
-	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/test/lab"
 )
 
 func main() {

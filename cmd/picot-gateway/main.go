@@ -11,7 +11,7 @@ import (
 	"os/signal"
 	"syscall"
 
-	"picot.dev/picot/agent/cpus"
+	"picot.dev/picot/agent/kernel/cpus"
 	"picot.dev/picot/cmd/picot-gateway/command"
 )
 

@@ -20,7 +20,7 @@ import (
 	"strings"
 	"time"
 
-	"picot.dev/picot/agent/supervise"
+	"picot.dev/picot/agent/lifecycle/supervise"
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/retry"

@@ -14,9 +14,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"picot.dev/picot/agent"
-	"picot.dev/picot/agent/cpus"
+	"picot.dev/picot/agent/kernel/cpus"
+	"picot.dev/picot/agent/lifecycle/supervise"
 	"picot.dev/picot/agent/settings"
-	"picot.dev/picot/agent/supervise"
 )
 
 func agentCommand() *cobra.Command {

@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"picot.dev/picot/agent/cpus"
+	"picot.dev/picot/agent/kernel/cpus"
+	"picot.dev/picot/agent/lifecycle/upgrade"
 	"picot.dev/picot/agent/settings"
-	"picot.dev/picot/agent/upgrade"
 	"picot.dev/picot/internal/control"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func TestControllerReadsOnlyItsSettingsFromTheAgentsFile(t *testing.T) {

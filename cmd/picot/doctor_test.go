@@ -16,7 +16,7 @@ import (
 
 	"picot.dev/picot/diag/doctor"
 	"picot.dev/picot/internal/finding"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // doctorSays runs picot with a line of arguments.

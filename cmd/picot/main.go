@@ -14,8 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"picot.dev/picot/agent/cpus"
-	"picot.dev/picot/agent/supervise"
+	"picot.dev/picot/agent/kernel/cpus"
+	"picot.dev/picot/agent/lifecycle/supervise"
 	"picot.dev/picot/internal/cli"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"picot.dev/picot/internal/finding/publish"
 	"picot.dev/picot/k8s/client"
-	dnsnames "picot.dev/picot/k8s/names"
+	dnsnames "picot.dev/picot/k8s/controller/names"
 )
 
 // namesCommand returns "picot controller names", which stores its flags in c.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"picot.dev/picot/router"
+	"picot.dev/picot/k8s/router"
 )
 
 func routerCommand() *cobra.Command {

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"picot.dev/picot/agent/settings"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // The chart's schema lists the names of all settings, so that Helm refuses a typo. go generate writes that list.

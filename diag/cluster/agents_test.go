@@ -14,8 +14,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func pod(name, node string, phase corev1.PodPhase, waits string) corev1.Pod {

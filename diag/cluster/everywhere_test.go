@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func TestTheAnswersOfAllNodesAreOneDocument(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/client"
-	"picot.dev/picot/k8s/names"
+	"picot.dev/picot/k8s/controller/names"
 )
 
 // checkNames reports the Services that name a Network while picot-names does not run. No other program

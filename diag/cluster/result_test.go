@@ -10,7 +10,7 @@ import (
 	"picot.dev/picot/agent/trace"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // The result of a trace names the cause, or where picot's part ends and which pod to check.

@@ -12,8 +12,8 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"picot.dev/picot/internal/finding"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/apitest"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func fromYAML[T any](t *testing.T, text string) (object T) {

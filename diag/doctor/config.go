@@ -12,10 +12,10 @@ import (
 	"slices"
 
 	"picot.dev/picot/agent"
-	"picot.dev/picot/agent/cpus"
-	"picot.dev/picot/agent/keys"
-	"picot.dev/picot/agent/routes"
-	"picot.dev/picot/agent/upgrade"
+	"picot.dev/picot/agent/kernel/cpus"
+	"picot.dev/picot/agent/kernel/routes"
+	"picot.dev/picot/agent/lifecycle/upgrade"
+	"picot.dev/picot/agent/node/keys"
 	"picot.dev/picot/internal/control"
 )
 

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"net/netip"
 
-	"picot.dev/picot/agent/routes"
+	"picot.dev/picot/agent/kernel/routes"
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"

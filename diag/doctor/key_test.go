@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"picot.dev/picot/agent/keys"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/agent/node/keys"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func TestWrongKeyIsReportedWithoutAnAgent(t *testing.T) {

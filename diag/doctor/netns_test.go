@@ -18,11 +18,11 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/agent/routes"
+	"picot.dev/picot/agent/kernel/routes"
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/finding"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/test/lab/testnet"
 	"picot.dev/picot/xsk"
 	"picot.dev/picot/xsk/xdp"
 )

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // The limits are the agent's, no matter what this process may; without an agent they are

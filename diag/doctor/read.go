@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/agent"
-	"picot.dev/picot/agent/cpus"
-	"picot.dev/picot/agent/routes"
+	"picot.dev/picot/agent/kernel/cpus"
+	"picot.dev/picot/agent/kernel/routes"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"

@@ -16,9 +16,9 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/agent/routes"
+	"picot.dev/picot/agent/kernel/routes"
 	"picot.dev/picot/internal/finding"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // What the agent does is done, for real, and nothing of it stays.

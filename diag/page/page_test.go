@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func TestOnlyThePrintedAddressShowsThePage(t *testing.T) {

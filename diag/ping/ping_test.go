@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }

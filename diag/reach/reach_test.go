@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }

@@ -9,7 +9,7 @@
 //	           the SRv6 packet, padding to a multiple of 4, pad length, next header; all encrypted
 //	16         ICV
 //
-// A datagram whose SPI is 0 belongs to a handshake (handshake.go). Package agent/keys makes the handshakes, and
+// A datagram whose SPI is 0 belongs to a handshake (handshake.go). Package agent/node/keys makes the handshakes, and
 // passes the resulting sessions to the workers in a [Keyring].
 //
 // # Streams

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"picot.dev/picot/arpnd/wiretest"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }

@@ -12,9 +12,9 @@ import (
 	"testing"
 
 	"picot.dev/picot/fastpath/srv6"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // slowModel is the slow, obvious Builder: it stores what was set and derives

@@ -16,8 +16,8 @@ import (
 
 	"picot.dev/picot/fastpath/esp"
 	"picot.dev/picot/fastpath/udp"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }

@@ -12,7 +12,7 @@ import (
 
 	"picot.dev/picot/arpnd"
 	"picot.dev/picot/fastpath/walk"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 var update = flag.Bool("update", false, "write docs/drop-reasons.md")

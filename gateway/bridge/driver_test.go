@@ -13,8 +13,8 @@ import (
 
 	"picot.dev/picot/gateway/bridge"
 	"picot.dev/picot/gateway/flows"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/test/lab/ovn"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func flow(t *testing.T, line string) flows.Flow {

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"picot.dev/picot/gateway/flows"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/test/lab/ovn"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // A secondary localnet's patch port is an ingress port while OVN keeps it: removed, its four

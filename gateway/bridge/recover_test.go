@@ -14,7 +14,7 @@ import (
 
 	"picot.dev/picot/gateway/bridge"
 	"picot.dev/picot/gateway/flows"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // Parts of TestDriver: what is lost or changed behind the driver's back comes back.

@@ -12,8 +12,8 @@ import (
 
 	"picot.dev/picot/gateway/bridge"
 	"picot.dev/picot/gateway/flows"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/test/lab/ovn"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // arpReply is what the external host sends a gateway router that asked for its address.

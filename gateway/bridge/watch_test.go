@@ -19,8 +19,8 @@ import (
 
 	"picot.dev/picot/gateway/bridge"
 	"picot.dev/picot/gateway/flows"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/test/lab/ovn"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 var replacements = flag.Int("replacements", testnet.Size(5, 20), "how often the table is replaced under stress")

@@ -18,7 +18,7 @@ import (
 	"picot.dev/picot/gateway"
 	"picot.dev/picot/gateway/ovnkube"
 	"picot.dev/picot/internal/control"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // testConfig names databases that do not exist.

@@ -19,7 +19,7 @@ import (
 	db "picot.dev/picot/gateway/ovsdb"
 	"picot.dev/picot/gateway/ovsdb/ovsdbtest"
 	"picot.dev/picot/gateway/topology"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // Site holds the three databases of one node.

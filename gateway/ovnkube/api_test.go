@@ -18,9 +18,9 @@ import (
 	"k8s.io/client-go/dynamic"
 
 	"picot.dev/picot/gateway"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/apitest"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // Nodes come and go as a real API server says; a kind it does not serve is known to be empty.

@@ -15,7 +15,7 @@ import (
 	"github.com/ovn-kubernetes/libovsdb/ovsdb"
 
 	"picot.dev/picot/gateway/ovsdb/ovsdbtest"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // run runs a DB for the time of a test.

@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"picot.dev/picot/gateway/ovsdb/ovsdbtest"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 type authority struct {

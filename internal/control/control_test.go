@@ -16,7 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // listen is an agent that takes connections and never answers.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // One agent lives in a network namespace, and introduces itself to every process there;

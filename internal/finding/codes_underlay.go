@@ -3,7 +3,7 @@
 package finding
 
 // These codes concern the node's own connection to the underlay.
-// Package agent/underlay and the packages below it make their findings.
+// Package agent/node/underlay and the packages below it make their findings.
 const (
 	// TransportDiffers means that two nodes have different values of --transport, and so do not reach each other.
 	TransportDiffers Code = "TransportDiffers"
@@ -69,7 +69,7 @@ const (
 	NodeAddressUnusable Code = "NodeAddressUnusable"
 )
 
-// These codes concern lost probes to another node. Package agent/peers makes their findings.
+// These codes concern lost probes to another node. Package agent/node/peers makes their findings.
 const (
 	// NodeSilent means that another node does not answer probes, and that no router has reported a cause.
 	NodeSilent Code = "NodeSilent"

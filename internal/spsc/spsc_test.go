@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // startAt moves an empty ring's free-running indexes, to reach their wrap.

@@ -7,8 +7,8 @@ import (
 	"encoding/json"
 	"testing"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // Bypass removes all validation rules from picot's CRDs, but keeps the fields and their types. The API server

@@ -19,9 +19,9 @@ import (
 	"k8s.io/client-go/rest"
 	sigsyaml "sigs.k8s.io/yaml"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // install creates picot's CRDs, roles and policies, and waits until the server serves picot's kinds.

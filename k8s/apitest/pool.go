@@ -12,7 +12,7 @@ import (
 	"sync"
 	"testing"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // Pool reuses API servers between tests, because a new server costs about six seconds of CPU time. Only one

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 const startTimeout, stopTimeout = 5 * time.Minute, 30 * time.Second

@@ -24,7 +24,7 @@ import (
 	"golang.org/x/sys/unix"
 	"k8s.io/client-go/rest"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // Proxy is a TCP proxy in front of a Server. A test can cut, delay or fail one client's connections while the

@@ -20,8 +20,8 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // Server is a running kube-apiserver with its etcd. Its data is deleted when the test ends.

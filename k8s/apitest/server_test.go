@@ -12,8 +12,8 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // make apiserver runs this test, so that a wrong path gives one error and not one for each test.

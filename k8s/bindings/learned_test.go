@@ -9,12 +9,12 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/k8s/apisim"
 	"picot.dev/picot/k8s/source"
 	"picot.dev/picot/k8s/writer"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // forBothKinds runs a test with a learned binding of each kind, which is not stored yet.

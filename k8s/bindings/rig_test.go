@@ -14,7 +14,6 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -22,6 +21,7 @@ import (
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/source"
 	"picot.dev/picot/k8s/writer"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // rig is the API side of node n1 on a simulated server that has the network red.

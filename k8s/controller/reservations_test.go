@@ -11,12 +11,12 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apisim"
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/ipam"
 	"picot.dev/picot/k8s/source"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // Uninstalling picot deletes the bindings of stopped VMs. After a new installation, pods could take them.

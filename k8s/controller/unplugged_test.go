@@ -18,11 +18,11 @@ import (
 	"golang.org/x/time/rate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apisim"
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/ipam"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // kubeVirt adds a VM with the interface lan to an API server, and a NetworkAttachmentDefinition for each Network.

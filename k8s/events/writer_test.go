@@ -38,7 +38,7 @@ func (s *scripted) RoundTrip(r *http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: code, Body: io.NopCloser(strings.NewReader("{}"))}, nil
 }
 
-// TestEvents in k8s/integration checks the Events themselves, on a real API server.
+// TestEvents in test/integration checks the Events themselves, on a real API server.
 func TestRequestsForOneEvent(t *testing.T) {
 	for _, c := range []struct {
 		name        string

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package external reads and writes the Leases that name the holders of the Networks' external ports. Package
-// agent/election decides what to write.
+// agent/node/election decides what to write.
 //
 // Its watches start on first use, so a cluster without an external port pays nothing for them. All methods are
 // safe for concurrent use, and only [Leases.Run] and [Leases.WriteNow] wait for the API server.

@@ -9,10 +9,10 @@ import (
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/apisim"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // Two nodes read the same Lease, and both decide to take it. The second write must change nothing, whether or not

@@ -22,8 +22,8 @@ import (
 
 	"picot.dev/picot/k8s/client"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/apisim"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // server is one Lease behind a transport that may answer late.

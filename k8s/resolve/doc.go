@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package resolve decides which API objects take effect on a node, and reports why the others do
-// not. The agent uses it for the Kubernetes API (k8s/source) and for manifests (agent/manifests).
+// not. The agent uses it for the Kubernetes API (k8s/source) and for manifests (k8s/manifests).
 //
 //	v1alpha1 object --Parse*--> one validated value --Resolver--> model.Delta and Problems
 //

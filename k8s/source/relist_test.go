@@ -13,8 +13,8 @@ import (
 
 	"k8s.io/client-go/rest"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // A list after the first counts, no later than what it changes is taken: who takes

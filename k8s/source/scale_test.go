@@ -11,10 +11,10 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/policy"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // largeCluster is a projection of that many Networks and half as many SRv6Nodes and policies,

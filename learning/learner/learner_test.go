@@ -17,11 +17,11 @@ import (
 	"picot.dev/picot/fastpath/observe"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/guard"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/optiontest"
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/learning"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // recorder is a sink that keeps what it gets.

@@ -6,8 +6,8 @@ import (
 	"os"
 	"testing"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // startFrom makes the bench begin with the claims in a file.

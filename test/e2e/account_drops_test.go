@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // What a workload port sends that goes nowhere is on the books by its reason, to
@@ -61,7 +61,7 @@ func TestEveryFrameIsAccountedForByItsReason(t *testing.T) {
 	good := s.still(s.n1)
 	testnet.Must(t, lab.Account(before, good))
 	if s.Offloads() {
-		return // the rest is about XDP; internal/lab has the control for af_packet
+		return // the rest is about XDP; test/lab has the control for af_packet
 	}
 	for what, tamper := range map[string]func(*status.Port, *status.Frames, *lab.Device){
 		"a verdict missing":      func(p *status.Port, _ *status.Frames, _ *lab.Device) { p.Local-- },

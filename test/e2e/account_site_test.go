@@ -20,10 +20,10 @@ import (
 	"github.com/cilium/ebpf"
 
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/netns"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 	"picot.dev/picot/xsk/xdp"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/test/lab"
 )
 
 // podsWith starts pod1 and pod2 on one node and pod3 on another. spec is added to the endpoint of pod2, and

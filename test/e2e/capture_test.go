@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/netns"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // packetSocket opens an AF_PACKET socket on a device, with the tag the kernel

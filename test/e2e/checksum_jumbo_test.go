@@ -8,8 +8,8 @@ import (
 
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/fastpath/srv6"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // Frames of several buffers, on two workers and four queues: whole, with

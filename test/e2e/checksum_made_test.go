@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // ether puts an Ethernet header from one pod to another before an IP packet.

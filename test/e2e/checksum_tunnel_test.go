@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // overlay is a VXLAN device that a pod makes over its own interface.

@@ -17,10 +17,10 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/diag/demo"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/demo"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 const demoTimeout = 10 * time.Minute // only a demo that hangs takes that long

@@ -15,9 +15,9 @@ import (
 	"github.com/gopacket/gopacket/layers"
 
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // renewer returns a DHCP client's socket in a pod, which is connected to picot's server, and a request that renews

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // Both transports work with the settings of real nodes and switches that the other tests do not have; see

@@ -12,9 +12,9 @@ import (
 
 	"picot.dev/picot/diag/doctor"
 	"picot.dev/picot/internal/finding"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // examine runs picot doctor on a node with its agent's flags, and returns the findings.

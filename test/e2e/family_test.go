@@ -9,7 +9,7 @@ import (
 	"net/netip"
 	"sync"
 
-	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/test/lab"
 )
 
 // family is one of the address families workloads speak. What a test wants of

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/test/lab"
 )
 
 // A link that goes down and up, at either end, costs what was under way and

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 var mtuSaid = regexp.MustCompile(`mtu[ =:]+(\d+)`)

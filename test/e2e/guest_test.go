@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // These are offloads of a tap device (linux/if_tun.h). The kernel leaves that work to the tap's reader.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/control"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // Each wake-up costs CPU time, so a worker whose ports are idle sleeps until a frame arrives.

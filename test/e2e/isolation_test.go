@@ -12,11 +12,11 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/agent/manifests"
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/manifests"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // isolate writes network red with an isolation, "" for none.

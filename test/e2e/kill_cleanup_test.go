@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // cleanup runs `picot cleanup` for node 1.

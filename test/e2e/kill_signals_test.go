@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // Signals that mean no end end no agent, nor does a log pipe without a reader;

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
-	"picot.dev/picot/agent/routes"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/agent/kernel/routes"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // refused pings a SID and wants the kernel to say at once that it is not to be

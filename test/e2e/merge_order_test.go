@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // A veth has several receive paths, and its settings decide which one a packet takes. None of them lets long

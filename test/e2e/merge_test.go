@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // A stream arrives byte for byte, from this node and from another. Its segments are merged unless the

@@ -13,10 +13,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/netns"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // For every kind of offloaded packet, a receiver without offloads gets the same frames from picot as from a

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // These tests of the port driver af_xdp also hold for af_packet. PICOT_DRIVER=af_packet runs all tests with it.

@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/test/lab"
 )
 
 // virtioHeader is struct virtio_net_hdr (virtio 1.2 section 5.1.6).

@@ -14,10 +14,10 @@ import (
 	"picot.dev/picot/fastpath/udp"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // forgedTooBig returns an ICMP or ICMPv6 error that claims the smallest MTU for a packet of the UDP transport.

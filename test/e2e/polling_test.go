@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/test/lab"
 )
 
 // A polling agent forwards within its node and to another one, and a new agent whose worker polls on the same CPU

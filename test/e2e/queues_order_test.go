@@ -12,8 +12,8 @@ import (
 
 	"picot.dev/picot/bench/gen"
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/test/lab"
 )
 
 // load is what one queue carried.

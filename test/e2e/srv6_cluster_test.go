@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // cluster is a lab for one test. Its end checks that no frame got lost.

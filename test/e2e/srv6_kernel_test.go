@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"picot.dev/picot/fastpath/srv6"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // The Linux kernel's own SRv6 is the other node, with no picot there:

@@ -6,7 +6,7 @@ import (
 	"cmp"
 	"testing"
 
-	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/test/lab"
 )
 
 // Between all four pods, both families, nothing is lost; between nodes it goes

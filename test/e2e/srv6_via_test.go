@@ -5,8 +5,8 @@ package e2e
 import (
 	"testing"
 
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // A node with a segment list is reached over it: the kernel of the router, an

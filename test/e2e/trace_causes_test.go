@@ -7,8 +7,8 @@ import (
 	"regexp"
 	"testing"
 
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // Where the tables let a packet pass and it does not arrive, picot trace names the cause: from the

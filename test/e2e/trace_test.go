@@ -22,8 +22,8 @@ import (
 	"picot.dev/picot/agent/trace"
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // privateIsApart is a Network's setting that separates the pods with the label group=private from those with group=open.

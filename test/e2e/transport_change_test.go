@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // showKernel prints all that an agent can change in its node's kernel, without the numbers and MAC addresses that

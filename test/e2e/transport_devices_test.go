@@ -12,9 +12,9 @@ import (
 	"strings"
 	"testing"
 
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // Agents without settings use UDP over an active-backup bond, and over a VLAN on that bond. A stream

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"testing"
 
-	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/test/lab"
 )
 
 // The second node's firewall admits only new connections from the first node's address, and that node's kernel

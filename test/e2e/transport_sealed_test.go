@@ -16,12 +16,12 @@ import (
 	"strings"
 	"testing"
 
-	"picot.dev/picot/agent/keys"
+	"picot.dev/picot/agent/node/keys"
 	"picot.dev/picot/fastpath/esp"
 	"picot.dev/picot/internal/control"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 const (

@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"picot.dev/picot/fastpath/esp"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // These tests also hold for native SRv6. PICOT_TRANSPORT=native runs all tests over that transport.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // An agent that is started where it could not work is no upgrade: it prints what

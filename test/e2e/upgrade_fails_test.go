@@ -20,8 +20,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/fastpath/esp"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // A new agent that does not fit the living one has it leave, and starts cold:

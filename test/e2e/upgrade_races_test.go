@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // said waits until node 1's log has text, after what it had at from.

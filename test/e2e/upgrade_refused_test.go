@@ -12,12 +12,12 @@ import (
 	"syscall"
 	"testing"
 
-	"picot.dev/picot/agent/keys"
+	"picot.dev/picot/agent/node/keys"
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // agentWith prepares another agent of node 1. changes are pairs of a flag and its value.

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // Case S4, after vpp 103, and its neighbour: an outer packet counts if its frame is for

@@ -5,7 +5,7 @@ package e2e
 import (
 	"testing"
 
-	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/test/lab"
 )
 
 // An uplink may receive on more queues than it sends on, as virtio-net does under XDP. No flow

@@ -14,8 +14,8 @@ import (
 
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // A shaper behind the first node's uplink holds its frames, like a card that has stopped sending. The pod that

@@ -20,8 +20,8 @@ import (
 
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/internal/finding"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func fact(t *testing.T, name string, value any) { t.Logf("FACT %s: %v", name, value) }

@@ -9,9 +9,9 @@ import (
 	"os/exec"
 	"testing"
 
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/netns"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // The cases of TestVirtualMachineWithOffloads also hold for a guest of QEMU with a virtio-net card. The guest

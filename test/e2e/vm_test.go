@@ -21,8 +21,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/internal/lab"
 	"picot.dev/picot/internal/netns"
+	"picot.dev/picot/test/lab"
 )
 
 // These are the hosts that a guest talks to. Each has the addresses 10.0.0.1N and fd00:10::1N.

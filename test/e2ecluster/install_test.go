@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // Who follows the installation guide gets pods that reach each other over all nodes, an upgrade that loses no packet,

@@ -15,7 +15,7 @@ import (
 	"text/template"
 	"time"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // podInterface is KubeVirt's name for the pod's interface in the network that the example's VM calls "lan": "pod" and

@@ -21,10 +21,10 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/ipam"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // Every pod reaches every other one in both networks and families by ping, TCP and UDP: unless isolation rules forbid it.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // The connectivity test succeeds on a good cluster, names the likely cause of each planted

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // qemu controls one QEMU process of testdata/vm/launcher through QMP, QEMU's JSON protocol. Only one goroutine may use it.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // With its own token an agent may do what it needs, and nothing else that not every account may do.

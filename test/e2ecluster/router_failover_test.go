@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 const (

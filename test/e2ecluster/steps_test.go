@@ -20,8 +20,8 @@ import (
 
 	admissionv1 "k8s.io/api/admission/v1"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/netns"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // steps are the steps of an ADD, by the name of the pod that is held there. The first and the last one

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 var migrations = flag.Int("migrations", 2, "the number of migrations in TestMigrationTimes, at most 40")

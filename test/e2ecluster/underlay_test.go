@@ -11,8 +11,8 @@ import (
 
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // The unedited install file gives working networks on each underlay of test/lab/cluster, by UDP. On some of them

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // machinesPatch gives the example's Network a pool of four addresses in each family, a prefix that the guest reaches

@@ -7,7 +7,7 @@ import (
 	"os"
 	"testing"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // The guest of TestVirtualMachine migrates between network namespaces on a Linux bridge, without picot and without a

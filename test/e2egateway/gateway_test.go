@@ -12,8 +12,8 @@ import (
 
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/finding"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/test/lab/ovn"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func TestGatewayRunsNextToTheAgent(t *testing.T) {

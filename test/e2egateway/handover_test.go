@@ -16,9 +16,9 @@ import (
 	"picot.dev/picot/gateway/bridge"
 	db "picot.dev/picot/gateway/ovsdb"
 	"picot.dev/picot/internal/control"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab"
 	"picot.dev/picot/test/lab/ovn"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // The external host of br-ex also plays a second node, for whose address picot writes static bindings.

@@ -16,10 +16,10 @@ import (
 
 	"picot.dev/picot/gateway/report"
 	"picot.dev/picot/internal/control"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/netns"
+	"picot.dev/picot/test/lab"
 	"picot.dev/picot/test/lab/ovn"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 const networks = 3

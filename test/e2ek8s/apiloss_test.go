@@ -14,11 +14,11 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/ipam"
 	"picot.dev/picot/k8s/lease"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // TestNodeLosesOnlyTheAPIServer: node1, which started first and has the active replica, is cut off from the

@@ -14,10 +14,10 @@ import (
 
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // TestBadObjectsPastTheServer: with the CRDs' validation gone, objects that are

@@ -14,12 +14,12 @@ import (
 
 	networkingv1 "k8s.io/api/networking/v1"
 
-	"picot.dev/picot/agent/checkpoint"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/agent/lifecycle/checkpoint"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/apitest"
 	"picot.dev/picot/k8s/policy"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // networkRules holds the rules of each network.

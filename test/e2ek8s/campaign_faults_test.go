@@ -19,8 +19,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // A fault breaks something at a pod or its node. undo is what the operator or the runtime does later;

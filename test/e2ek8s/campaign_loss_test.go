@@ -15,8 +15,8 @@ import (
 
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // harm describes the flows that may lose frames during a fault. The zero value allows no loss.

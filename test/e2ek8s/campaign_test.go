@@ -15,10 +15,10 @@ import (
 
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/finding"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/apitest"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 var (

@@ -20,9 +20,9 @@ import (
 	current "github.com/containernetworking/cni/pkg/types/100"
 	"sigs.k8s.io/yaml"
 
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // cri is a container runtime of one node, as far as CNI goes.

@@ -15,8 +15,8 @@ import (
 	"github.com/containernetworking/cni/libcni"
 	"github.com/containernetworking/cni/pkg/types"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/apitest"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 var atOnce = flag.Int("at-once", 200, "how many of its pods TestCNIBurst attaches at once")

@@ -13,8 +13,8 @@ import (
 	"github.com/containernetworking/cni/libcni"
 	"github.com/containernetworking/cni/pkg/types"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/cni/install"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // chained makes a pod whose eth0 comes from the plugin before picot.

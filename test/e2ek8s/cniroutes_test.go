@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // wantPaths checks the output of ip route get for each of its arguments.

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/apitest"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // Each panel of the Grafana dashboard and each alert has data of a real agent or controller, by a real Prometheus.

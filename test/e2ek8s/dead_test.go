@@ -17,10 +17,10 @@ import (
 
 	"k8s.io/apimachinery/pkg/api/meta"
 
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // mortal are Leases of which a dozen renewals may be late before a node is dead.

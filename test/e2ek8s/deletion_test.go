@@ -12,9 +12,9 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"picot.dev/picot/internal/finding"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/controller/active"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 const picotPath = "/apis/picot.dev/v1alpha1/"

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // TestDemo: every check of the demo holds with an API server in place of files.

@@ -20,7 +20,7 @@ import (
 	"github.com/insomniacslk/dhcp/dhcpv6"
 
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 const shortLease = 20 * time.Second

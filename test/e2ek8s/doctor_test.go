@@ -10,8 +10,8 @@ import (
 
 	"picot.dev/picot/diag/doctor"
 	"picot.dev/picot/internal/finding"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // failures runs picot doctor with the node's agent's flags and returns its findings, without the notes.

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // addOpenPod adds a pod to node1 whose MACs are learned, alongside vm1 and c.

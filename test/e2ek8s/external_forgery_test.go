@@ -13,11 +13,11 @@ import (
 	"testing"
 
 	"picot.dev/picot/fastpath/srv6"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/k8s/apitest"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // The external port of red leads to the nodes' own link. Its members pose as node1, and send a frame of the Network

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/finding"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // Each pod routes everything to the physical router, which sends the packets for one pod to picot's gateway.

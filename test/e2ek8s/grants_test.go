@@ -17,9 +17,9 @@ import (
 
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/apitest"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // wantRights waits until a pod's port has the given rate limit in both directions, and its FDBEntry the given roles.

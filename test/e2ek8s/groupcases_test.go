@@ -18,9 +18,9 @@ import (
 	"github.com/gopacket/gopacket/layers"
 
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/apitest"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // groupHost is a pod whose kernel joins groups. It records which frames its device gets.

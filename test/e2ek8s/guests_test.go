@@ -15,10 +15,10 @@ import (
 
 	"picot.dev/picot/arpnd"
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/k8s/ipam"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // plugged is a pod that the CNI plugin has attached. If the pod runs a guest, "host" is the guest, and otherwise

@@ -12,10 +12,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"picot.dev/picot/internal/finding/publish"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/apitest"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // wantNoWarning checks that no agent or controller has logged a warning, and that there is no warning Event.

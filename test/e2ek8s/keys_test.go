@@ -11,13 +11,13 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/agent/checkpoint"
-	"picot.dev/picot/agent/keys"
+	"picot.dev/picot/agent/lifecycle/checkpoint"
+	"picot.dev/picot/agent/node/keys"
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/apitest"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // wantKeyInCheckpoint waits until a node's checkpoint has the present key of another node, and the bindings of two

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // wantLabels waits until the FDBEntry of pod a has the labels, and returns it. Its segment must not have changed.

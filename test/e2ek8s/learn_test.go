@@ -19,11 +19,11 @@ import (
 
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apitest"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // quick are short times for the learning tests. They leave the expiry at its default, so that a busy machine expires

@@ -17,8 +17,8 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"picot.dev/picot/internal/finding"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/apitest"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 const (

@@ -20,13 +20,13 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/netns"
 	"picot.dev/picot/k8s/apitest"
 	"picot.dev/picot/k8s/client"
-	"picot.dev/picot/k8s/labstore"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/labstore"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // picot is the binary under test, built once; the CNI plugin is alongside it, in

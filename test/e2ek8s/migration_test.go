@@ -11,10 +11,10 @@ import (
 
 	"k8s.io/apimachinery/pkg/api/meta"
 
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // wantReason waits until the condition Ready of an endpoint has a reason.

@@ -17,9 +17,9 @@ import (
 	"github.com/containernetworking/cni/pkg/types"
 
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // In these tests each next hop has the routed addresses itself. A connection that moves to another next hop is

@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // TestWhatIsNotLearned: addresses out of the network's prefixes, probes, DAD,

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // rounds is how many random orders are tried, after the worst one.

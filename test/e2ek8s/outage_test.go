@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/agent/checkpoint"
+	"picot.dev/picot/agent/lifecycle/checkpoint"
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // TestServerAway: the API server is killed under floods of pings and comes back.

@@ -21,9 +21,9 @@ import (
 	"k8s.io/client-go/rest"
 
 	"picot.dev/picot/internal/finding"
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/apitest"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 const (

@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/netns"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // guestScripts is the directory of the scripts that build and start a QEMU guest as KubeVirt does.

@@ -16,12 +16,12 @@ import (
 	"github.com/containernetworking/cni/pkg/types"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"picot.dev/picot/internal/lab"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apitest"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/ipam"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 const endpointsPath = "/apis/picot.dev/v1alpha1/namespaces/default/networkendpoints/"

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // connectCluster gives a pod the interface eth0 and default routes, as the cluster's own CNI plugin would. The pod's

@@ -12,9 +12,9 @@ import (
 
 	plugin "picot.dev/picot/diag/cluster"
 	"picot.dev/picot/internal/control"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/apitest"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // statusUsers has an account with the role picot-status, and a tenant who has that role in its own namespace only.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // TestTakeoverWritesNothing: new agents take both nodes' places under floods.

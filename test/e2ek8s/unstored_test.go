@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // A guest announces itself once, while its agent cannot store the bindings. They are stored later, also if

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // allOptions are values with which the chart renders every object that needs no foreign CRD.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // run runs a script in the repository's root. Its targets of make write to $BIN, without the profile, for which all

@@ -15,16 +15,16 @@ import (
 	"github.com/gopacket/gopacket"
 	"github.com/gopacket/gopacket/layers"
 
-	"picot.dev/picot/agent/manifests"
-	"picot.dev/picot/agent/tables"
+	"picot.dev/picot/agent/node/tables"
 	"picot.dev/picot/fastpath/flow"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/k8s/manifests"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // service is a destination port.

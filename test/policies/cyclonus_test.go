@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // recorded is a case as the program in the folder cyclonus prints it.

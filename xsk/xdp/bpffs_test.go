@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func TestEnsureBPFFSMountsOnce(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 
 	"github.com/cilium/ebpf"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // startChild runs a process that attaches, and returns how to SIGKILL it.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // childEnv makes the test binary a process that attaches, reports it, and waits to

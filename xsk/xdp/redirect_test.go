@@ -13,7 +13,7 @@ import (
 
 	"github.com/cilium/ebpf/link"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 	"picot.dev/picot/xsk"
 )
 

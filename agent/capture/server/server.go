@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"picot.dev/picot/agent/capture"
-	"picot.dev/picot/agent/ports"
+	"picot.dev/picot/agent/node/ports"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/control/status"

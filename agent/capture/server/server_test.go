@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"picot.dev/picot/agent/ports"
+	"picot.dev/picot/agent/node/ports"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/model"
 )

@@ -17,7 +17,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"picot.dev/picot/agent/supervise"
+	"picot.dev/picot/agent/lifecycle/supervise"
 	"picot.dev/picot/gateway"
 	"picot.dev/picot/gateway/daemon"
 	"picot.dev/picot/internal/cli"

@@ -14,9 +14,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"picot.dev/picot/diag/demo"
 	"picot.dev/picot/internal/cli"
-	"picot.dev/picot/internal/lab"
+	"picot.dev/picot/test/lab"
+	"picot.dev/picot/test/lab/demo"
 )
 
 // errDemo makes "picot-lab demo" exit with status 1 after it has printed the failed checks.

@@ -13,8 +13,8 @@ import (
 
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // Serialize calls [testnet.Serialize], so that tests with a dot import of this package need no second import.

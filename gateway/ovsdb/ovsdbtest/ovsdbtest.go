@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/test/lab/ovn"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // These constants name the OVS and OVN database schemas.

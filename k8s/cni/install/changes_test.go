@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func TestKernelReportsChanges(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 const primaryList = `{"cniVersion": "1.0.0", "name": "primary", "plugins": [{"type": "bridge", "mtu": 1500}, {"type": "portmap"}]}`

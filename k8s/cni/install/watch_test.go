@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // describe returns the name and the plugins of the chained configuration.

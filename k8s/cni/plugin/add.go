@@ -18,7 +18,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	cniapi "picot.dev/picot/k8s/cni/api"
-	"picot.dev/picot/router"
+	"picot.dev/picot/k8s/router"
 )
 
 func add(args *skel.CmdArgs) error {

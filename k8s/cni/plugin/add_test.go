@@ -13,8 +13,8 @@ import (
 	"github.com/containernetworking/cni/pkg/skel"
 
 	"picot.dev/picot/internal/control"
-	"picot.dev/picot/internal/lab/testnet"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // An ADD that fails deletes only the devices that it made, even if the agent names others.

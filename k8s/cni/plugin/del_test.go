@@ -9,8 +9,8 @@ import (
 
 	"github.com/containernetworking/cni/pkg/skel"
 
-	"picot.dev/picot/internal/lab/testnet"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func TestDELAndGCReleaseOnlyTheirOwnDevices(t *testing.T) {

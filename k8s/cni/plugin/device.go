@@ -20,7 +20,7 @@ import (
 	"picot.dev/picot/internal/netdev"
 	"picot.dev/picot/internal/packet"
 	cniapi "picot.dev/picot/k8s/cni/api"
-	"picot.dev/picot/router"
+	"picot.dev/picot/k8s/router"
 )
 
 // alias returns the interface alias that marks a device as created for an attachment.

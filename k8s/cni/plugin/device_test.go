@@ -9,8 +9,8 @@ import (
 	"github.com/cilium/ebpf/btf"
 	"github.com/containernetworking/plugins/pkg/ns"
 
-	"picot.dev/picot/internal/lab/testnet"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // A pod keeps only the offloads that picot can take over. For VLAN tags that depends on the kernel.

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	cniapi "picot.dev/picot/k8s/cni/api"
-	"picot.dev/picot/router"
+	"picot.dev/picot/k8s/router"
 )
 
 // networkMetric is the metric of the routes from a Network's spec.routes. It exceeds the kernel's defaults. So for

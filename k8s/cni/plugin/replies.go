@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/k8s/cni/replies"
-	"picot.dev/picot/router"
+	"picot.dev/picot/k8s/router"
 )
 
 // Call the functions of this file in the pod's network namespace.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // The tree is a fake: a card with two ports on one switch, a second card, and one in legacy mode.

@@ -17,7 +17,7 @@ import (
 
 	"picot.dev/picot/internal/hostroutes"
 	cniapi "picot.dev/picot/k8s/cni/api"
-	"picot.dev/picot/router"
+	"picot.dev/picot/k8s/router"
 )
 
 // A pod may already have routes to the same destinations as picot's, through other interfaces. The plugin

@@ -13,8 +13,8 @@ import (
 	"github.com/containernetworking/plugins/pkg/ns"
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/internal/lab/testnet"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // openAs opens a pod's tap as libvirt does, as a user without capabilities.

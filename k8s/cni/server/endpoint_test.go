@@ -16,10 +16,10 @@ import (
 	cnitypes "github.com/containernetworking/cni/pkg/types"
 	"k8s.io/client-go/rest"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/client"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/source"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // stalled is an API server that never answers, and counts the requests that wait for it.

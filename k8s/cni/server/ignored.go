@@ -16,7 +16,7 @@ import (
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	cniapi "picot.dev/picot/k8s/cni/api"
-	"picot.dev/picot/router"
+	"picot.dev/picot/k8s/router"
 )
 
 // This file finds the requests of pods and VMs that have no effect.

@@ -12,7 +12,7 @@ import (
 	"picot.dev/picot/internal/model"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/multus"
-	"picot.dev/picot/router"
+	"picot.dev/picot/k8s/router"
 )
 
 // With the binding bridge, KubeVirt runs a DHCP server in the launcher pod, and the guest takes whichever answer

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"testing"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/internal/model"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/multus"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func recordedInstance(t *testing.T, file string) *multus.VM {

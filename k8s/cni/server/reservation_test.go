@@ -14,9 +14,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/client-go/rest"
 
-	"picot.dev/picot/internal/lab/testnet"
 	"picot.dev/picot/k8s/client"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 func TestReservationNamesAreValidAndDistinct(t *testing.T) {

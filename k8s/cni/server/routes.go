@@ -12,7 +12,7 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	cniapi "picot.dev/picot/k8s/cni/api"
-	"picot.dev/picot/router"
+	"picot.dev/picot/k8s/router"
 )
 
 // isRouter reports whether a pod asks to be prepared for picot router. The plugin then sets sysctls and nftables

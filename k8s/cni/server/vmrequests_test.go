@@ -12,9 +12,9 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"picot.dev/picot/internal/finding"
-	"picot.dev/picot/internal/lab/testnet"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/multus"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // lanInPod is the pod's interface for the VM's interface "lan".

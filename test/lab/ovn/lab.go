@@ -22,7 +22,7 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 //go:embed ovn-lab.sh

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"picot.dev/picot/internal/lab/testnet"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // A Release selects a build of OVN and Open vSwitch. The empty Release is the one in the environment variable

@@ -1,0 +1,104 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cpus
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"testing"
+	"testing/fstest"
+)
+
+func TestWorkersFollowFromTheCPUsThatThePodOwns(t *testing.T) {
+	// The CPUs 2 and 3 are the two hardware threads of one core, and so are 4 and 5.
+	root := fstest.MapFS{}
+	for cpu, siblings := range map[int]string{2: "2-3", 3: "2-3", 4: "4-5", 5: "4-5"} {
+		root[fmt.Sprintf("sys/devices/system/cpu/cpu%d/topology/thread_siblings_list", cpu)] = &fstest.MapFile{Data: []byte(siblings)}
+	}
+	var large []int
+	for cpu := range 128 {
+		large = append(large, 10+cpu)
+	}
+	auto, four := Settings{Workers: Auto}, []int{2, 3, 4, 5}
+	for name, c := range map[string]struct {
+		config  Settings
+		cpuset  []int
+		request string
+		workers int
+		cpus    []int
+	}{
+		"no pod":                      {auto, large, "", 1, nil},
+		"the default pod":             {auto, large, "500", 1, nil},
+		"no static CPU manager":       {auto, large, "4000", 1, nil},
+		"a fraction of a CPU":         {auto, four, "4500", 1, nil},
+		"one exclusive CPU":           {auto, []int{7}, "1000", 1, nil},
+		"four exclusive CPUs":         {auto, four, "4000", 3, []int{4, 3, 5}},
+		"four CPUs without siblings":  {auto, []int{6, 7, 8, 9}, "4000", 3, []int{7, 8, 9}},
+		"more CPUs than the maximum":  {auto, large, "128000", 64, large[1:65]},
+		"one worker gets a core":      {Settings{Workers: 1}, four, "4000", 1, []int{4}},
+		"too many workers to pin":     {Settings{Workers: 4}, four, "4000", 4, nil},
+		"the listed CPUs come first":  {Settings{Workers: Auto, CPUs: []int{2, 5}}, four, "4000", 2, []int{2, 5}},
+		"a number and no CPUs to own": {Settings{Workers: 2}, large, "500", 2, nil},
+	} {
+		if got := c.config.place(root, c.cpuset, c.request); got.Workers != c.workers || !slices.Equal(got.CPUs, c.cpus) {
+			t.Errorf("%s: got %+v, want %d workers on the CPUs %v", name, got, c.workers, c.cpus)
+		}
+	}
+}
+
+func TestCPULimitThatPausesPollingWorkersIsReported(t *testing.T) {
+	const v2, v1 = "0::/a/b\n", "3:cpuset:/\n2:cpu,cpuacct:/a/b\n0::/\n"
+	for name, c := range map[string]struct {
+		cgroup    string
+		files     map[string]string
+		cpus      int
+		throttled bool
+	}{
+		"no limit":              {v2, map[string]string{"a/b/cpu.max": "max 100000\n"}, 8, false},
+		"no CPU for the agent":  {v2, map[string]string{"a/b/cpu.max": "200000 100000\n"}, 8, true},
+		"one CPU for the agent": {v2, map[string]string{"a/b/cpu.max": "300000 100000\n"}, 8, false},
+		"a limit of all CPUs":   {v2, map[string]string{"a/b/cpu.max": "200000 100000\n"}, 2, false},
+		"the parent's limit":    {v2, map[string]string{"a/b/cpu.max": "max 100000\n", "a/cpu.max": "50000 100000\n"}, 8, true},
+		"a container":           {"0::/\n", map[string]string{"cpu.max": "50000 100000\n"}, 8, true},
+		"version 1":             {v1, map[string]string{"cpu/cpu.cfs_quota_us": "50000\n", "cpu/cpu.cfs_period_us": "100000\n"}, 8, true},
+		"version 1, no limit":   {v1, map[string]string{"cpu/cpu.cfs_quota_us": "-1\n", "cpu/cpu.cfs_period_us": "100000\n"}, 8, false},
+	} {
+		root := fstest.MapFS{"proc/self/cgroup": {Data: []byte(c.cgroup)}}
+		for file, text := range c.files {
+			root["sys/fs/cgroup/"+file] = &fstest.MapFile{Data: []byte(text)}
+		}
+		for _, polling := range []bool{true, false} {
+			config := Settings{Workers: 2, Polling: polling}
+			if got := config.place(root, make([]int, c.cpus), ""); (len(got.Findings) > 0) != (c.throttled && polling) {
+				t.Errorf("%s, polling %t: got %+v", name, polling, got)
+			}
+		}
+	}
+}
+
+// An agent that starts itself again inherits the affinity from which it removed its workers' CPUs.
+func TestOwnedCPUsAreFoundAfterTheyWereReserved(t *testing.T) {
+	if inChild(t) {
+		return
+	}
+	before := cpusetCPUs()
+	if err := Try(before); err != nil {
+		t.Errorf("found a CPU that the process cannot use: %v", err)
+	}
+	_, last := ownCPUs(t)
+	if err := Reserve(1, []int{last}); err != nil {
+		t.Fatal(err)
+	}
+	if after := cpusetCPUs(); !slices.Equal(after, before) || !slices.Contains(after, last) {
+		t.Errorf("found the CPUs %v, and %v after CPU %d was reserved", before, after, last)
+	}
+}
+
+func TestDaemonSetPassesTheCPURequest(t *testing.T) {
+	manifest, err := os.ReadFile("../../../deploy/chart/templates/daemonset.yaml")
+	if !regexp.MustCompile(cpuRequestKey + `.*\n.*resource: requests.cpu, divisor: 1m`).Match(manifest) {
+		t.Errorf("the DaemonSet does not set %s to the CPU request in thousandths (%v)", cpuRequestKey, err)
+	}
+}

@@ -1,0 +1,159 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package device
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/agent/kernel/linkmon"
+	"picot.dev/picot/test/lab/testnet"
+)
+
+func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
+
+// Kinds of devices that may have a workload behind them, and those that have not,
+// those included that the kernel of the end-to-end test lacks.
+func TestKindsThatMayBecomePorts(t *testing.T) {
+	ether := netlink.LinkAttrs{Name: "x", EncapType: "ether"}
+	other := netlink.LinkAttrs{Name: "x", EncapType: "none"}
+	for _, c := range []struct {
+		link netlink.Link
+		may  bool
+	}{
+		{&netlink.Veth{LinkAttrs: ether}, true},
+		{&netlink.Netkit{LinkAttrs: ether}, true},
+		{&netlink.Tuntap{LinkAttrs: ether}, true},
+		{&netlink.Netkit{LinkAttrs: other}, false},
+		{&netlink.Tuntap{LinkAttrs: other}, false},
+		{&netlink.Dummy{LinkAttrs: ether}, false},
+		{&netlink.Bridge{LinkAttrs: ether}, false},
+		{&netlink.Bond{LinkAttrs: ether}, false},
+		{&netlink.Vlan{LinkAttrs: ether}, false},
+		{&netlink.Macvlan{LinkAttrs: ether}, false},
+		{&netlink.Macvtap{Macvlan: netlink.Macvlan{LinkAttrs: ether}}, false},
+		{&netlink.IPVlan{LinkAttrs: ether}, false},
+		{&netlink.Vxlan{LinkAttrs: ether}, false},
+		{&netlink.Geneve{LinkAttrs: ether}, false},
+		{&netlink.Gretap{LinkAttrs: ether}, false},
+		{&netlink.Gretun{LinkAttrs: other}, false},
+		{&netlink.Sittun{LinkAttrs: other}, false},
+		{&netlink.Ip6tnl{LinkAttrs: other}, false},
+		{&netlink.Wireguard{LinkAttrs: other}, false},
+		{&netlink.Vrf{LinkAttrs: ether}, false},
+		{&netlink.Ifb{LinkAttrs: ether}, false},
+		{&netlink.GenericLink{LinkAttrs: ether, LinkType: "openvswitch"}, false},
+	} {
+		t.Run(fmt.Sprintf("%s %s", c.link.Type(), c.link.Attrs().EncapType), func(t *testing.T) {
+			err := checkKind(c.link)
+			if c.may && err != nil || !c.may && !errors.Is(err, ErrWorkload) {
+				t.Errorf("may %v: %v", c.may, err)
+			}
+		})
+	}
+}
+
+// A device with a master, members or devices stacked on it may not become a port. The two
+// ends of a veth pair in one namespace are each other's parent, which is no stack.
+func TestStackedDevicesMayNotBecomePorts(t *testing.T) {
+	links := []linkmon.Link{
+		{Index: 1, Name: "veth0", Parent: 2}, {Index: 2, Name: "veth1", Parent: 1}, {Index: 3, Name: "alone"},
+		{Index: 4, Name: "bridge"}, {Index: 5, Name: "member", Master: 4}, {Index: 6, Name: "elsewhere", Master: 99},
+		{Index: 7, Name: "below"}, {Index: 8, Name: "vlan", Parent: 7},
+	}
+	for i, why := range []string{"", "", "", "member is a member of it", "a member of bridge", "a master, the device with index 99", "vlan is stacked on it", ""} {
+		err := CheckStack(links[i], slices.Values(links))
+		if why == "" && err != nil || why != "" && (!errors.Is(err, ErrWorkload) || !strings.Contains(err.Error(), why)) {
+			t.Errorf("%s: %v, want %q", links[i].Name, err, why)
+		}
+	}
+}
+
+// Of network cards only the representors of functions may.
+func TestRepresentors(t *testing.T) {
+	for name, is := range map[string]bool{
+		"pf0vf0": true, "pf1vf12": true, "c1pf0vf3": true, "pf0sf88": true, "c2pf1sf1": true,
+		"": false, "p0": false, "p1": false, "pf0": false, "c1pf0": false, "pf0vf": false, "p0s1": false,
+	} {
+		if representor.MatchString(name) != is {
+			t.Errorf("%q: %v", name, !is)
+		}
+	}
+}
+
+// TestPortTakesFramesToEveryHost: a representor would drop frames to a MAC that is not
+// its own, unless some program happened to make it promiscuous.
+func TestPortTakesFramesToEveryHost(t *testing.T) {
+	ns := testnet.New(t, "port")
+	ns.IP(t, "link add pod type veth peer name inside")
+	index := ns.Link(t, "pod").Attrs().Index
+	for range 2 {
+		if err := ns.Do(func() error { return errorOf(Netlink{}.Silence(index)) }); err != nil {
+			t.Fatal(err)
+		}
+		if ns.Link(t, "pod").Attrs().RawFlags&unix.IFF_PROMISC == 0 {
+			t.Error("the port is not promiscuous")
+		}
+	}
+}
+
+// Restore would add the kernel's own link-local address as a static one, which stays when the MAC changes.
+func TestSettingsLeaveOutTheGeneratedAddress(t *testing.T) {
+	ns := testnet.New(t, "settings")
+	ns.IP(t, "link add pod type veth peer name inside")
+	ns.Run(t, func() { testnet.Must(t, setIPv6("pod", true)) })
+	ns.IP(t, "link set inside up")
+	ns.IP(t, "link set pod up")
+	ns.IP(t, "address add fe80::5/64 dev pod nodad")
+	link := ns.Link(t, "pod")
+	ns.Run(t, func() {
+		// The kernel generates its address asynchronously, when it sees the carrier.
+		for ctx := testnet.Within(t, time.Minute); ; time.Sleep(10 * time.Millisecond) {
+			all, err := netlink.AddrList(link, netlink.FAMILY_V6)
+			testnet.Must(t, err, ctx.Err())
+			if len(all) == 2 {
+				break
+			}
+		}
+		s, err := Netlink{}.Settings(link.Attrs().Index)
+		if err != nil || len(s.Addresses) != 1 || s.Addresses[0].CIDR != "fe80::5/64" {
+			t.Errorf("saved %+v, %v, want only fe80::5/64", s.Addresses, err)
+		}
+	})
+}
+
+// BenchmarkAttached is what an agent spends when a program may be lost, on a node with 500 veth
+// ports whose other ends are in the same network namespace: 1,000 devices.
+func BenchmarkAttached(b *testing.B) {
+	testnet.RequireRoot(b)
+	ns := testnet.New(b, "attached")
+	for i := range 500 {
+		attrs := netlink.NewLinkAttrs()
+		attrs.Name = fmt.Sprintf("v%d", i)
+		if err := ns.Netlink().LinkAdd(&netlink.Veth{LinkAttrs: attrs, PeerName: fmt.Sprintf("p%d", i)}); err != nil {
+			b.Fatal(err)
+		}
+	}
+	ns.Run(b, func() {
+		var before, after unix.Rusage
+		_ = unix.Getrusage(unix.RUSAGE_SELF, &before)
+		defer func() {
+			_ = unix.Getrusage(unix.RUSAGE_SELF, &after)
+			cpu := after.Utime.Nano() + after.Stime.Nano() - before.Utime.Nano() - before.Stime.Nano()
+			b.ReportMetric(float64(cpu)/float64(b.N), "cpu-ns/op")
+		}()
+		for b.Loop() {
+			if ids, err := (Netlink{}).Attached(); err != nil || len(ids) < 1000 {
+				b.Fatal(len(ids), err)
+			}
+		}
+	})
+}

@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package devicetest
+
+import (
+	"net/netip"
+	"slices"
+
+	"picot.dev/picot/agent/kernel/device"
+	"picot.dev/picot/fastpath"
+	"picot.dev/picot/xsk"
+)
+
+// NodeUse implements device.Kernel. The node uses a device after [Kernel.Use].
+func (k *Kernel) NodeUse(ifindex int, _ []netip.Addr) (use device.Use, err error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	d, err := k.find(ifindex)
+	if err != nil {
+		return use, err
+	}
+	if d.taken {
+		use.Configured = "address 192.0.2.1/24"
+	}
+	return use, k.try("fit " + d.name)
+}
+
+// GuardSpare implements device.Kernel. The operations are named "guard DEV" and "unguard DEV".
+func (k *Kernel) GuardSpare(ifindex int) (device.SpareGuard, error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	d, err := k.find(ifindex)
+	if err == nil {
+		err = k.mutate("guard "+d.name, func() {})
+	}
+	if err != nil {
+		return nil, err
+	}
+	return spareGuard{k, d.name}, nil
+}
+
+type spareGuard struct {
+	k      *Kernel
+	device string
+}
+
+func (spareGuard) Lost() bool { return false }
+
+func (g spareGuard) Close() error {
+	g.k.mu.Lock()
+	defer g.k.mu.Unlock()
+	return g.k.mutate("unguard "+g.device, func() {})
+}
+
+// Listen implements device.Kernel. The link has no hosts.
+func (k *Kernel) Listen(ifindex int) (device.Listener, error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if _, err := k.find(ifindex); err != nil {
+		return nil, err
+	}
+	return emptyLink{}, nil
+}
+
+type emptyLink struct{}
+
+func (emptyLink) Receive(xsk.Heard, []byte) int { return 0 }
+func (emptyLink) Send([]byte) error             { return nil }
+func (emptyLink) Close() error                  { return nil }
+
+// AddVLAN implements device.Kernel. The operation is named "add-vlan DEV", after the new device. No link event
+// reports that device.
+func (k *Kernel) AddVLAN(parent, vlan int) (int, []string, error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	ifindex, name := parent<<12|vlan, device.VLANName(parent, vlan)
+	if _, err := k.find(parent); err != nil || k.devices[ifindex] != nil {
+		return ifindex, nil, err
+	}
+	return ifindex, nil, k.mutate("add-vlan "+name, func() {
+		k.devices[ifindex] = &dev{name: name, queues: 1, up: true, silent: true, ownVLAN: true}
+	})
+}
+
+// RemoveVLANsExcept implements device.Kernel. The operations are named "remove-vlan DEV".
+func (k *Kernel) RemoveVLANsExcept(keep []int) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for ifindex, d := range k.devices {
+		if d.ownVLAN && !slices.Contains(keep, ifindex) {
+			if err := k.mutate("remove-vlan "+d.name, func() { delete(k.devices, ifindex) }); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// OpenExternalPort implements device.Sockets. The operation is named "open DEV/0".
+func (k *Kernel) OpenExternalPort(port, ifindex int, at fastpath.Place) error {
+	return k.OpenPacketPort(port, ifindex, at)
+}

@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package device
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/vishvananda/netlink"
+
+	"picot.dev/picot/agent/kernel/linkmon"
+	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/xsk/xdp"
+)
+
+// A restarted agent recognises its own programs, pins and settings as follows.
+//
+//   - An XDP or tc program is picot's if its name begins with "picot_" and its BPF link is pinned in the
+//     node's pin directory. That includes programs of older builds. picot never detaches any other
+//     program, and does not make a device with a foreign XDP program a port.
+//   - Another file in the pin directory is picot's if it pins a program or map whose name begins
+//     with "picot_".
+//   - A pin belongs to a device if the device has the interface index of the pinned BPF link and
+//     runs its program. The index alone is not enough, because the kernel reuses indices and each
+//     network namespace has its own.
+//   - The XSKMAP, all its slots and the counters belong to the program that uses them.
+//   - On a device with picot's workload program, picot has disabled IPv6, removed the addresses
+//     and enabled promiscuous mode. With the tc program on a veth, it has also turned ARP off and
+//     set the device group. The previous settings are saved in the run directory
+//     (agent/node/ports/originals.go).
+//   - A VLAN device is picot's if it has the name that [VLANName] gives its parent and its VLAN ID.
+//   - A veth is picot's if it has a name that the CNI plugin gives.
+
+// IsOwnVeth reports whether picot's CNI plugin has created a device. The node cannot have a use for such a device,
+// so picot undoes the changes of other programs instead of giving the device up.
+func IsOwnVeth(l linkmon.Link) bool { return l.Type == "veth" && cniapi.IsDeviceName(l.Name) }
+
+// errElsewhere reports that a pin's device is not in this network namespace.
+var errElsewhere = errors.New("the device is in another network namespace: run this there, or delete the device")
+
+// pinnedDevice returns the device to which a pinned program is attached. It returns errElsewhere if the
+// calling thread's network namespace has no such device.
+func pinnedDevice(pin xdp.Pin) (netlink.Link, error) {
+	l, err := netlink.LinkByIndex(pin.IfIndex)
+	var none netlink.LinkNotFoundError
+	if errors.As(err, &none) {
+		return nil, errElsewhere
+	}
+	if err != nil {
+		return nil, fmt.Errorf("look up its device: %w", err)
+	}
+	if !pin.InThisNamespace() {
+		return nil, errElsewhere
+	}
+	return l, nil
+}

@@ -1,0 +1,113 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package device
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/agent/kernel/linkmon"
+	"picot.dev/picot/test/lab/testnet"
+	"picot.dev/picot/xsk/xdp"
+)
+
+func TestRestoreUndoesEveryChangeToAPort(t *testing.T) {
+	ns := testnet.New(t, "restore")
+	for _, commands := range []string{
+		"link set pod down",
+		"link set pod up group 7",
+		"link set pod arp off promisc on",
+		"address add fe80::5/64 dev pod nodad; address add 169.254.1.1/16 scope link dev pod",
+	} {
+		// The other end stays down, so that the kernel generates no address.
+		ns.IP(t, "link add pod type veth peer name inside")
+		ns.Run(t, func() { testnet.Must(t, setIPv6("pod", true)) })
+		for command := range strings.SplitSeq(commands, ";") {
+			ns.IP(t, command)
+		}
+		index := ns.Link(t, "pod").Attrs().Index
+		ns.Run(t, func() {
+			describe := func() string {
+				l, err := find(index)
+				testnet.Must(t, err)
+				addresses, err := netlink.AddrList(l, netlink.FAMILY_ALL)
+				testnet.Must(t, err)
+				ipv6, err := ipv6Enabled("pod")
+				testnet.Must(t, err)
+				const flags = unix.IFF_UP | unix.IFF_NOARP | unix.IFF_PROMISC
+				return fmt.Sprintf("flags %#x, group %d, IPv6 %t, addresses %v", l.Attrs().RawFlags&flags, l.Attrs().Group, ipv6, addresses)
+			}
+			k, before := Netlink{}, describe()
+			saved, err := k.Settings(index)
+			testnet.Must(t, err, errorOf(k.Silence(index)), errorOf(k.BlockIP(index)), k.Down(index), k.Restore(index, saved))
+			if after := describe(); after != before {
+				t.Errorf("after ip %s: got %s, want %s", commands, after, before)
+			}
+		})
+		ns.IP(t, "link del pod")
+	}
+}
+
+// Each network namespace has its own interface indexes, so the index in a pinned link may belong to an
+// unrelated device.
+func TestPinOfAnotherNamespaceChangesNoDevice(t *testing.T) {
+	const index = 50
+	own, other, dir := testnet.New(t, "own"), testnet.New(t, "other"), testnet.BPFFS(t)
+	for _, ns := range []*testnet.NS{own, other} {
+		ns.IP(t, fmt.Sprint("link add pod index ", index, " up type veth peer name inside"))
+	}
+	own.Run(t, func() {
+		p, err := xdp.Attach(xdp.AttachOptions{IfIndex: index, Kind: xdp.Workload, Queues: 1, PinDir: dir, Name: "pod", Mode: xdp.TC})
+		testnet.Must(t, err)
+		testnet.Must(t, p.Close())
+	})
+	pins, err := Netlink{}.Pins(dir)
+	if err != nil || len(pins) != 1 {
+		t.Fatalf("pins %v: %v", pins, err)
+	}
+	remove := func() error { return Netlink{}.RemovePin(pins[0]) }
+	err = other.Do(remove)
+	if up := other.Link(t, "pod").Attrs().RawFlags&unix.IFF_UP != 0; !up || !errors.Is(err, errElsewhere) {
+		t.Fatalf("in the other namespace: got the error %v, and its device is up: %t", err, up)
+	}
+	testnet.Must(t, own.Do(remove))
+}
+
+// The node may begin to use a port's device at any time after the agent has checked it.
+func TestDeviceThatTheNodeBeginsToUseKeepsItsAddressesAndStaysUp(t *testing.T) {
+	for _, address := range []string{"192.0.2.1/24", "2001:db8::1/64"} {
+		ns, dir := testnet.New(t, "used"), testnet.BPFFS(t)
+		ns.IP(t, "link add pod up type veth peer name inside")
+		ns.Sysctl(t, "net.ipv6.conf.pod.disable_ipv6", "0")
+		ns.IP(t, "address add "+address+" dev pod")
+		k, index := Netlink{}, ns.Link(t, "pod").Attrs().Index
+		ns.Run(t, func() {
+			p, err := xdp.Attach(xdp.AttachOptions{IfIndex: index, Kind: xdp.Workload, Queues: 1, PinDir: dir, Name: "pod", Mode: xdp.TC})
+			testnet.Must(t, err)
+			if !strings.Contains(address, ":") { // Silence disables IPv6, which removes those addresses
+				testnet.Must(t, errorOf(k.Silence(index)))
+			}
+			pins, err := k.Pins(dir)
+			testnet.Must(t, err, p.Close(), k.RemovePin(pins[0]))
+		})
+		if got := ns.IP(t, "address show dev pod up"); !strings.Contains(got, address) {
+			t.Errorf("the device is down or has lost the address %s: %q", address, got)
+		}
+	}
+}
+
+// picot deletes its own VLAN devices, so it must not mistake another one for its own.
+func TestOnlyTheExactNameMakesAVLANDevicePicots(t *testing.T) {
+	for name, want := range map[string]bool{"picot2.100": true, "eth0.100": false, "picot3.100": false, "picot2.10": false, "picot2.1000": false} {
+		if got := IsOwnVLAN(linkmon.Link{Name: name, Parent: 2, VLAN: 100}); got != want {
+			t.Errorf("VLAN 100 on device 2 with the name %s: got %t", name, got)
+		}
+	}
+}
+
+func errorOf(_ []string, err error) error { return err }

@@ -1,0 +1,125 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package portguard_test
+
+import (
+	"fmt"
+	"net/netip"
+	"strings"
+	"testing"
+
+	"picot.dev/picot/fastpath/udp"
+	"picot.dev/picot/test/lab/testnet"
+)
+
+func inBothFamilies(t *testing.T, name string, test func(*testing.T, *underlay)) {
+	testnet.RequireTool(t, "nft", "iptables", "ip6tables")
+	for family, ipv6 := range map[string]bool{"IPv4": false, "IPv6": true} {
+		t.Run(name+"/"+family, func(t *testing.T) {
+			t.Parallel()
+			test(t, newUnderlay(t, ipv6))
+		})
+	}
+}
+
+// configure runs a firewall's script in ns. The script's function "only HOOK RULES" adds a chain that drops all
+// packets except neighbour discovery, those inside VXLAN, and those that the rules accept.
+func (u *underlay) configure(t *testing.T, ns *testnet.NS, script string) {
+	ip := "ip"
+	if u.nodeAt.Addr().Is6() {
+		ip = "ip6"
+	}
+	ns.Exec(t, "sh", "-ec", fmt.Sprintf(`ip=%s iptables=%s node=%s peer=%s pod=%s ports='udp dport { 4754, 4789 }'
+		chain() { nft "table inet firewall { chain $1-$2 { type $1 hook $2 priority $3; $4; }; }"; }
+		only() { chain filter $1 10 "policy drop; iifname vxlan accept; oifname vxlan accept; icmpv6 type 135-136 accept; $2"; }
+		%s`, ip, u.iptables, u.nodeAt.Addr(), u.peerAt.Addr(), u.podAt, script))
+}
+
+// Both nodes have the firewall, which treats the ports of VXLAN and picot alike. A VXLAN device is the control.
+func TestPicotPassesTheFirewallsThatVXLANPasses(t *testing.T) {
+	testnet.RequireDeviceType(t, "vxlan")
+	const ufw = `for chain in INPUT OUTPUT; do
+			$iptables -A $chain -p udp -m conntrack --ctstate INVALID -j DROP
+			$iptables -A $chain -p udp -m multiport --dports 4754,4789 -m conntrack --ctstate NEW -j ACCEPT
+			$iptables -A $chain -p udp ! --dport 9 -j REJECT
+		done`
+	for name, firewall := range map[string]string{
+		"stateless":                   `only input "$ports accept"`,
+		"new connections":             `only input "ct state established,related accept; $ports ct state new accept; reject"`,
+		"no invalid or untracked":     `only input "ct state invalid,untracked drop; $ports accept"`,
+		"an output policy":            `only output "ct state established,related accept; $ports ct state new accept"`,
+		"only the nodes' addresses":   `only input "iifname eth0 $ip saddr { $node, $peer } $ports ct state new accept"`,
+		"no translated connections":   `only input "ct status dnat drop; ct status snat drop; $ports accept"`,
+		"a mark on the connection":    `chain filter prerouting mangle "$ports ct mark set 7"; only input "ct mark 7 accept"`,
+		"tunnels are not tracked":     `chain filter prerouting raw "$ports notrack"; only input "ct state untracked accept"`,
+		"tunnels have a zone":         `chain filter prerouting raw "$ports ct zone set 5"; only input "ct zone 5 accept"`,
+		"a strict reverse path":       `echo 1 >/proc/sys/net/ipv4/conf/all/rp_filter; only prerouting "fib saddr . mark . iif oif exists accept"`,
+		"all packets are masqueraded": `chain nat postrouting srcnat "oifname eth0 masquerade fully-random"; only input "$ports ct state new accept"`,
+		"iptables":                    ufw,
+		"iptables-legacy":             "iptables=\"$iptables-legacy -w\"\n" + ufw,
+	} {
+		inBothFamilies(t, name, func(t *testing.T, u *underlay) {
+			addresses := []netip.Addr{u.nodeAt.Addr(), u.peerAt.Addr()}
+			for i, ns := range []*testnet.NS{u.node, u.peer} {
+				u.configure(t, ns, firewall)
+				keep(t, ns, port)
+				ns.IP(t, fmt.Sprintf("link add vxlan up type vxlan id 1 dstport 4789 local %s remote %s", addresses[i], addresses[1-i]))
+				ns.Addr(t, "vxlan", fmt.Sprintf("10.9.0.%d/24", i+1))
+			}
+			for i, to := range []netip.AddrPort{netip.MustParseAddrPort("10.9.0.1:9"), u.nodeAt} {
+				receiver, sender := open(t, u.node, to, netip.AddrPort{}), open(t, u.peer, netip.AddrPortFrom(netip.Addr{}, udp.FirstSourcePort+uint16(i)), to)
+				t.Log("sending to", to)
+				for range 2 { // only the first packet of a connection passes the NAT chains
+					send(t, sender, ofPicot)
+					receive(t, receiver)
+				}
+			}
+		})
+	}
+}
+
+// firewalld accepts every connection whose destination was translated.
+func TestGuardOpensNoFirewall(t *testing.T) {
+	inBothFamilies(t, "firewalld", func(t *testing.T, u *underlay) {
+		u.configure(t, u.node, `only input "ct state established,related accept; ct status dnat accept; $ports counter"`)
+		keep(t, u.node, port)
+		open(t, u.node, u.nodeAt, netip.AddrPort{})
+		sender := open(t, u.peer, u.peerAt, u.nodeAt)
+		send(t, sender, ofPicot)
+		send(t, sender, ofPicot)
+		testnet.Until(t, "the firewall drops both packets", func() bool {
+			return strings.Contains(u.node.Exec(t, "nft", "list table inet firewall"), "counter packets 2 ")
+		})
+	})
+}
+
+// For a Service with a node's address and picot's port, kube-proxy adds such rules on every node. The first packet
+// shows that they work, and leaves a diverted connection behind.
+func TestDNATNeitherDivertsNorStopsPicotsPackets(t *testing.T) {
+	const iptables = `for chain in PREROUTING OUTPUT; do $iptables -t nat -A $chain -d $node -p udp --dport 4754 -j DNAT --to-destination $pod; done`
+	for name, service := range map[string]string{
+		"nftables":        `for hook in prerouting output; do chain nat $hook -110 "$ip daddr $node $ports dnat $ip to $pod"; done`,
+		"iptables":        iptables,
+		"iptables-legacy": `iptables="$iptables-legacy -w"; ` + iptables,
+	} {
+		inBothFamilies(t, name, func(t *testing.T, u *underlay) {
+			u.peer.IP(t, "route add default via "+u.nodeAt.Addr().String())
+			for _, ns := range []*testnet.NS{u.node, u.peer} {
+				u.configure(t, ns, service+`; only input "$ports ct state new accept"`)
+			}
+			agent, pod := open(t, u.node, u.nodeAt, netip.AddrPort{}), open(t, u.pod, u.podAt, netip.AddrPort{})
+			sender := open(t, u.peer, u.peerAt, u.nodeAt)
+			send(t, sender, ofPicot)
+			receive(t, pod)
+
+			keep(t, u.node, port)
+			keep(t, u.peer, port)
+			send(t, sender, ofPicot)
+			send(t, open(t, u.peer, netip.AddrPortFrom(u.peerAt.Addr(), udp.FirstSourcePort-1), u.nodeAt), ofOthers)
+			if got := receive(t, pod); got != ofOthers {
+				t.Fatalf("the Service's pod received %q", got)
+			}
+			receive(t, agent)
+		})
+	}
+}

@@ -1,0 +1,363 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package checkpoint
+
+import (
+	"errors"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/test/lab/testnet"
+)
+
+func testCheckpoint(dir string) *File {
+	return New(dir, "node1")
+}
+
+// manyEntries are hosts of another node, each with an address of either family.
+func manyEntries(from, to int) model.Delta {
+	d := model.Delta{FDB: map[model.Key]*model.Binding{}, Neighbors: map[model.Key]*model.Binding{}}
+	for i := from; i < to; i++ {
+		k := model.MACKey("red", packet.MACFromUint64(0x020000000000+uint64(i)))
+		d.FDB[k] = &model.Binding{Node: "node2", Static: i%2 == 0, Segment: uint32(i)}
+		v4 := [4]byte{10, 0, byte(i >> 8), byte(i)}
+		for _, ip := range []netip.Addr{netip.AddrFrom4(v4), netip.AddrFrom16([16]byte{0: 0xfd, 12: v4[0], 14: v4[2], 15: v4[3]})} {
+			nb := model.AddrKey("red", ip)
+			d.Neighbors[nb] = &model.Binding{Node: "node2", MAC: k.MAC}
+		}
+	}
+	return d
+}
+
+// change applies a change and has it written.
+func (c *File) change(t *testing.T, s *model.State, d model.Delta) {
+	t.Helper()
+	c.Note(d, s)
+	s.Apply(d)
+	c.next = time.Time{}
+	c.Sync(time.Now(), *s)
+	if c.writing != nil {
+		c.finishWrite(<-c.writing)
+	}
+}
+
+func mustLoad(t *testing.T, dir string) model.State {
+	t.Helper()
+	s, ok, err := testCheckpoint(dir).Load()
+	if err != nil || !ok {
+		t.Fatalf("no checkpoint: %v, %v", ok, err)
+	}
+	return s
+}
+
+// TestCheckpointFollows: what is loaded is what was last written, whole or
+// appended, things that went included.
+func TestCheckpointFollows(t *testing.T) {
+	dir := t.TempDir()
+	c, s := testCheckpoint(dir), model.NewState()
+	if _, ok, err := c.Load(); ok || err != nil {
+		t.Fatalf("a checkpoint of nothing: %v, %v", ok, err)
+	}
+	steps := []model.Delta{manyEntries(0, 1100), manyEntries(10, 20), model.Diff(model.NewState(), someState()), manyEntries(1090, 1110)}
+	gone := manyEntries(100, 200)
+	for k := range gone.FDB {
+		gone.FDB[k] = nil
+	}
+	for k := range gone.Neighbors {
+		gone.Neighbors[k] = nil
+	}
+	steps = append(steps, gone, model.Delta{Networks: map[string]*model.Network{"red": nil}, Nodes: map[string]*model.Node{"node2": nil},
+		Endpoints: map[model.EndpointKey]*model.Endpoint{someEndpoint: nil}})
+	var whole os.FileInfo
+	for i, d := range steps {
+		c.change(t, &s, d)
+		if got := mustLoad(t, dir); !reflect.DeepEqual(got, s) {
+			t.Fatalf("after step %d: %d entries, %d neighbors, networks %v; want %d, %d, %v", i,
+				len(got.FDB), len(got.Neighbors), got.Networks, len(s.FDB), len(s.Neighbors), s.Networks)
+		}
+		now, statErr := os.Stat(c.path)
+		if statErr != nil {
+			t.Fatal(statErr)
+		}
+		if i > 0 && !os.SameFile(whole, now) {
+			t.Errorf("step %d, of %d values, wrote the whole state again", i, d.Len())
+		}
+		whole = now
+	}
+	// As much again: the file is written again, and does not grow for ever.
+	for i := range 3 {
+		c.change(t, &s, manyEntries(i, i+500))
+	}
+	if now, statErr := os.Stat(c.path); statErr != nil || os.SameFile(whole, now) {
+		t.Errorf("4,500 values later the file is still the same, %v", statErr)
+	}
+	if got := mustLoad(t, dir); !reflect.DeepEqual(got, s) {
+		t.Error("it is not the state")
+	}
+	c.Note(manyEntries(7000, 7001), &s)
+	s.Apply(manyEntries(7000, 7001))
+	if err := c.Flush(s); err != nil {
+		t.Fatal(err)
+	}
+	if got := mustLoad(t, dir); !reflect.DeepEqual(got, s) {
+		t.Error("what was last said is not there after the end")
+	}
+	if left, _ := filepath.Glob(filepath.Join(dir, ".checkpoint-*")); len(left) > 0 {
+		t.Errorf("left: %v", left)
+	}
+}
+
+func TestCheckpointOfAnotherNodeIsNotTaken(t *testing.T) {
+	dir := t.TempDir()
+	c, s := testCheckpoint(dir), model.NewState()
+	c.change(t, &s, manyEntries(0, 3))
+	c.close()
+	mustLoad(t, dir)
+	other := New(dir, "node2")
+	if got, ok, err := other.Load(); ok || err != nil || len(got.FDB) != 0 {
+		t.Errorf("node2 takes node1's: %d entries, %t, %v", len(got.FDB), ok, err)
+	}
+}
+
+// TestCheckpointCutOff: a process may die in the middle of appending. Anything that is
+// there of the last part, the state before it is taken.
+func TestCheckpointCutOff(t *testing.T) {
+	dir := t.TempDir()
+	c, s := testCheckpoint(dir), model.NewState()
+	c.change(t, &s, manyEntries(0, 10))
+	before, err := os.ReadFile(c.path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := mustLoad(t, dir)
+	c.change(t, &s, manyEntries(10, 11))
+	all, err := os.ReadFile(c.path)
+	if err != nil || len(all) <= len(before) {
+		t.Fatalf("%d bytes, then %d, %v", len(before), len(all), err)
+	}
+	for n := len(before); n < len(all); n++ {
+		if err := os.WriteFile(c.path, all[:n], 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got := mustLoad(t, dir); !reflect.DeepEqual(got, want) {
+			t.Fatalf("cut off at %d of %d: %d entries", n, len(all), len(got.FDB))
+		}
+	}
+	// What is no checkpoint of this node is none.
+	for name, raw := range map[string]string{"nothing": "", "text": "no checkpoint"} {
+		if err := os.WriteFile(c.path, []byte(raw), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, ok, _ := c.Load(); ok {
+			t.Errorf("%s is taken", name)
+		}
+	}
+}
+
+// TestCheckpointAfterAnError: a write that failed is made up for by a whole one.
+func TestCheckpointAfterAnError(t *testing.T) {
+	dir := t.TempDir()
+	c, s := testCheckpoint(dir), model.NewState()
+	c.change(t, &s, manyEntries(0, 5))
+	if err := c.file.Close(); err != nil { // the disk is gone
+		t.Fatal(err)
+	}
+	c.change(t, &s, manyEntries(5, 6))
+	if got := len(mustLoad(t, dir).FDB); got != 5 {
+		t.Fatalf("%d entries from a file that could not be written", got)
+	}
+	c.change(t, &s, manyEntries(6, 7))
+	if got := mustLoad(t, dir); !reflect.DeepEqual(got, s) {
+		t.Errorf("%d entries, want 7", len(got.FDB))
+	}
+}
+
+// BenchmarkCheckpointOneChange is one change of a state of 200,000 bindings.
+func BenchmarkCheckpointOneChange(b *testing.B) {
+	c, s := testCheckpoint(b.TempDir()), model.NewState()
+	d := manyEntries(0, 65536)
+	s.Apply(d)
+	c.Note(d, &s)
+	for i := 0; b.Loop(); i++ {
+		c.Note(manyEntries(i%65536, i%65536+1), &s)
+		c.next = time.Time{}
+		c.Sync(time.Now(), s)
+		if err := <-c.writing; err != nil {
+			b.Fatal(err)
+		}
+		c.finishWrite(nil)
+	}
+}
+
+// A run directory that takes no checkpoint is one finding until it is repaired; what a
+// process left that died while it wrote is removed by the next one that writes.
+func TestCheckpointThatCannotBeWritten(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "run")
+	c, s := New(dir, "node1"), someState()
+	for i := range 5 {
+		c.change(t, &s, manyEntries(i, i+1))
+	}
+	if n := len(c.Findings()); n != 1 {
+		t.Errorf("%d findings: %q", n, c.Findings())
+	}
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	half := filepath.Join(dir, strings.Replace(TempPattern, "*", "123", 1))
+	if err := os.WriteFile(half, []byte("half"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c.change(t, &s, manyEntries(5, 6))
+	c.close()
+	if n := len(c.Findings()); n != 0 {
+		t.Errorf("%d findings: %q", n, c.Findings())
+	}
+	if _, err := os.Stat(half); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("half a checkpoint: %v", err)
+	}
+	if got := mustLoad(t, dir); len(got.FDB) != len(s.FDB) {
+		t.Errorf("%d entries, want %d", len(got.FDB), len(s.FDB))
+	}
+
+	c = New(filepath.Join(dir, "none"), "node1")
+	c.Note(manyEntries(0, 1), &s)
+	now := time.Now()
+	c.Sync(now, s)
+	err := <-c.writing
+	c.writing <- err
+	if next := c.Sync(now, s); next.Sub(now) != retryInterval {
+		t.Errorf("the next try comes after %v", next.Sub(now))
+	}
+}
+
+// someState has objects of every kind.
+func someState() model.State {
+	s := model.NewState()
+	s.Networks["red"] = model.Network{Name: "red", ID: 100, Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}}
+	s.Nodes["node2"] = model.Node{Name: "node2", Locator: netip.MustParsePrefix("2001:db8:0:2::/64")}
+	s.Endpoints[someEndpoint] = model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: someEndpoint}, Network: "red", Node: "node1", Interface: "v1"}
+	s.Apply(manyEntries(1, 3))
+	return s
+}
+
+var someEndpoint = model.EndpointKey{Namespace: "default", Name: "p1"}
+
+// On a full disk the checkpoint stays readable, and is complete again once there is room.
+func TestCheckpointOnAFullDisk(t *testing.T) {
+	testnet.RequireRoot(t)
+	dir := t.TempDir()
+	testnet.Must(t, unix.Mount("tmpfs", dir, "tmpfs", 0, "size=32k"))
+	t.Cleanup(func() { testnet.Must(t, unix.Unmount(dir, unix.MNT_DETACH)) })
+	c, s := testCheckpoint(dir), someState()
+	defer c.close()
+	c.change(t, &s, manyEntries(0, 10))
+	before := len(s.FDB)
+	for _, d := range []model.Delta{manyEntries(10, 320), manyEntries(320, 1000)} { // appended, then written whole
+		c.change(t, &s, d)
+		if got := len(mustLoad(t, dir).FDB); len(c.Findings()) != 1 || got < before || len(Incomplete(dir)) > 0 {
+			t.Fatalf("findings: %q, %d entries of %d before, left over: %v", c.Findings(), got, before, Incomplete(dir))
+		}
+	}
+	testnet.Must(t, unix.Mount("", dir, "", unix.MS_REMOUNT, "size=4m"))
+	c.change(t, &s, model.Delta{})
+	if got := len(mustLoad(t, dir).FDB); len(c.Findings()) > 0 || got != len(s.FDB) {
+		t.Errorf("findings: %q, %d of %d entries", c.Findings(), got, len(s.FDB))
+	}
+}
+
+func TestCheckpointKeepsPublicKeysAndIsPrivate(t *testing.T) {
+	dir := t.TempDir()
+	c, s := testCheckpoint(dir), model.NewState()
+	defer c.close()
+	node := &model.Node{Name: "node2", Receives: &model.Receives{PublicKey: model.PublicKey{7}}}
+	c.change(t, &s, model.Delta{Nodes: map[string]*model.Node{node.Name: node}})
+	if got := mustLoad(t, dir).Nodes[node.Name]; got.Key() != node.Key() {
+		t.Errorf("the checkpoint has the node %+v", got)
+	}
+	info, err := os.Stat(c.path)
+	testnet.Must(t, err)
+	if info.Mode().Perm() != 0o600 {
+		t.Errorf("the checkpoint has mode %v", info.Mode())
+	}
+}
+
+// An agent that crashes just after a policy has taken effect must find it again.
+func TestPolicyIsWrittenAtOnce(t *testing.T) {
+	dir := t.TempDir()
+	c, s := testCheckpoint(dir), model.NewState()
+	c.change(t, &s, manyEntries(0, 1))
+	key := model.PolicyKey{Namespace: "shop", Name: "db"}
+	rule := model.PolicyRule{Peers: []model.Peer{{}, {Block: netip.MustParsePrefix("::/0")}, {Pods: model.NamespaceNamed("x")}}}
+	d := model.Delta{
+		Policies:   map[model.PolicyKey]*model.Policy{key: {PolicyKey: key, Ingress: model.Direction{Isolates: true, Rules: []model.PolicyRule{{}, rule}}}},
+		Namespaces: map[string]*model.Namespace{"shop": {Labels: map[string]string{"team": ""}}, "bare": {}},
+	}
+	c.Note(d, &s)
+	s.Apply(d)
+	if c.Sync(time.Now(), s); c.writing == nil {
+		t.Fatal("the write waits")
+	}
+	c.finishWrite(<-c.writing)
+	if lost := model.Diff(s, mustLoad(t, dir)); lost.Len() > 0 {
+		t.Errorf("the checkpoint differs: %+v", lost)
+	}
+	testnet.Must(t, c.Flush(s))
+}
+
+// A crash must not bring back the old labels of a remote pod. Other changes of bindings are collected.
+func TestLabelsOfARemotePodAreWrittenAtOnce(t *testing.T) {
+	web := model.Binding{Node: "node2", Static: true, Profile: "web"}
+	relabelled, moved, foreign := web, web, web
+	relabelled.Profile, moved.Node, foreign.Endpoint.Namespace = "app", "node3", "other"
+	known, unknown := model.MACKey("red", packet.MAC{2, 1}), model.MACKey("red", packet.MAC{2, 2})
+	for _, x := range []struct {
+		name   string
+		key    model.Key
+		values []*model.Binding
+		atOnce bool
+	}{
+		{"other labels", known, []*model.Binding{&relabelled}, true},
+		{"another namespace", known, []*model.Binding{&foreign}, true},
+		{"recreated with other labels", known, []*model.Binding{nil, &relabelled}, true},
+		{"another node", known, []*model.Binding{&moved}, false},
+		{"deleted", known, []*model.Binding{nil}, false},
+		{"a new pod", unknown, []*model.Binding{&web}, false},
+	} {
+		c, s := testCheckpoint(t.TempDir()), model.NewState()
+		c.change(t, &s, model.Delta{FDB: map[model.Key]*model.Binding{known: &web}})
+		for _, b := range x.values {
+			d := model.Delta{FDB: map[model.Key]*model.Binding{x.key: b}}
+			c.Note(d, &s)
+			s.Apply(d)
+		}
+		if c.Sync(c.next.Add(-time.Second), s); (c.writing != nil) != x.atOnce {
+			t.Errorf("%s: written at once: %t", x.name, !x.atOnce)
+		}
+		testnet.Must(t, c.Flush(s))
+	}
+}
+
+// The run directory is in memory, and a tenant can edit a large policy as often as it likes.
+func TestEditsOfALargePolicyDoNotFillTheDisk(t *testing.T) {
+	c, s := testCheckpoint(t.TempDir()), model.NewState()
+	defer c.close()
+	key := model.PolicyKey{Namespace: "shop", Name: "db"}
+	large := &model.Policy{PolicyKey: key, Pods: model.NamespaceNamed(strings.Repeat("x", 1<<20))}
+	for range 20 {
+		c.change(t, &s, model.Delta{Policies: map[model.PolicyKey]*model.Policy{key: large}})
+	}
+	info, err := os.Stat(c.path)
+	testnet.Must(t, err)
+	if info.Size() > 10<<20 {
+		t.Errorf("the checkpoint of a policy of 1 MiB has %d MiB", info.Size()>>20)
+	}
+}

@@ -1,0 +1,287 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package upgrade
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"runtime"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/agent/node"
+	"picot.dev/picot/agent/node/manager"
+	"picot.dev/picot/fastpath"
+	"picot.dev/picot/xsk"
+)
+
+// takeover is the new agent's connection to the old one, and the resources that it has received.
+type takeover struct {
+	conn  *net.UnixConn
+	offer offer
+	mem   *xsk.Memory
+	// The channel "touched" is closed once all pages of the old agent's frame memory are mapped in this
+	// process. The pages are mapped in the background while the old agent still forwards.
+	touched chan struct{}
+	pins    *os.File
+	// The field "claim" is the abstract unix socket that the old agent used as a lock, to keep other agents
+	// out of the network namespace. It is nil if the old agent did not pass the socket on, or after the
+	// socket has been given to this agent's Owner.
+	claim  *net.UnixListener
+	closed bool
+	// refused is the reason why the old agent cannot hand over its sockets. If it is set, offer is the only
+	// other valid field.
+	refused error
+}
+
+// The method memory returns the old agent's frame memory, which the caller then owns. It first waits until
+// all pages of that memory are mapped in this process.
+func (t *takeover) memory() *xsk.Memory {
+	<-t.touched
+	mem := t.mem
+	t.mem = nil
+	return mem
+}
+
+// The method close closes the connection to the old agent and the resources received from it. It keeps the
+// lock on the directory of BPF pins. Further calls do nothing.
+func (t *takeover) close() error {
+	if t.closed {
+		return nil
+	}
+	t.closed = true
+	err := t.conn.Close()
+	if t.claim != nil {
+		err = errors.Join(err, t.claim.Close())
+	}
+	if t.mem != nil {
+		err = errors.Join(err, t.memory().Close())
+	}
+	return err
+}
+
+// ErrOldEnded means that the old agent has exited or closed the connection during the takeover.
+var ErrOldEnded = errors.New("the old agent ended, or cancelled the takeover")
+
+// PollInterval is how often a new agent checks whether the old one is still there.
+const PollInterval = 100 * time.Millisecond
+
+// OldEnded reports whether the old agent has exited. Call it before TakeOver.
+func (a *Owner) OldEnded() bool {
+	if a.old.refused == nil {
+		return hungUp(a.old.conn)
+	}
+	pins, err := lockPins(&a.config, 0)
+	if err == nil {
+		// Release the lock on the pin directory, which was taken only to test whether the old agent has
+		// exited. StartCold takes the lock again.
+		_ = pins.Close()
+	}
+	return !errors.Is(err, ErrRuns)
+}
+
+// OldFunction returns the value of the SRv6 function field in the old agent's SIDs, or 0 if the old agent did
+// not report it.
+func (a *Owner) OldFunction() uint16 { return a.old.offer.Function }
+
+// successor holds the new agent's state while it takes over from the old agent.
+type successor struct {
+	*Owner
+	node   *node.Node
+	engine *fastpath.Engine
+	pause  time.Duration
+}
+
+// TakeOver takes over the old agent's ports and sockets. The managers in n must already
+// know the desired state and the devices. TakeOver returns the running engine, and for how long forwarding
+// was paused. After an error, call StartCold.
+func (a *Owner) TakeOver(n *node.Node) (*fastpath.Engine, time.Duration, error) {
+	if a.old.refused != nil {
+		return nil, 0, a.old.refused
+	}
+	if old := a.old.offer.Transport; old != n.Transport() {
+		return nil, 0, fmt.Errorf("the old agent's sockets are for the transport %q, not for %s", old, n.Transport())
+	}
+	s := &successor{Owner: a, node: n}
+	r, err := s.takeSockets(a.old)
+	if errors.Is(err, unix.EBUSY) && fastpath.KernelMTU() == fastpath.ChunkMTU {
+		return nil, 0, fmt.Errorf("%w: before Linux 6.4 a new agent cannot map the rings of the old one", err)
+	}
+	for tries := 1; errors.Is(err, unix.EBUSY) && tries < maxPrepareTries; tries++ {
+		if err = a.restartTakeover(err); err == nil {
+			r, err = s.takeSockets(a.old)
+		}
+	}
+	if err != nil {
+		return nil, 0, err
+	}
+	n.TookOver(manager.Inventory{Ports: r.Ports, Uplinks: r.Uplinks})
+	// Wait until the old agent closes the connection. By then it has released its control socket and stopped
+	// writing to the API.
+	_ = a.old.conn.SetDeadline(time.Now().Add(15 * time.Second))
+	if _, err := a.old.conn.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+		a.config.Log.Warn("the old agent is still running", "error", err)
+	} else {
+		a.oldEnded = true
+	}
+	// The connection to the old agent is the only resource of the takeover that is still open. Close it.
+	_ = a.old.close()
+	return s.engine, s.pause, nil
+}
+
+// StartCold abandons the takeover, and stops the old agent if it still runs.
+func (a *Owner) StartCold(n *node.Node) (err error) {
+	if err := errors.Join(a.dropOffer(), n.Disinherit()); err != nil {
+		a.config.Log.Warn("discard the prepared takeover", "error", err)
+	}
+	old := a.old
+	a.old = nil
+	if a.pins, err = stopOldAndLock(&a.config, old.offer.Instance); err != nil || old.refused == nil {
+		return err
+	}
+	return a.claimNetns()
+}
+
+func (a *Owner) dropOffer() error {
+	err := a.old.close()
+	if a.pins != nil {
+		err = errors.Join(err, a.pins.Close())
+		a.pins = nil
+	}
+	return err
+}
+
+// maxPrepareTries is the maximum number of attempts at a takeover. An attempt fails with EBUSY if a device is
+// deleted before the new agent has mapped the rings of that device's AF_XDP socket (net/xdp/xsk.c). The old
+// agent must close that socket before the next attempt.
+const maxPrepareTries = 5
+
+// restartTakeover abandons a failed takeover attempt, and asks the old agent to begin a new one.
+func (a *Owner) restartTakeover(cause error) error {
+	a.config.Log.Warn("takeover restarted: a device was deleted meanwhile", "error", cause)
+	if err := a.dropOffer(); err != nil {
+		return errors.Join(cause, err)
+	}
+	time.Sleep(PollInterval)
+	t, err := requestTakeover(&a.config, buildID)
+	if err != nil || t == nil {
+		return errors.Join(ErrOldEnded, err)
+	}
+	// Close the second copy of the socket that keeps other agents out of the network namespace. The old agent
+	// sends that socket with every takeover attempt, and this process still has the copy from the first
+	// attempt.
+	if t.claim != nil {
+		_ = t.claim.Close()
+		t.claim = nil
+	}
+	a.old, a.pins = t, t.pins
+	return nil
+}
+
+// takeSockets takes over the old agent's sockets. If it succeeds, this agent's workers are running and the
+// old agent is about to exit.
+func (a *successor) takeSockets(t *takeover) (*ready, error) {
+	inv := manager.Inventory{Ports: t.offer.Ports, Uplinks: t.offer.Uplinks, PathMTUs: t.offer.PathMTUs}
+	a.node.Inherit(inv)
+	// Wait until the old agent's frame memory is mapped in this process. Waiting later would prolong the
+	// pause of the old agent's event loop.
+	<-t.touched
+	if err := t.conn.SetDeadline(time.Now().Add(prepareTimeout)); err != nil {
+		return nil, err
+	}
+	r, page, err := a.prepare(t)
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err := page.close(); err != nil {
+			a.config.Log.Warn("close the takeover's shared memory", "error", err)
+		}
+	}()
+	if !samePorts(t.offer.Ports, r.Ports) {
+		inv.Ports, inv.Uplinks = r.Ports, r.Uplinks
+		a.node.Inherit(inv)
+	}
+	a.node.ResolveNodes()
+	a.node.InheritSessions(r.Sessions)
+	a.engine.Publish(a.node.Compile())
+	runtime.GC() // collect garbage now, so that no collection runs while forwarding is paused
+	pause, err := a.switchOver(t, r, page)
+	if err != nil {
+		return nil, errors.Join(err, a.engine.Abandon())
+	}
+	a.pause = pause
+	a.config.Log.Info("took over", "sockets", len(r.Handover.Sockets), "pause", pause.String())
+	return r, nil
+}
+
+// prepare builds the data path on the old agent's sockets, while that agent still forwards.
+func (a *successor) prepare(t *takeover) (*ready, *statePage, error) {
+	if err := sendMessage(t.conn, "prepare"); err != nil {
+		return nil, nil, err
+	}
+	r := &ready{}
+	if err := receiveMessage(t.conn, r); err != nil {
+		return nil, nil, fmt.Errorf("read the old agent's state: %w", err)
+	}
+	sockets := r.Handover.Descriptors()
+	fds, err := receiveFDs(t.conn, sockets+pageFDs)
+	if err != nil {
+		return nil, nil, fmt.Errorf("sockets: %w", err)
+	}
+	page, err := openStatePage(&r.Handover, [pageFDs]int(fds[sockets:]))
+	// fastpath.Prepare takes ownership of the frame memory and the sockets, even if it fails.
+	engine, perr := fastpath.Prepare(a.config.Engine, &r.Handover, t.memory(), fds[:sockets])
+	if perr == nil && err != nil {
+		perr = engine.Abandon()
+	} else if perr != nil && err == nil {
+		err = page.close()
+	}
+	if err := errors.Join(err, perr); err != nil {
+		return nil, nil, err
+	}
+	a.engine = engine
+	a.node.SetDataPath(manager.DataPathOf(engine))
+	return r, page, nil
+}
+
+// switchOver stops the old agent's workers and starts the new ones. It returns how long forwarding paused.
+func (a *successor) switchOver(t *takeover, r *ready, page *statePage) (time.Duration, error) {
+	if err := t.conn.SetDeadline(time.Now().Add(freezeTimeout)); err != nil {
+		return 0, err
+	}
+	pause, err := a.engine.Adopt(&r.Handover, page.data,
+		func() error {
+			if err := sendMessage(t.conn, "go"); err != nil {
+				return err
+			}
+			return page.await(t.conn, freezeTimeout)
+		},
+		func() error {
+			if !page.take() {
+				return errors.New("too late: the old agent keeps forwarding")
+			}
+			return nil
+		})
+	if err != nil {
+		return 0, err
+	}
+	if err := sendMessage(t.conn, "done"); err != nil {
+		a.config.Log.Warn("the old agent ended before it was notified", "error", err)
+	}
+	return pause, nil
+}
+
+// samePorts reports whether two lists have the same ports, in any order.
+func samePorts(a, b []manager.OpenPort) bool {
+	had := map[manager.OpenPort]bool{}
+	for _, p := range a {
+		had[p] = true
+	}
+	return len(a) == len(b) && !slices.ContainsFunc(b, func(p manager.OpenPort) bool { return !had[p] })
+}

@@ -1,0 +1,209 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package announce updates the neighbour caches of local workloads when an address gets a new MAC. It sends a
+// gratuitous ARP or an unsolicited NA to every local port of the network except the owner's port. No
+// announcement leaves the node, because every node announces to its own ports. The holder of an external port also
+// announces each new or changed inside address there, because the outside may know it with an earlier MAC. It also
+// announces an address that has moved to the outside, because it may just have answered for it with the old MAC.
+//
+// Only the agent's event loop may call a [Manager].
+package announce
+
+import (
+	"log/slog"
+	"slices"
+	"time"
+
+	"picot.dev/picot/agent/node/manager"
+	"picot.dev/picot/agent/node/ports"
+	"picot.dev/picot/agent/node/tables"
+	"picot.dev/picot/arpnd"
+	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+)
+
+// Manager queues and sends the announcements.
+type Manager struct {
+	config manager.Config
+	engine manager.Sender
+	tables *tables.Tables
+	ports  *ports.Manager
+	log    *slog.Logger
+
+	// The map "gone" holds the last MAC of each IP address whose Neighbor was recently deleted. A pod's
+	// address often reappears with another MAC a moment later, and that change must be announced too.
+	gone   map[model.Key]lastMAC
+	expire time.Time // the time at which expired entries are next removed from the map of deleted addresses
+	// pending holds, for each IP address with a new MAC, the indexes of the ports that still need a
+	// gratuitous ARP or unsolicited NA.
+	pending map[model.Key]map[int]bool
+	bucket  arpnd.Bucket
+	start   time.Time
+}
+
+type lastMAC struct {
+	mac packet.MAC
+	at  time.Time // the time at which the binding of the IP address to this MAC was deleted
+}
+
+const (
+	announceRate  = 1000 // the maximum number of gratuitous ARPs and unsolicited NAs sent per second
+	announceBurst = 1000
+	// rememberFor is how long the agent remembers which MAC an IP address had after its Neighbor was deleted.
+	// If the address reappears with another MAC in that time, the agent announces the change. After that
+	// time, the old MAC has expired from the hosts' neighbour caches anyway.
+	rememberFor = 20 * time.Minute
+)
+
+// New returns a manager that has nothing to announce yet.
+func New(c manager.Config, t *tables.Tables, p *ports.Manager) *Manager {
+	return &Manager{
+		config: c, tables: t, ports: p, log: c.Log, start: time.Now(),
+		gone: map[model.Key]lastMAC{}, pending: map[model.Key]map[int]bool{},
+		bucket: arpnd.NewBucket(announceRate, announceBurst, 0),
+	}
+}
+
+// OnUpdate implements [manager.Manager].
+func (m *Manager) OnUpdate(u *manager.Update) {
+	if u.DataPath != nil {
+		m.engine = u.DataPath.Sender
+	}
+	m.onDesired(u.Now, u.Desired, u.Replaced)
+}
+
+// Apply implements [manager.Manager].
+func (m *Manager) Apply(now time.Time) manager.Result { return manager.Result{Next: m.sync(now)} }
+
+// Findings returns nil, because an announcement that cannot be sent is retried.
+func (*Manager) Findings() finding.List { return nil }
+
+// Report adds nothing.
+func (*Manager) Report(*status.Status) {}
+
+// onDesired queues an announcement for each IP address whose MAC changes in the delta d. The announcement is
+// a gratuitous ARP or an unsolicited Neighbor Advertisement.
+func (m *Manager) onDesired(now time.Time, d model.Delta, replaced tables.Replaced) {
+	for k, v := range d.Neighbors {
+		old, known := m.gone[k]
+		if nb := replaced.Neighbors[k]; nb != nil {
+			old, known = lastMAC{nb.MAC, now}, true
+		}
+		switch {
+		case v == nil && known:
+			m.gone[k] = old
+		case v != nil:
+			if known && old.mac != v.MAC {
+				m.pending[k] = m.recipientsAfterLeaving(k.Network, replaced.Neighbors[k], v)
+			} else if port, ok := m.externalPort(k.Network, v); ok && m.isNewInside(k, replaced.Neighbors[k]) {
+				m.pending[k] = map[int]bool{port: true}
+			}
+			delete(m.gone, k)
+		}
+	}
+	if now.Before(m.expire) {
+		return
+	}
+	m.expire = now.Add(rememberFor / 20)
+	for k, l := range m.gone {
+		if now.Sub(l.at) > rememberFor {
+			delete(m.gone, k)
+		}
+	}
+}
+
+// sync sends the queued gratuitous ARPs and unsolicited NAs, within the rate limit. Call it after the workers
+// have the tables with the new MACs. Otherwise a workload that reacts with an ARP or ND request would be
+// answered with the old MAC.
+func (m *Manager) sync(now time.Time) (next time.Time) {
+	var frame [arpnd.NALen]byte
+	for k, todo := range m.pending {
+		nb, ok := m.tables.State().Neighbors[k]
+		if !ok {
+			delete(m.pending, k)
+			continue
+		}
+		if todo == nil {
+			todo = m.recipients(k.Network, nb)
+			m.pending[k] = todo
+		}
+		n := buildAnnouncement(frame[:], k.IP, nb)
+		for port := range todo {
+			if !m.bucket.Take(int64(now.Sub(m.start))) {
+				return now.Add(10 * time.Millisecond)
+			}
+			if err := m.send(port, k.Network, nb, frame[:n]); err == nil || !m.ports.IsOpen(port) {
+				delete(todo, port)
+			}
+		}
+		if len(todo) > 0 {
+			next = now.Add(10 * time.Millisecond)
+			continue
+		}
+		m.log.Debug("announced a changed MAC to the local ports", "network", k.Network, "address", k.IP, "mac", nb.MAC)
+		delete(m.pending, k)
+	}
+	return next
+}
+
+// send sends the announcement of nb on one port. On the external port, an outside host is announced from
+// picot's MAC, because the switch would otherwise look for the host on this node.
+func (m *Manager) send(port int, network string, nb *model.Binding, frame []byte) error {
+	if outside, _ := m.externalPort(network, nb); nb.Endpoint.IsExternal() && port == outside {
+		n := m.tables.State().Networks[network]
+		source := n.ServerMAC()
+		frame = slices.Concat(frame[:6], source[:], frame[12:])
+	}
+	return m.engine.Send(port, frame)
+}
+
+// recipientsAfterLeaving returns the recipients and the external port if an address has moved from the workload old
+// to the outside host nb, and this node holds that port. Otherwise it returns nil.
+func (m *Manager) recipientsAfterLeaving(network string, old, nb *model.Binding) map[int]bool {
+	if old == nil || !nb.Endpoint.IsExternal() {
+		return nil
+	}
+	port, ok := m.externalPort(network, old)
+	if !ok {
+		return nil
+	}
+	indexes := m.recipients(network, nb)
+	indexes[port] = true
+	return indexes
+}
+
+// recipients returns the indexes of all local ports in a network, except the port that owns the address.
+func (m *Manager) recipients(network string, nb *model.Binding) map[int]bool {
+	indexes := map[int]bool{}
+	for p := range m.ports.Attached() {
+		own := nb.Node == m.config.NodeName && (p.Endpoint == nb.Endpoint.EndpointKey || p.MAC == nb.MAC)
+		if p.ID != 0 && !own && m.tables.State().Endpoints[p.Endpoint].Network == network {
+			indexes[p.ID.Index()] = true
+		}
+	}
+	if port, ok := m.externalPort(network, nb); ok {
+		indexes[port] = true
+	}
+	return indexes
+}
+
+// externalPort returns the index of the network's external port, if this node holds it and may announce nb there.
+func (m *Manager) externalPort(network string, nb *model.Binding) (int, bool) {
+	p, ok := m.tables.Port(model.ExternalEndpoint(network).EndpointKey)
+	return p.ID.Index(), ok && !nb.Endpoint.IsExternal() && !nb.Derived && !nb.MAC.IsZero()
+}
+
+// isNewInside reports whether no workload has had the address k until now, and no announcement of it is queued.
+func (m *Manager) isNewInside(k model.Key, old *model.Binding) bool {
+	_, queued := m.pending[k]
+	return !queued && (old == nil || old.Endpoint.IsExternal())
+}
+
+func buildAnnouncement(b []byte, ip packet.IP, nb *model.Binding) int {
+	if ip.Is4() {
+		return arpnd.BuildGARP(b, ip, nb.MAC)
+	}
+	return arpnd.BuildUnsolicitedNA(b, ip, nb.MAC, nb.Router == model.RouterYes)
+}

@@ -1,0 +1,99 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package external
+
+import (
+	"net/netip"
+	"testing"
+	"time"
+
+	"picot.dev/picot/agent/kernel/device"
+	"picot.dev/picot/agent/node/manager"
+	"picot.dev/picot/arpnd"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+)
+
+// askedLink counts the requests that reach all hosts of the link, by their target.
+type askedLink struct {
+	device.Listener
+	asked map[packet.IP]int
+}
+
+func (l *askedLink) Send(frame []byte) error {
+	var layout packet.Layout
+	var m arpnd.Message
+	if packet.Parse(frame, &layout) && arpnd.Parse(frame, &layout, &m) == arpnd.OK && frame[0]&1 != 0 && !m.Probe {
+		l.asked[m.Target]++
+	}
+	return nil
+}
+
+func (n *edgeNode) listen() map[packet.IP]int {
+	l := &n.all["red"].listener
+	link := &askedLink{Listener: l.socket, asked: map[packet.IP]int{}}
+	l.socket = link
+	return link.asked
+}
+
+func withOtherNode() model.Delta {
+	return model.Delta{Nodes: map[string]*model.Node{"other": {Name: "other", Locator: netip.MustParsePrefix("2001:db8:0:2::/64")}}}
+}
+
+func TestALearnedMACIsNotAnnouncedFromTheCheckpoint(t *testing.T) {
+	static, stays, left := packet.MAC{2, 0, 0, 0, 0, 1}, packet.MAC{2, 0, 0, 0, 0, 2}, packet.MAC{2, 0, 0, 0, 0, 3}
+	d := withOtherNode()
+	for _, mac := range []packet.MAC{static, stays, left} {
+		d.SetBinding(model.MACKey("red", mac), &model.Binding{Node: "other", Static: mac == static})
+	}
+	n := newEdgeNode(t, 0, d)
+	if n.run(10 * time.Second); len(n.sent) != 1 || n.sent[static] == 0 {
+		t.Fatalf("before the API server has answered, the announcements are %v", n.sent)
+	}
+	d = model.Delta{}
+	d.SetBinding(model.MACKey("red", left), nil)
+	n.change(d)
+	n.OnUpdate(&manager.Update{Listed: true})
+	if n.run(10 * time.Second); n.sent[stays] != announceTimes || n.sent[left] > 0 {
+		t.Errorf("afterwards they are %v", n.sent)
+	}
+}
+
+func TestAHolderAsksTheLinkForALearnedMACThatHasLeft(t *testing.T) {
+	mac := packet.MAC{2, 0, 0, 0, 0, 1}
+	type change struct {
+		address bool // false for the FDBEntry
+		to      *model.Binding
+	}
+	outside := model.ExternalEndpoint("red")
+	for name, c := range map[string]struct {
+		changes []change
+		want    int
+	}{
+		"the MAC is deleted first":     {[]change{{false, nil}, {true, nil}}, 3},
+		"the address is deleted first": {[]change{{true, nil}, {false, nil}}, 3},
+		"both move outside":            {[]change{{false, &model.Binding{Endpoint: outside}}, {true, &model.Binding{Endpoint: outside, MAC: mac}}}, 3},
+		"the MAC stays inside":         {[]change{{true, nil}}, 0},
+		"both move to another node":    {[]change{{false, &model.Binding{Node: "edge"}}, {true, &model.Binding{Node: "edge", MAC: mac}}}, 0},
+	} {
+		for _, address := range []string{"10.0.0.102", "fd00:10::102"} {
+			t.Run(name+"/"+address, func(t *testing.T) {
+				ip, d := packet.IPFromAddr(netip.MustParseAddr(address)), withOtherNode()
+				keys := map[bool]model.Key{false: model.MACKey("red", mac), true: model.IPKey("red", ip)}
+				d.SetBinding(keys[false], &model.Binding{Node: "other"})
+				d.SetBinding(keys[true], &model.Binding{Node: "other", MAC: mac})
+				n := newEdgeNode(t, 0, d)
+				asked := n.listen()
+				for _, step := range c.changes {
+					d = model.Delta{}
+					d.SetBinding(keys[step.address], step.to)
+					n.change(d)
+					n.run(10 * time.Second)
+				}
+				if asked[ip] != c.want {
+					t.Errorf("the link was asked %d times, want %d", asked[ip], c.want)
+				}
+			})
+		}
+	}
+}

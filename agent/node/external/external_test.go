@@ -1,0 +1,238 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package external
+
+import (
+	"context"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/agent/kernel/device"
+	"picot.dev/picot/agent/kernel/device/devicetest"
+	"picot.dev/picot/agent/kernel/linkmon"
+	"picot.dev/picot/agent/node/manager"
+	"picot.dev/picot/agent/node/peers"
+	"picot.dev/picot/agent/node/ports"
+	"picot.dev/picot/agent/node/tables"
+	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+	leases "picot.dev/picot/k8s/external"
+	"picot.dev/picot/test/lab/testnet"
+)
+
+// edgeNode is the only node of a cluster, in simulated time. It holds the external port of the network red. It also
+// stands in for the API server, the workers and the other nodes.
+type edgeNode struct {
+	*Manager
+	kernel   *interruptedKernel
+	now      time.Time
+	lease    leases.Lease
+	holds    bool
+	excluded bool               // true if the nodeSelector does not select the node
+	sent     map[packet.MAC]int // the number of announcements of each MAC
+	total    int
+}
+
+// interruptedKernel cannot list a device's addresses while err is set.
+type interruptedKernel struct {
+	*devicetest.Kernel
+	err   error
+	slaac netip.Addr // an address that the device has from a Router Advertisement
+	link  snooper
+}
+
+func (k *interruptedKernel) Listen(int) (device.Listener, error) {
+	k.link.reset()
+	return &k.link, nil
+}
+
+func (k *interruptedKernel) NodeUse(ifindex int, own []netip.Addr) (device.Use, error) {
+	if k.err != nil {
+		return device.Use{}, k.err
+	}
+	use, err := k.Kernel.NodeUse(ifindex, own)
+	use.SLAAC = k.slaac
+	return use, err
+}
+
+func (n *edgeNode) Get(string) (leases.Lease, bool)                      { return n.lease, true }
+func (n *edgeNode) Write(_ string, l leases.Lease)                       { n.lease = l }
+func (n *edgeNode) WriteNow(context.Context, string, leases.Lease) error { return nil }
+func (n *edgeNode) Err(string) error                                     { return nil }
+func (n *edgeNode) Selects(string) (selected, known bool)                { return !n.excluded, true }
+func (n *edgeNode) Hold(_ string, holds bool)                            { n.holds = holds }
+func (n *edgeNode) Hosted(string) bool                                   { return true }
+func (n *edgeNode) Event(string, string, string)                         {}
+func (n *edgeNode) Ask(srv6.QuestionKind, []peers.Asked)                 {}
+func (n *edgeNode) Answer(peers.Asked) peers.Answer                      { return peers.Answer{} }
+
+func (n *edgeNode) Send(_ int, frame []byte) error {
+	n.sent[packet.MAC(frame[6:])]++
+	n.total++
+	return nil
+}
+
+// newEdgeNode returns a node that has just opened the port. The delta d may hold the network's bindings.
+func newEdgeNode(t *testing.T, vlan uint16, d model.Delta) *edgeNode {
+	n := &edgeNode{kernel: &interruptedKernel{Kernel: devicetest.New()}, now: time.Now(), sent: map[packet.MAC]int{}}
+	c := manager.Config{
+		NodeName: "edge", Function: srv6.DefaultFunction, Learns: true, MaxPorts: 4, RunDir: t.TempDir(), Devices: n.kernel,
+		Log: slog.New(slog.DiscardHandler),
+	}
+	ts, links := tables.New(tables.Config{NodeName: c.NodeName, Function: c.Function, Learns: true}), linkmon.List{}
+	n.Manager = New(c, ts, links, ports.New(c, ts, links), n, n)
+	u := &manager.Update{DataPath: &manager.DataPath{Sockets: n.kernel, Sender: n}}
+	n.ports.OnUpdate(u)
+	n.OnUpdate(u)
+	n.kernel.AddDevice(2, "eth1", 1)
+	links["eth1"] = linkmon.Link{Name: "eth1", Index: 2, MTU: 1500, Admin: true, Up: true}
+	d.Networks = map[string]*model.Network{"red": {Name: "red", ID: 100, External: model.External{Device: "eth1", VLAN: vlan}}}
+	n.change(d)
+	for end := n.now.Add(time.Minute); !n.active(); n.run(edgeStep) {
+		if n.now.After(end) {
+			t.Fatalf("the port stays closed: %v", n.Findings())
+		}
+	}
+	return n
+}
+
+func (n *edgeNode) change(d model.Delta) {
+	n.tables.Apply(d)
+	n.OnUpdate(&manager.Update{Desired: d})
+}
+
+func (n *edgeNode) active() bool { return len(n.ports.All()) > 0 }
+
+const edgeStep = 5 * time.Millisecond
+
+func (n *edgeNode) run(d time.Duration) {
+	for range d / edgeStep {
+		n.now = n.now.Add(edgeStep)
+		n.Apply(n.now)
+		n.Announce(n.now)
+	}
+}
+
+func TestADeletedNetworkLeavesNothingOnItsHolder(t *testing.T) {
+	for vlan, undone := range map[uint16]string{0: "unguard eth1", 7: "remove-vlan picot2.7"} {
+		n := newEdgeNode(t, vlan, model.Delta{})
+		n.change(model.Delta{Networks: map[string]*model.Network{"red": nil}})
+		n.run(edgeStep)
+		saved, err := loadHolders(n.config.RunDir)
+		testnet.Must(t, err)
+		if n.active() || n.holds || len(saved)+len(n.tables.Findings()) > 0 || !n.Apply(n.now).Next.IsZero() {
+			t.Errorf("VLAN %d: open %v, watches %v, saved %v, failures %v", vlan, n.active(), n.holds, saved, n.tables.Findings())
+		}
+		if done := n.kernel.Mutations(); !slices.Contains(done, undone) || len(n.kernel.PortSockets(1)) > 0 {
+			t.Errorf("VLAN %d: the kernel saw %v, want a closed socket and %q", vlan, done, undone)
+		}
+	}
+}
+
+// A candidate needs the VLAN device to check the link.
+func TestACandidateHasItsVLANDeviceWhileItIsSelected(t *testing.T) {
+	n := newEdgeNode(t, 7, model.Delta{})
+	n.lease.Holder = model.Holder{Node: "other", Term: n.lease.Term + 1}
+	for _, n.excluded = range []bool{false, true} {
+		n.kernel.Mutations()
+		n.run(checkEvery)
+		if done := n.kernel.Mutations(); n.active() || slices.Contains(done, "remove-vlan picot2.7") != n.excluded {
+			t.Errorf("excluded: %t, active: %t, and the kernel saw %q", n.excluded, n.active(), done)
+		}
+	}
+}
+
+func TestAHolderAnnouncesOnlyInsideMACsAtALimitedRate(t *testing.T) {
+	const inside = 500
+	mac := func(i int) packet.MAC { return packet.MACFromUint64(0x020000000100 + uint64(i)) }
+	d := model.Delta{Nodes: map[string]*model.Node{"other": {Name: "other", Locator: netip.MustParsePrefix("2001:db8:0:2::/64")}}}
+	for i := range inside {
+		d.SetBinding(model.MACKey("red", mac(i)), &model.Binding{Node: "other", Static: true})
+	}
+	d.SetBinding(model.MACKey("red", mac(inside)), &model.Binding{Node: "edge", Endpoint: model.ExternalEndpoint("red")})
+	n := newEdgeNode(t, 0, d)
+	for range 10 * time.Second / announceEvery {
+		before := n.total
+		if n.run(announceEvery); n.total-before > announceBatch {
+			t.Fatalf("%d announcements within %v", n.total-before, announceEvery)
+		}
+	}
+	for i := range inside {
+		if got := n.sent[mac(i)]; got != announceTimes {
+			t.Fatalf("%s was announced %d times", mac(i), got)
+		}
+	}
+	if len(n.sent) != inside {
+		t.Errorf("%d MACs were announced, but only %d are inside", len(n.sent), inside)
+	}
+}
+
+func TestAnInterruptedCheckOfTheDeviceChangesNothing(t *testing.T) {
+	n := newEdgeNode(t, 0, model.Delta{})
+	for _, err := range []error{unix.EINTR, unix.EMFILE, unix.ENOBUFS} {
+		n.kernel.err = err
+		n.run(2 * checkEvery)
+		if done := n.kernel.Mutations(); !n.active() || slices.Contains(done, "unguard eth1") {
+			t.Fatalf("%v: the port is open: %v, after %v", err, n.active(), done)
+		}
+	}
+	n.kernel.err = nil
+	n.kernel.Use(2, true)
+	if n.run(2 * checkEvery); n.active() {
+		t.Error("the port stays open on a device that the node uses")
+	}
+}
+
+// A holder that cannot open its port must leave it to another node, even if it cannot check the device either.
+func TestAHolderWithoutFileDescriptorsReportsAClosedPort(t *testing.T) {
+	n := newEdgeNode(t, 0, model.Delta{})
+	x := n.all["red"]
+	n.close(n.now, x)
+	n.kernel.err = unix.EMFILE
+	if n.run(2 * checkEvery); x.fault == nil || n.holds {
+		t.Errorf("the fault is %v, and the node holds the port: %t", x.fault, n.holds)
+	}
+}
+
+// The guard blocks the node's own traffic on a device. So it must go when an administrator gives the device an address.
+func TestADeviceIsGuardedOnlyWhileTheNodeDoesNotUseIt(t *testing.T) {
+	n := newEdgeNode(t, 0, model.Delta{})
+	for _, step := range []struct {
+		used bool
+		want string
+	}{{true, "unguard eth1"}, {false, "guard eth1"}} {
+		n.kernel.Mutations()
+		n.kernel.Use(2, step.used)
+		n.run(2 * checkEvery)
+		if done := n.kernel.Mutations(); !slices.Contains(done, step.want) {
+			t.Errorf("the node uses the device: %t; the kernel saw %q, want %q", step.used, done, step.want)
+		}
+	}
+}
+
+func TestAFaultOfTheDeviceIsOneFindingUntilItIsFixed(t *testing.T) {
+	n, slaac := newEdgeNode(t, 0, model.Delta{}), netip.MustParseAddr("2001:db8::1")
+	for _, step := range []struct {
+		used  bool
+		slaac netip.Addr
+		want  []finding.Code
+	}{
+		{true, slaac, []finding.Code{finding.ExternalPortUnusable}},
+		{false, slaac, []finding.Code{finding.ExternalPortUnguarded}},
+		{false, netip.Addr{}, nil},
+	} {
+		n.kernel.Use(2, step.used)
+		n.kernel.slaac = step.slaac
+		n.run(2 * checkEvery)
+		if got := n.Findings(); !slices.EqualFunc(got, step.want, func(f finding.Finding, c finding.Code) bool { return f.Code == c }) {
+			t.Errorf("the findings are %q, want %v", got, step.want)
+		}
+	}
+}

@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package external
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"picot.dev/picot/agent/kernel/device"
+	"picot.dev/picot/agent/node/manager"
+	"picot.dev/picot/agent/node/ports"
+	"picot.dev/picot/internal/retry"
+)
+
+// This file opens and closes the external ports that this node holds.
+
+// openFailures records the failed attempts to open a port.
+type openFailures struct {
+	err      error
+	failures int
+	due      time.Time // the time of the next attempt
+}
+
+func (x *port) link() device.External {
+	return device.External{Device: x.spec.Device, VLAN: int(x.spec.VLAN)}
+}
+
+// sync closes and opens the ports as the elections want it. It returns the time at which to call it again.
+func (m *Manager) sync(now time.Time) (next time.Time) {
+	m.ending = slices.DeleteFunc(m.ending, func(x *port) bool { return m.close(now, x) })
+	if len(m.ending) > 0 {
+		next = now.Add(manager.EarlyRetry)
+	}
+	for _, x := range m.all {
+		if x.guard.program != nil {
+			m.checkDevice(now, x) // do not drop the node's traffic until the next round of the election
+		}
+		if x.device != "" && (!x.wanted || x.stale || m.ports.External(x.device).Broken) {
+			if !m.close(now, x) {
+				next = now.Add(manager.EarlyRetry)
+				continue
+			}
+			// The election must check the device again before the port opens.
+			x.wanted, x.checkAt = false, time.Time{}
+			m.compile(x)
+		}
+		switch {
+		case x.device != "":
+			m.ports.UpdateExternal(x.device, x.link())
+		case x.wanted && !now.Before(x.retry.due) && (!m.listed || m.api.Hosted(x.network)):
+			// The port needs the inside bindings, from the checkpoint or the API server, to check frames from outside.
+			m.open(now, x)
+		}
+	}
+	return manager.Earliest(next, m.removeVLANs(now))
+}
+
+func (m *Manager) open(now time.Time, x *port) {
+	err := m.check(x)
+	if err == nil {
+		err = m.ports.OpenExternal(m.describe(x))
+	}
+	if err != nil {
+		x.retry.err, x.checkAt = fmt.Errorf("open %s: %w", x.link(), err), time.Time{}
+		x.retry.failures++
+		x.retry.due = now.Add(retry.Backoff{Min: time.Second, Max: time.Minute}.Delay(x.retry.failures))
+		m.vlansClean = false
+		return
+	}
+	x.retry = openFailures{}
+	m.opened(x)
+	m.log.Info("external port opened", "network", x.network, "device", x.device, "term", x.holder.Term)
+	m.api.Event(x.network, "ExternalPortActive", fmt.Sprintf("node %s holds the external port on %s", m.config.NodeName, x.spec.Link()))
+}
+
+// deviceName returns the name of the device that the port's socket is bound to.
+func (m *Manager) deviceName(x *port) string {
+	if x.spec.VLAN == 0 {
+		return x.spec.Device
+	}
+	return device.VLANName(m.links.Get(x.spec.Device).Index, int(x.spec.VLAN))
+}
+
+func (m *Manager) describe(x *port) ports.External {
+	return ports.External{Network: x.network, NetworkID: x.id, Link: x.link(), Device: m.deviceName(x)}
+}
+
+// opened records that a port is open, and makes it the network's holder in the tables.
+func (m *Manager) opened(x *port) {
+	x.device, x.stale = m.deviceName(x), false
+	m.compile(x)
+}
+
+// close closes a port if it is open, and reports whether it is closed.
+func (m *Manager) close(now time.Time, x *port) bool {
+	if x.device == "" {
+		return true
+	}
+	if err := m.ports.CloseExternal(now, x.device); err != nil {
+		m.log.Error("close external port failed", "network", x.network, "device", x.device, "error", err)
+		return false
+	}
+	m.log.Info("external port closed", "network", x.network, "device", x.device)
+	x.device, x.announcement, m.vlansClean = "", announcement{}, false
+	return true
+}
+
+// removeVLANs deletes picot's VLAN devices that it does not use, including those of an earlier agent. It returns
+// the time at which to call it again.
+func (m *Manager) removeVLANs(now time.Time) (next time.Time) {
+	if m.vlansClean || m.api == nil {
+		return time.Time{}
+	}
+	var keep []int
+	for p := range m.ports.Attached() {
+		if p.Endpoint.IsExternal() {
+			keep = append(keep, m.ports.External(p.Device).IfIndex)
+		}
+	}
+	for _, x := range m.all {
+		keep = append(keep, x.listener.ifindex)
+	}
+	if err := m.config.Devices.RemoveVLANsExcept(keep); err != nil {
+		m.log.Error("remove unused VLAN devices failed", "error", err)
+		return now.Add(manager.LastRetry)
+	}
+	m.vlansClean = true
+	return time.Time{}
+}

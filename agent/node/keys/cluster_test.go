@@ -1,0 +1,193 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keys
+
+import (
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	"picot.dev/picot/agent/node/manager"
+	"picot.dev/picot/agent/node/tables"
+	"picot.dev/picot/fastpath/esp"
+	"picot.dev/picot/fastpath/outbox"
+	"picot.dev/picot/internal/model"
+)
+
+// step is the time that each datagram is on its way.
+const step = 10 * time.Millisecond
+
+// cluster connects Managers by a network in memory, in simulated time.
+type cluster struct {
+	t        testing.TB
+	now      time.Time
+	elapsed  time.Duration
+	lifetime time.Duration
+	nodes    []*node
+	inFlight []flight
+	recorded []flight          // all datagrams of the Managers
+	lose     func(flight) bool // if set, it selects the datagrams of the Managers that are lost
+	nonces   map[string]bool   // the key and the IV of each sealed packet
+	lost     int               // the packets of workloads that were sealed, but not delivered
+}
+
+type flight struct {
+	from, to *node
+	payload  []byte
+	workload bool
+}
+
+// node is a Manager with a stand-in for its workers.
+type node struct {
+	*Manager
+	c        *cluster
+	name     string
+	address  netip.AddrPort
+	id       Identity
+	skew     time.Duration // the error of its clock
+	busy     time.Duration // the real time that its Manager has worked in run
+	ring     *esp.Keyring
+	receiver esp.Receiver
+	box      *outbox.Box[esp.Message]
+	reader   *outbox.Reader[esp.Message]
+}
+
+func (n *node) SetKeys(k *esp.Keyring)                  { n.ring = k }
+func (n *node) Senders() int                            { return 2 }
+func (n *node) Handshakes() *outbox.Reader[esp.Message] { return n.reader }
+
+func (n *node) SendUDP(_ netip.Addr, to netip.AddrPort, payload []byte) {
+	f := flight{from: n, to: n.c.nodes[to.Port()-1], payload: payload}
+	if n.c.recorded = append(n.c.recorded, f); n.c.lose == nil || !n.c.lose(f) {
+		n.c.inFlight = append(n.c.inFlight, f)
+	}
+}
+
+func newCluster(t testing.TB, size int, lifetime time.Duration) *cluster {
+	c := &cluster{t: t, now: time.Now(), lifetime: lifetime, nonces: map[string]bool{}}
+	for i := range size {
+		n := &node{c: c, name: fmt.Sprint("node", i), address: netip.AddrPortFrom(netip.IPv6Loopback(), uint16(i+1))}
+		n.newIdentity()
+		c.nodes = append(c.nodes, n)
+	}
+	for _, n := range c.nodes {
+		n.restart()
+	}
+	return c
+}
+
+func (n *node) newIdentity() {
+	var err error
+	if n.id, err = NewIdentity(); err != nil {
+		n.c.t.Fatal(err)
+	}
+}
+
+// restart replaces the agent by one without sessions. In a large cluster, only the first node knows all others.
+func (n *node) restart() {
+	config := manager.Config{NodeName: n.name, KeyLifetime: n.c.lifetime, Log: slog.New(slog.DiscardHandler)}
+	n.Manager = New(config, tables.New(tables.Config{NodeName: n.name}), n.id)
+	n.ring, n.receiver = &esp.Keyring{}, esp.Receiver{Workers: 1}
+	n.box, n.reader = outbox.New[esp.Message](min(2048, 64*len(n.c.nodes))), outbox.NewReader[esp.Message]()
+	n.reader.Add(n.box)
+	n.OnUpdate(&manager.Update{DataPath: &manager.DataPath{Handshaker: n}})
+	for i, other := range n.c.nodes {
+		if i == 0 || n == n.c.nodes[0] || len(n.c.nodes) < 10 {
+			n.learn(other.name, other.object())
+			n.tables.SetPath(other.name, tables.Path{UDP: other.address})
+		}
+	}
+}
+
+func (n *node) object() *model.Node {
+	locator := netip.MustParsePrefix(fmt.Sprintf("2001:db8:%d::/64", n.address.Port()))
+	return &model.Node{Name: n.name, Locator: locator, Receives: &model.Receives{PublicKey: n.id.Public}}
+}
+
+func (n *node) learn(name string, object *model.Node) {
+	d := model.Delta{Nodes: map[string]*model.Node{name: object}}
+	n.tables.Apply(d)
+	n.OnUpdate(&manager.Update{Desired: d})
+}
+
+// upgrade replaces the agent by one that inherits its sessions.
+func (n *node) upgrade() {
+	offered, state := n.Offer(n.c.now), make([]byte, n.ring.StateLen())
+	n.ring.Save(state)
+	n.restart()
+	n.Inherit(n.c.now, offered)
+	n.ring.Restore(state)
+}
+
+// seal returns a workload's packet for another node, or nil if there is no session.
+func (n *node) seal(to *node) []byte {
+	s := n.ring.SessionTo(to.name)
+	if s == nil {
+		return nil
+	}
+	b, _ := s.Seal(nil, 1, 7, [][]byte{[]byte("packet")})
+	_, out := s.Directions()
+	nonce := string(out.Key[:]) + string(b[8:16])
+	if n.c.nonces[nonce] {
+		n.c.t.Fatalf("%s has used a nonce twice", n.name)
+	}
+	n.c.nonces[nonce] = true
+	return b
+}
+
+func (n *node) open(b []byte) esp.Verdict {
+	_, _, v := n.receiver.Open(n.ring, slices.Clone(b), int64(n.c.elapsed))
+	if v == esp.Control {
+		n.box.Put(n.receiver.Message)
+		n.OnUpdate(&manager.Update{Handshakes: true})
+	}
+	return v
+}
+
+// run lets time pass. With traffic, the first two nodes send each other a packet in every step.
+func (c *cluster) run(d time.Duration, traffic bool) {
+	for range d / step {
+		c.now, c.elapsed = c.now.Add(step), c.elapsed+step
+		arrived := c.inFlight
+		c.inFlight = nil
+		for _, f := range arrived {
+			if f.to.open(f.payload) != esp.Data && f.workload {
+				c.lost++
+			}
+		}
+		for i, n := range c.nodes {
+			n.OnUpdate(&manager.Update{Probe: c.elapsed%time.Second == 0})
+			began := time.Now()
+			n.Apply(c.now.Add(n.skew))
+			n.busy += time.Since(began)
+			n.tables.Compile()
+			if !traffic || i > 1 {
+				continue
+			}
+			if b := n.seal(c.nodes[1-i]); b != nil {
+				c.inFlight = append(c.inFlight, flight{n, c.nodes[1-i], b, true})
+			} else {
+				c.lost++
+			}
+		}
+	}
+}
+
+// wantConnected fails the test unless packets pass in both directions.
+func (c *cluster) wantConnected(a, b *node) {
+	c.t.Helper()
+	if there, back := b.open(a.seal(b)), a.open(b.seal(a)); there != esp.Data || back != esp.Data {
+		c.t.Fatalf("the packets between %s and %s got the verdicts %d and %d", a.name, b.name, there, back)
+	}
+}
+
+// connectedPair returns two nodes that have started at the same moment, and so have made simultaneous handshakes.
+func connectedPair(t testing.TB, lifetime time.Duration) (c *cluster, a, b *node) {
+	c = newCluster(t, 2, lifetime)
+	c.run(10*step, false)
+	c.wantConnected(c.nodes[0], c.nodes[1])
+	return c, c.nodes[0], c.nodes[1]
+}

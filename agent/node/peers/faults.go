@@ -1,0 +1,161 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package peers
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"picot.dev/picot/agent/node/tables"
+	"picot.dev/picot/agent/node/underlay"
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/mtu"
+	"picot.dev/picot/internal/packet"
+)
+
+// This file turns lost probes into findings with a likely cause. None of them makes the agent unready, because the
+// fault may be the other node's.
+
+// allowSRv6 is the remedy that is printed when a firewall drops SRv6 packets.
+const allowSRv6 = "allow IPv6 next header 143 (43 with spec.via) and ICMPv6 between the locators of all nodes, in both directions"
+
+// These are codes of ICMPv6 Destination Unreachable (RFC 4443 section 3.1). picot attributes all other codes
+// to a firewall.
+const (
+	noRoute            = 0
+	addressUnreachable = 3
+)
+
+// Findings implements [manager.Manager].
+func (m *Manager) Findings() finding.List { return slices.Clone(m.findings) }
+
+// PathProblems returns the faults that the probes have found, by node.
+func (m *Manager) PathProblems() map[string]string {
+	all := map[string]string{}
+	for name, s := range m.sessions {
+		if s.fault.Code != "" {
+			all[name] = s.fault.String()
+		}
+	}
+	return all
+}
+
+// collectFindings returns the nodes that are down, and the faults of the others. If no node answers and a
+// fault of this node explains that, it returns that one fault in their place.
+func (m *Manager) collectFindings() (list finding.List) {
+	var faults finding.List
+	anyAnswers := false
+	for name, s := range m.sessions {
+		if s.liveness == down {
+			list = append(list, finding.Finding{
+				Code: finding.NodeDown, Object: finding.Node(name), Severity: finding.Problem,
+				Cause:  "it is down: its agent neither renews its Lease nor answers probes, so its workloads are unreachable",
+				Remedy: "start the node and its agent. If it is gone for good, delete its Node, and the NetworkEndpoints that you wrote for it",
+			})
+		}
+		if s.probes == nil || !m.tables.Alive(name) {
+			continue
+		}
+		anyAnswers = anyAnswers || s.probes.short.liveness() == forwarding
+		if s.fault.Severity == finding.Note {
+			list = append(list, s.fault)
+		} else if s.fault.Code != "" {
+			faults = append(faults, s.fault)
+		}
+	}
+	if len(faults) > 0 && !anyAnswers {
+		if own, found := m.underlay.ExplainSilence(); found {
+			faults = finding.List{own}
+		}
+	}
+	return append(list, faults...).Sorted()
+}
+
+// fault returns the finding about the path to a node, or the zero value.
+func (m *Manager) fault(now time.Time, s *session, path tables.Path, sizes underlay.PacketSizes) (f finding.Finding) {
+	p := s.probes
+	switch {
+	case p == nil || !p.short.failed() && probedLimit(s, path).Fits(sizes.Needed):
+		return f
+	case !p.short.failed():
+		f = longProbesLost(p, probedLimit(s, path), sizes)
+	case m.config.Transport == model.UDP && m.unpublished(s) && s.heard.IsZero():
+		return finding.Finding{
+			Code: finding.AgentNeverSeen, Object: finding.Node(s.name), Severity: finding.Note,
+			Cause: "it does not answer, and no agent has ever written the status of its SRv6Node", Remedy: "if the node should have picot, check that its agent runs",
+		}
+	case m.config.Transport == model.UDP:
+		f.Code, f.Cause = finding.NodeSilent, fmt.Sprintf("it does not answer at UDP %s", path.UDP)
+		f.Remedy = fmt.Sprintf("check that its agent runs at that address with the transport udp, that firewalls and security groups allow UDP to port %d "+
+			"from any source port between all nodes, and that each SRv6Node has the key that picot key prints on its node", path.UDP.Port())
+	default:
+		f = m.nativeProbesLost(now, s, p.nextHopMAC(path))
+	}
+	if len(path.NextHops) > 1 {
+		f.Cause = fmt.Sprintf("by next hop %s, %s", p.nextHopMAC(path), f.Cause)
+	}
+	f.Object, f.Severity = finding.Node(s.name), finding.Problem
+	return f
+}
+
+// nextHopMAC returns the MAC of the next hop that the probes currently use.
+func (p *probes) nextHopMAC(path tables.Path) packet.MAC {
+	_, mac := path.NextHops[p.hop%len(path.NextHops)].Encap.MACs()
+	return mac
+}
+
+// probedLimit returns the limit that the probes have found on a path with next hops, or the zero value.
+func probedLimit(s *session, path tables.Path) mtu.Limit {
+	if s.mtu == 0 {
+		return mtu.Limit{}
+	}
+	limit := path.Limit()
+	limit.MTU = s.mtu - path.NextHops[0].Encap.Overhead() + limit.Overhead
+	return limit
+}
+
+// longProbesLost describes a path that is too narrow for the Networks' MTU.
+func longProbesLost(p *probes, limit mtu.Limit, sizes underlay.PacketSizes) finding.Finding {
+	cause := fmt.Sprintf("it gets short packets, but none of more than %d bytes", limit.MTU)
+	if r := p.long.report; r.Type == packet.ICMPv6PacketTooBig {
+		cause = fmt.Sprintf("router %s passes packets of at most %d bytes", r.From, limit.MTU)
+	}
+	return finding.Finding{Code: finding.PathDropsLongPackets, Cause: cause, Remedy: limit.Remedy(sizes.Needed, sizes.Minimum)}
+}
+
+// nativeProbesLost describes a native path that carries no probes.
+func (m *Manager) nativeProbesLost(now time.Time, s *session, nextHop packet.MAC) (f finding.Finding) {
+	nodes := m.tables.State().Nodes
+	locator, own := nodes[s.name].Locator, nodes[m.config.NodeName].Locator
+	switch r := s.probes.short.report; {
+	case s.probes.pings >= maxLostProbes-2:
+		// The node answers ICMPv6 echo requests but not SRv6 probes. The number of echo replies may be two
+		// below the number of lost probes. One is missing because echo requests start only after the first
+		// lost probe. The other may still be on its way.
+		f.Code, f.Remedy = finding.PathFiltered, allowSRv6
+		f.Cause = fmt.Sprintf("it answers ICMPv6, but not SRv6: a firewall between %s and %s drops the workloads' packets", own, locator)
+	case r.Type == packet.ICMPv6Unreachable && r.Code == noRoute:
+		f.Code, f.Cause = finding.PathUnrouted, fmt.Sprintf("it is unreachable: router %s has no route to its locator", r.From)
+		f.Remedy = fmt.Sprintf("add one to %s", locator)
+	case r.Type == packet.ICMPv6Unreachable && r.Code == addressUnreachable:
+		f.Code, f.Cause = finding.PathUnrouted, fmt.Sprintf("it is unreachable: router %s gets no answer from the next hop", r.From)
+		f.Remedy = fmt.Sprintf("check that the node is up, and the router's route to %s", locator)
+	case r.Type == packet.ICMPv6Unreachable:
+		f.Code, f.Cause = finding.PathFiltered, fmt.Sprintf("it is unreachable: router %s filters the packets", r.From)
+		f.Remedy = allowSRv6
+	case r.Type == packet.ICMPv6TimeExceeded:
+		f.Code, f.Cause = finding.PathLoops, fmt.Sprintf("it is unreachable: packets to it pass router %s in a loop", r.From)
+		f.Remedy = fmt.Sprintf("correct the routes to %s", locator)
+	case s.heard.After(s.probes.failing) && now.Sub(s.heard) < heardFor:
+		f.Code, f.Cause = finding.PathOneWay, "it does not answer, but its own packets arrive, so those to it are lost"
+		f.Remedy = fmt.Sprintf("check that %s is the MAC of the next hop (ip -6 neigh), the routes to %s, and firewalls in that direction", nextHop, locator)
+	default:
+		f.Code, f.Cause = finding.NodeSilent, "it does not answer"
+		// A wrong MAC soon stops both directions: the other node's neighbour discovery gets no answer either.
+		f.Remedy = fmt.Sprintf("check that its agent runs with the transport native, that %s is the MAC of the next hop (ip -6 neigh), "+
+			"that the underlay has routes to the locators %s and %s, and that no firewall drops IPv6 between them", nextHop, locator, own)
+	}
+	return f
+}

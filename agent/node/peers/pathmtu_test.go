@@ -1,0 +1,107 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package peers
+
+import (
+	"bytes"
+	"encoding/binary"
+	"math/rand/v2"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"picot.dev/picot/agent/node/manager"
+	"picot.dev/picot/agent/node/underlay"
+	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/fastpath/walk"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+)
+
+// pathRig is a rig with one other node, which answers the probes that the function "passes" lets through.
+type pathRig struct {
+	*rig
+	passes  func(flow uint64, size int) bool
+	arrived [][]byte
+}
+
+func newPathRig(t *testing.T, node model.Node, passes func(flow uint64, size int) bool) *pathRig {
+	r := &pathRig{rig: newRig(t, 1, 0, node), passes: passes}
+	r.underlay, r.prober = r, r
+	return r
+}
+
+func (*pathRig) PacketSizes() underlay.PacketSizes { return underlay.PacketSizes{Largest: 1364} }
+
+func (r *pathRig) SendUplink(uplink int, flow uint64, frame []byte) (*atomic.Int64, error) {
+	if r.passes(flow, len(frame)-packet.EthernetLen) {
+		r.arrived = append(r.arrived, frame)
+	}
+	return r.rig.SendUplink(uplink, flow, frame)
+}
+
+// second runs one round of probes, and returns the path MTU.
+func (r *pathRig) second() int {
+	r.now, r.arrived = r.now.Add(time.Second), nil
+	r.OnUpdate(&manager.Update{Probe: true})
+	r.Apply(r.now)
+	for token := range r.sent {
+		for _, frame := range r.arrived {
+			if bytes.Contains(frame, binary.BigEndian.AppendUint32(nil, token)) {
+				r.box.Put(walk.EchoAnswer{EchoAnswer: srv6.EchoAnswer{Token: token, Type: packet.ICMPv6EchoReply}})
+			}
+		}
+	}
+	return r.sessions["n1"].mtu
+}
+
+// Each round of probes finds a queue that has room for the short probe and some more bytes, but not for the long one.
+func TestFullQueueDoesNotLowerThePathMTU(t *testing.T) {
+	random, room := rand.New(rand.NewPCG(1, 2)), 0
+	r := newPathRig(t, model.Node{}, func(_ uint64, size int) bool {
+		if size > room {
+			return false
+		}
+		room -= size
+		return true
+	})
+	for second := range 120 {
+		room = 800 + random.IntN(600)
+		if mtu := r.second(); mtu != 0 {
+			t.Fatalf("the path MTU is %d after %d s", mtu, second)
+		}
+	}
+}
+
+func TestLimitOfOneOfSeveralPathsStays(t *testing.T) {
+	const limit = 1300
+	passes := func(flow uint64, size int) bool { return flow%16 != 5 || size <= limit }
+	for name, node := range map[string]model.Node{"a living node": {}, "a node with a stale Lease": {Dead: true}} {
+		t.Run(name, func(t *testing.T) {
+			r := newPathRig(t, node, passes)
+			for second := 0; r.second() != limit; second++ {
+				if second > 10000 {
+					t.Fatalf("the path MTU is %d, want %d", r.second(), limit)
+				}
+			}
+			for upgrades := range 4 {
+				for range 30 {
+					if mtu := r.second(); mtu != limit {
+						t.Fatalf("the path MTU is %d after %d upgrades, want %d", mtu, upgrades, limit)
+					}
+				}
+				var inventory manager.Inventory
+				r.Offer(&inventory)
+				r = newPathRig(t, node, passes)
+				r.Inherit(inventory)
+			}
+			r.passes = func(uint64, int) bool { return true }
+			for range 3 {
+				r.second()
+			}
+			if mtu := r.second(); mtu != 0 {
+				t.Errorf("the path MTU is %d after the repair", mtu)
+			}
+		})
+	}
+}

@@ -1,0 +1,234 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package peers checks over the data path whether the other nodes answer, and asks them questions.
+//
+//	probe.go      probes, with the same outer headers as workload traffic
+//	faults.go     the finding for a node whose probes are lost
+//	pathmtu.go    the search for the MTU of a path that loses long probes
+//	liveness.go   whether a node with a stale Lease still forwards
+//	query.go      the questions of other managers
+//
+// The package keeps one session for each other node. Probes and queries leave in the same rounds, and one map of
+// tokens matches the answers of both.
+//
+// Only the agent's event loop may call a Manager.
+package peers
+
+import (
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+
+	"picot.dev/picot/agent/node/manager"
+	"picot.dev/picot/agent/node/tables"
+	"picot.dev/picot/agent/node/underlay"
+	"picot.dev/picot/fastpath/outbox"
+	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/fastpath/walk"
+	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/packet"
+)
+
+// Underlay is the part of [underlay.Manager] that this package uses.
+type Underlay interface {
+	Path(node string) tables.Path
+	PacketSizes() underlay.PacketSizes
+	ExplainSilence() (finding.Finding, bool)
+	KnownAt() time.Time
+}
+
+// Manager owns the sessions with the other nodes.
+type Manager struct {
+	config   manager.Config
+	tables   *tables.Tables
+	underlay Underlay
+	prober   manager.Prober
+
+	sessions  map[string]*session
+	questions map[Asked]*question
+	sent      map[uint32]request // the packets that await an answer, by the random token that each carries
+	findings  finding.List
+
+	// A round sends probes if probesDue is true, and queries if the time nextQueries has come.
+	probesDue   bool
+	nextQueries time.Time
+	round       uint64 // the number of rounds that have sent queries
+	cursor      int    // the position of the last visited node in the list of nodes, which are probed in turn
+	// busy and onRound are the arguments of OnRound.
+	busy    func() bool
+	onRound func(now time.Time)
+
+	result manager.Result // collects the result of the next Apply
+}
+
+// session holds the schedule and the results of the packets to one other node.
+type session struct {
+	name        string
+	due, probed time.Time // the times of the next and the last probe
+	heard       time.Time // the time at which the last probe from the other node arrived
+	// probes holds the results of the probes. It is nil while the node has no next hop.
+	probes         *probes
+	answered, lost uint64 // all short probes, also those from before the node lost its next hops
+	mtu            int    // the path MTU in the tables, or 0
+	// hop and flow select the path on which mtu was found. They outlast the field probes.
+	hop  int
+	flow uint64
+
+	stale    bool     // true while the node's Lease is stale
+	liveness liveness // meaningful only while stale is true
+	fault    finding.Finding
+}
+
+// request is a probe or a query that awaits its answer.
+type request struct {
+	// at is the time at which a worker sent the packet, on the data path's clock. It is 0 until then.
+	at    *atomic.Int64
+	until time.Time
+	// from is set for a query. Only a reply from that locator answers it.
+	from *srv6.Locator
+	// done gets the answer and the value of "at". The answer is the zero value if the packet was lost.
+	done func(now time.Time, a walk.EchoAnswer, sentAt int64)
+}
+
+// New returns a Manager, which sends nothing until Apply is called.
+func New(c manager.Config, t *tables.Tables, u Underlay) *Manager {
+	return &Manager{
+		config: c, tables: t, underlay: u,
+		sessions: map[string]*session{}, questions: map[Asked]*question{}, sent: map[uint32]request{},
+		busy: func() bool { return false }, onRound: func(time.Time) {},
+	}
+}
+
+// OnUpdate implements [manager.Manager].
+func (m *Manager) OnUpdate(u *manager.Update) {
+	if u.DataPath != nil {
+		m.prober = u.DataPath.Prober
+	}
+	m.probesDue = m.probesDue || u.Probe
+	for name, n := range u.Desired.Nodes {
+		if name == m.config.NodeName {
+			continue
+		}
+		s := m.sessions[name]
+		if s == nil {
+			// Delay the first probe of each node by a random time, so that a starting agent does not probe all
+			// nodes at once.
+			s = &session{name: name, due: u.Now.Add(rand.N(probeEvery))}
+			m.sessions[name] = s
+		} else {
+			s.due = time.Time{} // the node may have a new address
+		}
+		m.setStale(s, n != nil && n.Dead)
+		if n == nil {
+			delete(m.sessions, name)
+		}
+	}
+}
+
+// Apply implements [manager.Manager]. A round reads the answers that have arrived, and then sends the probes and
+// queries that are due.
+func (m *Manager) Apply(now time.Time) manager.Result {
+	queriesDue := m.asking() && !now.Before(m.nextQueries)
+	if m.probesDue || queriesDue {
+		m.receive(now)
+	}
+	if m.probesDue {
+		m.probesDue = false
+		m.evaluate(now)
+		m.readUDPErrors()
+		m.sendProbes(now)
+	}
+	if queriesDue {
+		m.nextQueries = now.Add(QueryEvery)
+		m.onRound(now)
+		m.sendQueries(now)
+	}
+	result := m.result
+	m.result = manager.Result{}
+	if m.asking() {
+		result.Next = manager.Earliest(result.Next, m.nextQueries)
+	}
+	return result
+}
+
+// outgoing describes a packet for the method send.
+type outgoing struct {
+	hop   table.NextHop
+	flow  uint64 // the flow hash, which selects the path through the underlay
+	frame func(token uint32) []byte
+}
+
+// send sends a packet with a new token. It reports whether r.done will be called.
+func (m *Manager) send(o outgoing, r request) bool {
+	token := rand.Uint32()
+	var err error
+	if r.at, err = m.prober.SendUplink(int(o.hop.Uplink), o.flow, o.frame(token)); err != nil {
+		// SendUplink fails only if the worker is slow or hangs, and the agent detects such a worker when it next
+		// publishes the tables.
+		return false
+	}
+	m.sent[token] = r
+	return true
+}
+
+// unpublished reports whether the SRv6Node of another node still waits for its agent's status. With manifests, no
+// agent writes a status.
+func (m *Manager) unpublished(s *session) bool {
+	return m.config.Learns && m.tables.State().Nodes[s.name].Receives == nil
+}
+
+// receive processes the answers that have arrived, then counts the packets that have timed out as lost.
+func (m *Manager) receive(now time.Time) {
+	m.prober.Echoes().Drain(outbox.All, func(a walk.EchoAnswer) {
+		switch r, awaited := m.sent[a.Token]; {
+		case a.Type == packet.ICMPv6Echo:
+			if s := m.sessionOf(a.From); s != nil {
+				s.heard = now
+			}
+		case awaited && (r.from == nil || a.Type == packet.ICMPv6EchoReply && r.from.Contains(a.From.Hi)):
+			delete(m.sent, a.Token)
+			r.done(now, a, r.at.Load())
+		case a.Type == packet.ICMPv6PacketTooBig:
+			if s := m.sessionOf(a.To); s != nil {
+				s.probeEarly()
+			}
+		}
+	})
+	for token, r := range m.sent {
+		if !now.Before(r.until) {
+			delete(m.sent, token)
+			r.done(now, walk.EchoAnswer{}, r.at.Load())
+		}
+	}
+}
+
+// sessionOf returns the session of the node whose locator contains an address, or nil.
+func (m *Manager) sessionOf(a packet.IP) *session {
+	snapshot := m.tables.Last()
+	if i, ok := snapshot.NodeBySource(a.Hi); ok {
+		return m.sessions[snapshot.Nodes[i].Name]
+	}
+	return nil
+}
+
+// Report implements [manager.Manager]. It adds the results of the probes to the rows of the other nodes.
+func (m *Manager) Report(st *status.Status) {
+	for i := range st.Nodes {
+		row := &st.Nodes[i]
+		s := m.sessions[row.Node]
+		if path := m.underlay.Path(row.Node); s != nil && s.mtu != 0 && len(path.NextHops) > 0 {
+			limit := probedLimit(s, path)
+			row.PathMTU, row.MTU = limit.MTU, min(row.MTU, limit.MaxPacket())
+		}
+		if s == nil || s.probes == nil || !row.Alive {
+			continue
+		}
+		row.RTT, row.RecentLoss = s.probes.rtt.Seconds(), s.probes.short.loss()
+		row.Answered, row.Lost = s.answered, s.lost
+		if row.Error == "" && s.fault.Code != "" {
+			row.Error = s.fault.String()
+		}
+	}
+}

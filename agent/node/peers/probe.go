@@ -1,0 +1,169 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package peers
+
+import (
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"picot.dev/picot/agent/node/tables"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/fastpath/walk"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+)
+
+// This file sends the probes. A node gets a short probe, and one as long as the largest frame that a local port
+// may send. After a loss on the native transport, an ICMPv6 echo request helps to find the cause.
+
+const (
+	// probeEvery is the mean interval between two probes of a node. The interval is longer in large clusters,
+	// because at most nodesAtOnce nodes are probed per second.
+	probeEvery  = 10 * time.Second
+	nodesAtOnce = 50
+	// A probe counts as lost if it gets no answer within lostAfter. After a loss the node is probed every
+	// second, and maxLostProbes consecutive losses are reported as a problem.
+	lostAfter     = time.Second
+	maxLostProbes = 5
+	// heardFor is how long after receiving a probe from another node the agent still assumes that packets
+	// from that node reach this one.
+	heardFor = 3 * probeEvery
+)
+
+// evaluate updates the liveness and the fault of each node from the results of its probes.
+func (m *Manager) evaluate(now time.Time) {
+	sizes := m.underlay.PacketSizes()
+	for _, s := range m.sessions {
+		path := m.underlay.Path(s.name)
+		s.follow(path)
+		m.updateLiveness(s)
+		m.programMTU(s)
+		s.fault = m.fault(now, s, path, sizes)
+	}
+	if list := m.collectFindings(); !slices.Equal(list, m.findings) {
+		m.findings, m.result.Changed = list, true
+	}
+}
+
+// follow discards the results that do not belong to the node's current path.
+func (s *session) follow(path tables.Path) {
+	switch {
+	case len(path.NextHops) == 0:
+		s.probes = nil
+	case s.probes == nil:
+		s.probes = &probes{search: search{mtu: s.mtu}, hop: s.hop, flow: s.flow}
+	}
+}
+
+// sendProbes probes the nodes that are due, in turn. Nodes with a stale Lease come first and get up to half of
+// the probes, because probing all nodes in turn takes minutes in a large cluster.
+func (m *Manager) sendProbes(now time.Time) {
+	nodes, room := m.tables.Last().Nodes, nodesAtOnce
+	longest := m.underlay.PacketSizes().Largest
+	for i := 0; i < len(nodes) && room > nodesAtOnce/2; i++ {
+		s := m.sessions[nodes[(m.cursor+i)%len(nodes)].Name]
+		if s != nil && s.stale && s.liveness != down && m.probeIfDue(now, s, longest) {
+			room--
+		}
+	}
+	for i := 0; i < len(nodes) && room > 0; i++ {
+		m.cursor = (m.cursor + 1) % len(nodes)
+		if s := m.sessions[nodes[m.cursor].Name]; s != nil && m.probeIfDue(now, s, longest) {
+			room--
+		}
+	}
+}
+
+// probeIfDue probes a node if its next probe is due, and reports whether it did.
+func (m *Manager) probeIfDue(now time.Time, s *session, longest int) bool {
+	if s.probes == nil || s.probed.Equal(now) {
+		return false
+	}
+	if now.Before(s.due) && !s.probes.unconfirmedLoss() {
+		return false
+	}
+	every := probeEvery
+	if s.probes.losing() {
+		every /= 4 // to notice soon that the node has recovered
+	}
+	s.probed, s.due = now, now.Add(every*3/4+rand.N(every/2))
+	m.probe(now, s, m.underlay.Path(s.name).NextHops, longest)
+	return true
+}
+
+// probe sends one set of probes to a node.
+func (m *Manager) probe(now time.Time, s *session, hops []table.NextHop, longest int) {
+	p := s.probes
+	hop := p.nextPath(hops, s.stale)
+	p.resize(hops, longest)
+	if !p.echoOnly {
+		m.sendProbe(now, s, hop, hop.Encap.ProbeLen(), probeKind{})
+	}
+	if p.size > 0 {
+		m.sendProbe(now, s, hop, packet.EthernetLen+p.size, probeKind{long: true, echo: p.echoOnly})
+	}
+	m.searchMTU(now, p, hop)
+	if m.config.Transport == model.Native && (p.echoOnly || p.short.lostInARow > 0 || p.short.answered == 0) {
+		m.sendProbe(now, s, hop, hop.Encap.EchoLen(), probeKind{echo: true})
+	}
+}
+
+// outgoing returns a probe or an echo request on the current path, in a frame of the given length.
+func (p *probes) outgoing(hop table.NextHop, length int, echo bool) outgoing {
+	return outgoing{hop: hop, flow: p.flow, frame: func(token uint32) []byte {
+		b := make([]byte, length)
+		if echo {
+			hop.Encap.EchoRequest(b, p.flow, token)
+		} else {
+			hop.Encap.Probe(b, p.flow, token)
+		}
+		return b
+	}}
+}
+
+// sendProbe sends one probe or echo request in a frame of the given length.
+func (m *Manager) sendProbe(now time.Time, s *session, hop table.NextHop, length int, kind probeKind) {
+	p := s.probes
+	done := func(now time.Time, a walk.EchoAnswer, sentAt int64) {
+		p.pending--
+		switch lost := a.Type != packet.ICMPv6EchoReply; {
+		case lost && sentAt == 0:
+			// No worker sent this probe, so do not count it as lost. A finding about the uplink or the worker
+			// reports the cause.
+		case !p.record(now, kind, a, sentAt):
+		case lost:
+			s.lost++
+		default:
+			s.answered++
+		}
+	}
+	if m.send(p.outgoing(hop, length, kind.echo), request{until: now.Add(lostAfter), done: done}) {
+		p.pending++
+	}
+}
+
+// trialNodes is the maximum number of nodes that ReachesOneOf has probed early.
+const trialNodes = 20
+
+// ReachesOneOf reports whether one of the named nodes has answered, or all of them are dead or deleted. If not, the
+// next round includes some of them.
+func (m *Manager) ReachesOneOf(names []string) bool {
+	var living []*session
+	for _, name := range names {
+		if s := m.sessions[name]; s != nil && !s.stale {
+			living = append(living, s)
+		}
+	}
+	since := m.underlay.KnownAt()
+	answered := func(s *session) bool { return s.probes != nil && s.probes.answeredAt.After(since) }
+	if len(living) == 0 || slices.ContainsFunc(living, answered) {
+		return true
+	}
+	for _, s := range living[:min(len(living), trialNodes)] {
+		if s.probed.IsZero() || (s.probes != nil && s.probes.short.answered > 0) {
+			s.due = time.Time{}
+		}
+	}
+	return false
+}

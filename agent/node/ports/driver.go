@@ -1,0 +1,110 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ports
+
+import (
+	"errors"
+
+	"picot.dev/picot/agent/kernel/device"
+	"picot.dev/picot/agent/kernel/linkmon"
+	"picot.dev/picot/fastpath"
+	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/xsk/xdp"
+)
+
+// This file chooses a port's driver, and holds what differs between the two drivers:
+//
+//	af_xdp     a native XDP program, and an AF_XDP socket for each receive queue
+//	af_packet  a tc program that drops every frame, and one packet socket
+//
+// To change its driver, a port is detached and attached again. Its device is down in between, so the port is
+// never open to the node and never has the sockets of both drivers.
+//
+// No port uses generic XDP, because a pod could bypass it and reach the host: the kernel skips generic XDP
+// for a packet that tc has redirected (netif_receive_generic_xdp in net/core/dev.c), and the packet stays
+// marked as redirected when it crosses a veth pair.
+
+// NeedsPacket reports whether a port must use af_packet even if its device has native XDP. XDP cannot see the
+// offload state of a packet. That matters if the Network asks for offloads, and on a tap, whose guest decides
+// by itself which offloads it uses.
+func NeedsPacket(l linkmon.Link, offloads bool) bool { return l.Type == "tuntap" || offloads }
+
+func (m *Manager) wantsPacket(e model.Endpoint, l linkmon.Link) bool {
+	return NeedsPacket(l, m.tables.State().Networks[e.Network].Offloads)
+}
+
+// usesPacket reports whether the port is attached with the driver af_packet.
+func (a *port) usesPacket() bool { return a.program != nil && a.program.Mode() == xdp.TC }
+
+// driver returns the name of the port's driver, or "" if the port has no program yet.
+func (a *port) driver() string {
+	switch {
+	case a.key.IsExternal():
+		return status.DriverPacket
+	case a.program == nil:
+		return ""
+	case a.usesPacket():
+		return status.DriverPacket
+	}
+	return status.DriverXDP
+}
+
+// hasWrongDriver reports whether the port must change its driver. A device that the node has started to use
+// keeps its program, because the agent must not set that device down.
+func (m *Manager) hasWrongDriver(a *port, e model.Endpoint) bool {
+	return a.program != nil && !a.usedByHost && !a.noNativeXDP && a.usesPacket() != m.wantsPacket(e, a.link)
+}
+
+// maxMTU returns the largest MTU that the port's driver supports on the running kernel.
+func (m *Manager) maxMTU(a *port) int {
+	if a.driver() == status.DriverPacket {
+		return fastpath.MaxMTU
+	}
+	return m.config.MaxMTU
+}
+
+// chooseProgram chooses the port's driver, and attaches its program or takes over a pinned one.
+func (m *Manager) chooseProgram(a *port, e model.Endpoint, l linkmon.Link, queues int) (err error) {
+	a.noNativeXDP = false
+	if !m.wantsPacket(e, l) {
+		if a.program, err = m.program(l, xdp.Native, queues); !errors.Is(err, xdp.ErrNotNative) {
+			return err
+		}
+		a.noNativeXDP = true
+		m.log.Info("the port uses the driver af_packet, because its device refuses native XDP", "device", l.Name, "cause", err)
+	}
+	a.program, err = m.program(l, xdp.TC, 1)
+	return err
+}
+
+// program attaches a workload program to a device, or takes over a pinned program.
+func (m *Manager) program(l linkmon.Link, mode xdp.Mode, queues int) (device.Program, error) {
+	return device.AttachProgram(m.kernel, m.attachOptions(l, mode, queues))
+}
+
+func (m *Manager) attachOptions(l linkmon.Link, mode xdp.Mode, queues int) xdp.AttachOptions {
+	return xdp.AttachOptions{
+		IfIndex: l.Index, Kind: xdp.Workload, Mode: mode, Queues: queues,
+		PinDir: m.config.PinDir, Name: l.Name, Cache: m.config.Programs,
+	}
+}
+
+func (m *Manager) openSockets(a *port, l linkmon.Link, queues int, at fastpath.Place) error {
+	if a.usesPacket() {
+		return m.sockets.OpenPacketPort(a.entry.ID.Index(), l.Index, at)
+	}
+	for q := range queues {
+		fd, err := m.sockets.OpenPort(a.entry.ID.Index(), q, l.Index, at)
+		if errors.Is(err, device.ErrNoQueue) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if err := a.program.SetSocket(q, fd); err != nil {
+			return err
+		}
+	}
+	return nil
+}

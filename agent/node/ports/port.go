@@ -1,0 +1,284 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ports
+
+import (
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"time"
+
+	"picot.dev/picot/agent/kernel/device"
+	"picot.dev/picot/agent/kernel/linkmon"
+	"picot.dev/picot/agent/node/manager"
+	"picot.dev/picot/fastpath"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/xsk/xdp"
+)
+
+// This file attaches and repairs a single port. For a port with the driver af_packet, a tc program
+// takes the place of the XDP program (driver.go).
+
+// CheckDevice returns an error if the device l must not be a workload port. all has the node's devices. CheckDevice
+// changes nothing, and any goroutine may call it.
+func CheckDevice(k device.Kernel, l linkmon.Link, all iter.Seq[linkmon.Link], isUplink bool) error {
+	if isUplink {
+		return device.RefuseWorkload("it is an uplink of this agent")
+	}
+	if err := device.CheckStack(l, all); err != nil {
+		return err
+	}
+	return k.CheckWorkload(l.Index)
+}
+
+func (m *Manager) checkDevice(l linkmon.Link) error {
+	return CheckDevice(m.kernel, l, m.links.All(), m.tables.IsUplink(l.Name))
+}
+
+// closeUsedByHost closes the sockets of a port because the node itself has started to use the port's device.
+// It does not change the device. The XDP program stays attached, so that no frame of the workload reaches the
+// node's network stack.
+func (m *Manager) closeUsedByHost(a *port) error {
+	a.usedByHost = true
+	err := m.closeSockets(a)
+	if err == nil {
+		// Clear the port's ID, because the port has left the tables and another port may now reuse its table
+		// index.
+		a.entry = table.Port{}
+	}
+	return err
+}
+
+// ensure makes the device l a working port of the endpoint e. It attaches the device if necessary, repairs
+// the port if it is marked for a check, and updates the port's entry in the tables.
+func (m *Manager) ensure(e model.Endpoint, l linkmon.Link) error {
+	a := m.attached[l.Name]
+	if a == nil || !a.sockets || a.needsCheck {
+		err := m.checkDevice(l)
+		if a != nil && errors.Is(err, device.ErrWorkload) {
+			err = errors.Join(err, m.closeUsedByHost(a))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if a != nil {
+		a.usedByHost = false
+	} else {
+		a = &port{key: e.EndpointKey, link: l, mtu: e.MTUBehind(l.MTU)}
+		m.attached[l.Name] = a
+	}
+	if !a.sockets {
+		err := m.attach(a, e, l)
+		a.foreign = a.program == nil && errors.Is(err, xdp.ErrForeignProgram)
+		if err != nil {
+			return errors.Join(err, m.setDownUnattached(a, l))
+		}
+	} else if a.needsCheck {
+		if err := m.repairPort(a, e); err != nil {
+			return err
+		}
+	}
+	entry := a.entry
+	entry.ClampMSS = m.behindBridge(a, e)
+	a.needsCheck, a.touched, a.link, a.mtu = false, false, l, e.MTUBehind(l.MTU)
+	entry.Name, entry.MAC, entry.Addresses, entry.Virtual = l.Name, e.MAC, e.Addresses, e.VirtualAddresses
+	entry.Segment, entry.MTU, entry.Down = table.Segment(e.Segment), min(a.mtu, m.maxMTU(a)), !l.Up
+	entry.Security, entry.Roles, entry.Standby = e.PortSecurity, e.Roles, e.Standby
+	entry.Bandwidth, entry.NoGRO, entry.Packet = e.Bandwidth, e.NoGRO, a.usesPacket()
+	entry.Network, _ = m.tables.NetworkID(e.Network)
+	entry.Guest = e.Guest
+	if !samePort(entry, a.entry) {
+		a.entry = entry
+		m.tables.SetPort(e.EndpointKey, entry)
+	}
+	return nil
+}
+
+func samePort(a, b table.Port) bool {
+	same := slices.Equal(a.Addresses, b.Addresses) && slices.Equal(a.Virtual, b.Virtual) && a.Guest.Equal(b.Guest)
+	return same && a.ID == b.ID && a.Name == b.Name && a.Network == b.Network && a.MAC == b.MAC &&
+		a.Bandwidth == b.Bandwidth && a.NoGRO == b.NoGRO && a.Packet == b.Packet &&
+		a.Segment == b.Segment && a.Security == b.Security && a.Roles == b.Roles && a.MTU == b.MTU && a.ClampMSS == b.ClampMSS && a.Worker == b.Worker && a.Down == b.Down && a.Standby == b.Standby
+}
+
+// attach turns a device into a port, in an order that never lets the workload reach the host. First it
+// attaches the XDP program with an empty socket map, before any other change, because the device may belong
+// to another program. Then it opens the sockets and adds them to the map. BringUp sets the device up later.
+func (m *Manager) attach(a *port, e model.Endpoint, l linkmon.Link) error {
+	began := time.Now()
+	fresh, err := OriginalsIn(m.config.RunDir).save(m.kernel, l.Name, l.Index)
+	if err != nil {
+		return err
+	}
+	d, err := m.kernel.Query(l.Index)
+	if err != nil {
+		return err
+	}
+	if a.program == nil {
+		if err := m.chooseProgram(a, e, l, d.Queues); err != nil {
+			if fresh && errors.Is(err, xdp.ErrForeignProgram) {
+				// Another program owns the device's XDP hook, and picot has not changed the device. Delete
+				// the device settings that were just saved, because they never need to be restored.
+				err = errors.Join(err, OriginalsIn(m.config.RunDir).Forget(l.Name))
+			}
+			return err
+		}
+	}
+	if _, err := m.configure(a, e, false); err != nil {
+		return err
+	}
+	// An earlier attempt to attach this device has failed, so check its XDP program and pins, and repair them
+	// if necessary.
+	if m.retry[l.Name] != nil {
+		if err := m.repairProgram(a); err != nil {
+			return err
+		}
+	}
+	a.wasOpen = d.Up && a.program.Reused()
+	at, err := m.place(a)
+	if err != nil {
+		return err
+	}
+	id := a.entry.ID
+	if id == 0 {
+		if id, err = m.newID(); err != nil {
+			return err
+		}
+	}
+	// Add the port to the tables before opening its sockets. This reserves the port's ID and table index, so
+	// that the next port cannot get the same index. The caller, ensure, fills in the rest of the table
+	// entry.
+	network, ok := m.tables.NetworkID(e.Network)
+	if !ok {
+		return fmt.Errorf("network %s is %w", e.Network, errNotProgrammed)
+	}
+	entry := table.Port{ID: id, Worker: at.Worker, Network: network, Down: true}
+	if err := m.tables.ReservePort(entry); err != nil {
+		return err
+	}
+	a.entry = entry
+	if err := m.openSockets(a, l, d.Queues, at); err != nil {
+		return errors.Join(err, m.sockets.ClosePort(a.entry.ID.Index()))
+	}
+	a.sockets, a.needsUp = true, true
+	m.config.AttachTook(time.Since(began).Seconds())
+	m.log.Info("port attached", "device", l.Name, "endpoint", e.EndpointKey.String(), "network", e.Network,
+		"port", a.entry.ID.Index(), "worker", at.Worker, "driver", a.driver(), "reused", a.program.Reused())
+	return nil
+}
+
+// repairPort restores the pins, the XDP program, the device's settings and the socket map entries of a port after
+// another process changed them. Even if the repair fails, the workload cannot reach the host as long as the
+// program is attached.
+func (m *Manager) repairPort(a *port, e model.Endpoint) error {
+	err := m.repairProgram(a)
+	if a.programLost {
+		return err
+	}
+	// Set the device up only if its program is known to be attached, and not before BringUp has done so.
+	changed, failed := m.configure(a, e, err == nil && !a.needsUp)
+	m.repairs += device.LogRepairs(m.log, a.link.Name, changed)
+	if err = errors.Join(err, failed); a.usesPacket() {
+		return err
+	}
+	repaired, failed := device.KeepSockets(a.program, m.sockets.PortSockets(a.entry.ID.Index()))
+	m.repairs += device.LogRepairs(m.log, a.link.Name, repaired)
+	return errors.Join(err, failed)
+}
+
+// repairProgram restores the XDP program of a port and its pins. If the program may no longer be attached,
+// the workload could reach the host, so repairProgram sets the device down at once and marks the port for
+// rebuilding.
+func (m *Manager) repairProgram(a *port) error {
+	repaired, err := a.program.Keep()
+	m.repairs += device.LogRepairs(m.log, a.link.Name, repaired)
+	// If file descriptors are lacking, the check did not run, so keep the port and check again later. After a lack
+	// of memory the port is closed, because that error can also mean that a foreign program was not replaced.
+	if errors.Is(err, xdp.ErrLost) || errors.Is(err, xdp.ErrUnsure) && !device.OutOfFiles(err) {
+		a.programLost = true
+		return errors.Join(err, ignoreNoDevice(m.kernel.Down(a.link.Index)))
+	}
+	return err
+}
+
+// setDownUnattached sets a device down after the agent has failed to attach it as a port. It leaves the
+// device alone if the device has an XDP program. If setting the device down fails, it marks the port for
+// rebuilding, so that closeUnwanted keeps trying.
+func (m *Manager) setDownUnattached(a *port, l linkmon.Link) error {
+	if a.program != nil || a.foreign {
+		return nil
+	}
+	d, err := m.kernel.Query(l.Index)
+	if err == nil && !d.Up || errors.Is(err, xdp.ErrNoDevice) {
+		return nil
+	}
+	err = ignoreNoDevice(m.kernel.Down(l.Index))
+	a.programLost = err != nil
+	return err
+}
+
+// ignoreNoDevice returns nil if err only reports that the device no longer exists, and err otherwise.
+func ignoreNoDevice(err error) error {
+	if errors.Is(err, xdp.ErrNoDevice) {
+		return nil
+	}
+	return err
+}
+
+// BringUp sets newly attached devices up. Call it after the workers have tables that contain the ports, so
+// that the first frame is forwarded.
+func (m *Manager) BringUp(now time.Time) manager.Result {
+	if !m.synced {
+		return manager.Result{}
+	}
+	for name, a := range m.attached {
+		if !a.needsUp || !a.sockets || !a.closing.IsZero() {
+			continue
+		}
+		if b := m.retry[name]; b != nil && now.Before(b.Due()) {
+			// Skip this device until its retry is due. The method sync has already scheduled a call of
+			// Apply for that time.
+			continue
+		}
+		d, err := m.kernel.Query(a.link.Index)
+		if err == nil && !d.Up {
+			err = m.kernel.Up(a.link.Index)
+		}
+		if err != nil {
+			m.fail(now, name, a.key, err)
+			continue
+		}
+		a.needsUp, a.awaitsUp = false, !m.links.Get(name).Admin
+		delete(m.retry, name)
+	}
+	m.next = m.nextSync(now)
+	return manager.Result{Next: m.next}
+}
+
+// newID returns the ID for a new port, unless the node has no room for one.
+func (m *Manager) newID() (table.PortID, error) {
+	id, err := m.tables.NewPortID()
+	if err == nil && id.Index() > m.config.MaxPorts {
+		return 0, fmt.Errorf("%w (now %d)", fastpath.ErrFull, m.config.MaxPorts)
+	}
+	return id, err
+}
+
+// behindBridge reports whether the endpoint e has an MTU of its own, and its pod has put the other end of the port's
+// veth into a bridge, as KubeVirt does. It asks the kernel only after a link event or a refresh. KubeVirt causes a
+// link event, because it sets the veth down and up.
+func (m *Manager) behindBridge(a *port, e model.Endpoint) bool {
+	if e.MTU == 0 {
+		return false
+	}
+	if a.peerKnown && !a.needsCheck {
+		return a.entry.ClampMSS
+	}
+	// After an error the port works without the limit until the next refresh.
+	d, _ := m.kernel.Query(a.link.Index)
+	a.peerKnown = true
+	return d.PeerHasMaster
+}

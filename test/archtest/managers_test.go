@@ -1,0 +1,242 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package archtest
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"picot.dev/picot/test/lab/testnet"
+)
+
+// maxAgentLines is the largest number of lines, without tests, that a package in agent/ may have.
+const maxAgentLines = 3500
+
+func TestAgentPackagesAreSmall(t *testing.T) {
+	lines := map[string]int{}
+	for _, f := range goFiles(t) {
+		if strings.HasPrefix(f.path, "agent/") && !f.test() {
+			lines[filepath.Dir(f.path)] += bytes.Count(f.src, []byte("\n"))
+		}
+	}
+	for dir, n := range lines {
+		if n > maxAgentLines {
+			t.Errorf("%s has %d lines, more than %d: move a cohesive part into a package of its own", dir, n, maxAgentLines)
+		}
+	}
+}
+
+// managerPackages returns the import paths in the table of managers in docs/architecture.md, from the top, so that
+// the table that people read is the rule that is checked.
+func managerPackages(t *testing.T) (order []string) {
+	t.Helper()
+	page, err := os.ReadFile(filepath.Join(root(), "docs/architecture.md"))
+	testnet.Must(t, err)
+	_, section, _ := strings.Cut(string(page), "\n## Managers")
+	section, _, _ = strings.Cut(section, "\n## ")
+	for _, row := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\|").FindAllStringSubmatch(section, -1) {
+		order = append(order, module+"/agent/"+row[1])
+	}
+	if len(order) == 0 {
+		t.Fatal("docs/architecture.md has no table of managers")
+	}
+	return order
+}
+
+func TestManagersImportOnlyThoseAboveThem(t *testing.T) {
+	order, all := managerPackages(t), list(t)
+	wiring := all[slices.IndexFunc(all, func(p pkg) bool { return p.rel() == "agent/node" })]
+	for _, p := range all {
+		row := slices.Index(order, p.ImportPath)
+		if row < 0 && slices.Contains(wiring.Imports, p.ImportPath) && slices.Contains(p.Imports, module+"/agent/node/manager") {
+			t.Errorf("%s is a manager: add it to the table in docs/architecture.md", p.rel())
+		}
+		for _, dep := range p.Deps {
+			if row >= 0 && slices.Index(order, dep) > row {
+				t.Errorf("%s depends on %s, which is below it in the table in docs/architecture.md", p.rel(), dep)
+			}
+		}
+	}
+}
+
+// The compiler keeps other packages from unexported fields. This test closes the remaining ways: exported fields and
+// variables, and writes through the pointers and maps that a method returns or an update carries. It does not follow
+// a map that was first copied into a variable.
+func TestNoManagerWritesTheFieldsOfAnother(t *testing.T) {
+	c := newOwnership(t)
+	for _, path := range append(ours("agent", "agent/lifecycle/upgrade"), c.managers...) {
+		for _, bad := range c.violations(path, c.parse(path)) {
+			t.Error(bad)
+		}
+	}
+}
+
+func TestFieldRuleCanFail(t *testing.T) {
+	c := newOwnership(t)
+	for code, allowed := range map[string]bool{
+		`type Manager struct{ Dirty bool }`:                               false,
+		`type Manager struct{ *tables.Tables }`:                           false,
+		`var Shared int`:                                                  false,
+		`func f(t *tables.Tables) { delete(t.State().Nodes, "n") }`:       false,
+		`func f(t *tables.Tables) { s := t.State(); s.Nodes = nil }`:      false,
+		`func f(t *tables.Tables) { t.Last().Ports[0].Down = true }`:      false,
+		`func f(t *tables.Tables) { t.Path("n").NextHops[0].MTU = 0 }`:    false,
+		`func f(u *manager.Update) { u.Refresh = true }`:                  false,
+		`func f(t *tables.Tables) { p := t.Path("n"); p.NextHops = nil }`: true,
+		`func f(inv *manager.Inventory) { inv.Ports = nil }`:              true,
+	} {
+		src := fmt.Sprintf("package ports; import (%q; %q); %s", module+"/agent/node/tables", module+"/agent/node/manager", code)
+		f, err := parser.ParseFile(c.files, "example.go", src, 0)
+		testnet.Must(t, err)
+		if bad := c.violations(module+"/agent/node/ports", []*ast.File{f}); (len(bad) == 0) != allowed {
+			t.Errorf("%s: %q, want allowed: %t", code, bad, allowed)
+		}
+	}
+}
+
+// ownership checks who writes which fields. It reads the types of this module from the source, so it compiles nothing.
+type ownership struct {
+	t        *testing.T
+	managers []string
+	files    *token.FileSet
+	imported map[string]*types.Package
+}
+
+func newOwnership(t *testing.T) *ownership {
+	return &ownership{t, managerPackages(t), token.NewFileSet(), map[string]*types.Package{}}
+}
+
+// parse returns the files of a package without its tests, or nil if the package belongs to another module.
+func (c *ownership) parse(path string) (files []*ast.File) {
+	for _, p := range list(c.t) {
+		if p.ImportPath != path {
+			continue
+		}
+		for _, name := range p.GoFiles {
+			f, err := parser.ParseFile(c.files, filepath.Join(p.Dir, name), nil, parser.SkipObjectResolution)
+			testnet.Must(c.t, err)
+			files = append(files, f)
+		}
+	}
+	return files
+}
+
+// check ignores type errors, because the types of other modules are missing.
+func (c *ownership) check(path string, files []*ast.File, info *types.Info) *types.Package {
+	config := types.Config{Importer: c, IgnoreFuncBodies: info == nil, Error: func(error) {}}
+	p, _ := config.Check(path, c.files, files, info)
+	return p
+}
+
+func (c *ownership) Import(path string) (*types.Package, error) {
+	if !strings.HasPrefix(path, module+"/") {
+		return nil, errors.ErrUnsupported
+	}
+	if c.imported[path] == nil {
+		c.imported[path] = c.check(path, c.parse(path), nil)
+	}
+	return c.imported[path], nil
+}
+
+func (c *ownership) violations(path string, files []*ast.File) (bad []string) {
+	info := &types.Info{Types: map[ast.Expr]types.TypeAndValue{}}
+	if p := c.check(path, files, info); slices.Contains(c.managers, path) {
+		bad = exportedState(p.Scope())
+	}
+	for _, f := range files {
+		for n := range ast.Preorder(f) {
+			for _, target := range written(n) {
+				if c.foreign(path, info, target, false) {
+					bad = append(bad, fmt.Sprintf("%s writes to the state of another package: call a method of its owner", c.files.Position(n.Pos())))
+				}
+			}
+		}
+	}
+	return bad
+}
+
+// exportedState returns a message for each exported variable, and for each exported field of the package's main type.
+func exportedState(scope *types.Scope) (bad []string) {
+	for _, name := range scope.Names() {
+		o := scope.Lookup(name)
+		if _, is := o.(*types.Var); is && o.Exported() && !strings.HasPrefix(name, "Err") {
+			bad = append(bad, fmt.Sprintf("%s exports the variable %s", o.Pkg().Path(), name))
+		}
+		if s, is := o.Type().Underlying().(*types.Struct); is && slices.Contains([]string{"Manager", "Tables", "Node"}, name) {
+			for field := range s.Fields() {
+				if field.Exported() {
+					bad = append(bad, fmt.Sprintf("%s exports the field %s: add a method instead", o.Type(), field.Name()))
+				}
+			}
+		}
+	}
+	return bad
+}
+
+// written returns the expressions that a statement or call changes.
+func written(n ast.Node) []ast.Expr {
+	switch n := n.(type) {
+	case *ast.AssignStmt:
+		return n.Lhs
+	case *ast.IncDecStmt:
+		return []ast.Expr{n.X}
+	case *ast.CallExpr:
+		if slices.Contains([]string{"delete", "clear", "copy", "maps.Copy", "maps.DeleteFunc"}, types.ExprString(n.Fun)) {
+			return []ast.Expr{&ast.IndexExpr{X: n.Args[0]}}
+		}
+	}
+	return nil
+}
+
+// foreign reports whether a write to e changes a value that the package at path does not own. The argument "indirect"
+// is true if the write has already passed a pointer, map or slice, so that it does not just change a copy of e.
+func (c *ownership) foreign(path string, info *types.Info, e ast.Expr, indirect bool) bool {
+	var outer ast.Expr
+	switch e := ast.Unparen(e).(type) {
+	case *ast.IndexExpr:
+		return c.foreign(path, info, e.X, true)
+	case *ast.StarExpr:
+		outer = e.X
+	case *ast.SelectorExpr:
+		outer = e.X
+	default:
+		return false
+	}
+	of := info.TypeOf(outer)
+	if p, is := of.(*types.Pointer); is {
+		of, indirect = p.Elem(), true
+	}
+	if named, is := of.(*types.Named); is && indirect {
+		if owner := c.owner(named); owner != "" && owner != path {
+			return true
+		}
+	}
+	return c.foreign(path, info, outer, indirect)
+}
+
+// owner returns the only package that may write to shared values of a type, or "" if any package may.
+func (c *ownership) owner(t *types.Named) string {
+	switch strings.TrimPrefix(t.String(), module+"/") {
+	case "internal/model.State", "internal/model.Binding", "fastpath/table.Snapshot":
+		return module + "/agent/node/tables"
+	case "agent/node/manager.Update":
+		return module + "/agent/node"
+	case "agent/node/manager.Inventory":
+		return "" // each manager adds its part
+	}
+	if path := t.Obj().Pkg().Path(); slices.Contains(c.managers, path) {
+		return path
+	}
+	return ""
+}

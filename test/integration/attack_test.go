@@ -1,0 +1,217 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package integration
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"k8s.io/client-go/rest"
+
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/controller"
+	"picot.dev/picot/k8s/controller/active"
+	"picot.dev/picot/test/lab/testnet"
+)
+
+// victim holds the objects of node-b and of a plain pod there, and the attacker's own SRv6Node.
+const victim = `
+{apiVersion: picot.dev/v1alpha1, kind: Network, metadata: {name: red}, spec: {namespaceSelector: {}, prefixes: [10.0.0.0/24]}}
+---
+{apiVersion: picot.dev/v1alpha1, kind: SRv6Node, metadata: {name: node-a, labels: {app.kubernetes.io/managed-by: picot}}, spec: {locator: "fd00:a::/64"}}
+---
+{apiVersion: picot.dev/v1alpha1, kind: SRv6Node, metadata: {name: node-b, labels: {app.kubernetes.io/managed-by: picot}}, spec: {locator: "fd00:b::/64"}}
+---
+{apiVersion: coordination.k8s.io/v1, kind: Lease, metadata: {name: node-b, namespace: picot-nodes}}
+---
+apiVersion: picot.dev/v1alpha1
+kind: NetworkEndpoint
+metadata:
+  name: pod
+  labels: {picot.dev/attachment: x}
+  finalizers: [picot.dev/bindings]
+  ownerReferences: [{apiVersion: v1, kind: Pod, name: pod, uid: p}]
+spec: {network: red, nodeName: node-b, mac: "02:00:00:00:00:01", addresses: [10.0.0.1]}
+---
+apiVersion: picot.dev/v1alpha1
+kind: FDBEntry
+metadata: {name: red.02-00-00-00-00-01, labels: {picot.dev/network: red}}
+spec: {network: red, mac: "02:00:00:00:00:01", source: static}
+status: {managingNode: node-b, endpoint: {namespace: default, name: pod, uid: u}}
+---
+apiVersion: picot.dev/v1alpha1
+kind: Neighbor
+metadata: {name: red.10.0.0.1, labels: {picot.dev/network: red}}
+spec: {network: red, ip: 10.0.0.1, source: static}
+status: {managingNode: node-b, mac: "02:00:00:00:00:01", endpoint: {namespace: default, name: pod, uid: u}}
+`
+
+const (
+	picotAPI     = "/apis/picot.dev/v1alpha1/"
+	systemLeases = "/apis/coordination.k8s.io/v1/namespaces/picot-system/leases"
+	nodeLeases   = "/apis/coordination.k8s.io/v1/namespaces/picot-nodes/leases"
+	podEndpoint  = picotAPI + "namespaces/default/networkendpoints/pod"
+	// Kubernetes deletes an object whose owner does not exist.
+	missingOwner = `"ownerReferences":[{"apiVersion":"v1","kind":"Node","name":"none","uid":"none"}]`
+)
+
+// attack is a request. A PUT sends the stored object, with the body in place of its empty spec.
+type attack struct{ method, path, body string }
+
+// send makes the request as a dry run.
+func (a attack) send(t *testing.T, as *rest.Config) (code int, answer string) {
+	t.Helper()
+	r, err := http.NewRequestWithContext(t.Context(), a.method, as.Host+a.path+"?dryRun=All", strings.NewReader(a.body))
+	testnet.Must(t, err)
+	if r.Header.Set("Content-Type", "application/json"); a.method == http.MethodPatch {
+		r.Header.Set("Content-Type", "application/merge-patch+json")
+	}
+	connection, err := rest.HTTPClientFor(as)
+	testnet.Must(t, err)
+	response, err := connection.Do(r)
+	testnet.Must(t, err)
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	testnet.Must(t, err)
+	return response.StatusCode, string(body)
+}
+
+// wantRefused checks that the request is valid, because it works for the administrator, and that it is refused to
+// the attacker.
+func (a attack) wantRefused(t *testing.T, admin, attacker *rest.Config) {
+	t.Helper()
+	if a.method == http.MethodPut {
+		_, stored := attack{http.MethodGet, a.path, ""}.send(t, admin)
+		a.body = strings.Replace(stored, `"spec":{}`, `"spec":`+a.body, 1)
+	}
+	if code, answer := a.send(t, admin); code >= http.StatusBadRequest {
+		t.Errorf("%v fails for an administrator too: %s", a, answer)
+	}
+	if code, answer := a.send(t, attacker); code != http.StatusForbidden && !strings.Contains(answer, "denied request") {
+		t.Errorf("%v is not refused: status %d: %s", a, code, answer)
+	}
+}
+
+func agentAttacks() []attack {
+	const dead = `{"status":{"conditions":[{"type":"Alive","status":"False","reason":"R","message":"","lastTransitionTime":"2026-01-01T00:00:00Z"}]}}`
+	const bait = `{"apiVersion":"picot.dev/v1alpha1","kind":"Neighbor","metadata":{"name":"red.10.0.0.2","labels":{"picot.dev/network":"red"},%s},
+		"spec":{"network":"red","ip":"10.0.0.2","source":"learned"},"status":{"managingNode":"node-a","mac":"02:00:00:00:00:02"}}`
+	const orphan = `{"metadata":{` + missingOwner + `}}`
+	all := []attack{
+		// Act as the controller.
+		{"PATCH", picotAPI + "networks/red/status", `{"status":{"id":7}}`},
+		{"POST", "/api/v1/namespaces/picot-system/serviceaccounts/picot-controller/token", "{}"},
+		{"POST", picotAPI + "srv6nodes", `{"apiVersion":"picot.dev/v1alpha1","kind":"SRv6Node",
+			"metadata":{"name":"new","labels":{"app.kubernetes.io/managed-by":"picot"}},"spec":{"locator":"fd00:c::/64"}}`},
+		{"PATCH", picotAPI + "srv6nodes/node-a", `{"spec":{"locator":"fd00:b::/64"}}`},
+		{"PATCH", picotAPI + "srv6nodes/node-a/status", `{"status":{"locator":"fd00:b::/64"}}`},
+		{"PATCH", picotAPI + "srv6nodes/node-b/status", dead},
+		// Make the other node seem dead, or invent a second witness.
+		{"PUT", nodeLeases + "/node-b", `{"holderIdentity":"node-a/1"}`},
+		{"POST", nodeLeases, `{"metadata":{"name":"invented"}}`},
+		{"PATCH", "/api/v1/nodes/node-b", `{"spec":{"taints":[{"key":"node.kubernetes.io/out-of-service","effect":"NoExecute"}]}}`},
+		// Make the other node's agent delete the bindings, or give them up.
+		{"PATCH", podEndpoint, `{"metadata":{"finalizers":null}}`},
+		{"PATCH", podEndpoint, `{"spec":{"addresses":null}}`},
+		{"PATCH", podEndpoint, `{"spec":{"instanceID":"vm"}}`},
+		{"PATCH", podEndpoint + "/status", `{"status":{"port":"x"}}`},
+		// Prepare a binding that the other node claims later.
+		{"POST", picotAPI + "neighbors", fmt.Sprintf(bait, missingOwner)},
+		{"POST", picotAPI + "neighbors", fmt.Sprintf(bait, `"finalizers":["example.com/x"]`)},
+	}
+	bindings := []string{picotAPI + "fdbentries/red.02-00-00-00-00-01", picotAPI + "neighbors/red.10.0.0.1"}
+	for _, path := range append(bindings, podEndpoint, picotAPI+"srv6nodes/node-b", picotAPI+"networks/red", nodeLeases+"/node-b", "/api/v1/nodes/node-b") {
+		collection := path[:strings.LastIndex(path, "/")]
+		all = append(all, attack{"DELETE", path, ""}, attack{"DELETE", collection, ""}, attack{"PATCH", path, orphan})
+	}
+	// Turn a binding into one that the attacker may take over or delete, in one write or in two.
+	for _, path := range bindings {
+		for _, owner := range []string{`"managingNode":"node-b"`, `"managingNode":"node-a","endpoint":{"uid":"mine"}`} {
+			for _, rest := range []string{`}`, `,"instanceID":"vm"}`, `,"reservation":"pod"}`, `,"virtual":true}`} {
+				all = append(all, attack{"PATCH", path, `{"status":{` + owner + rest + `}`})
+			}
+		}
+	}
+	return all
+}
+
+func TestAgentCanNeitherActAsControllerNorHarmAnotherNode(t *testing.T) {
+	t.Parallel()
+	s := server(t)
+	s.Apply(t, victim)
+	nodeObject(t, s, "node-b", "", "")
+	agent, lease := s.AgentConfig(t, "node-a"), systemLeases+"/"+active.LeaseName
+	if code, answer := (attack{"PATCH", picotAPI + "srv6nodes/node-a/status", `{"status":{"underlayMTU":1500}}`}).send(t, agent); code != http.StatusOK {
+		t.Fatalf("the agent's token does not work: %s", answer)
+	}
+	for _, a := range append(agentAttacks(), attack{"PUT", lease, `{"holderIdentity":"node-a"}`}, attack{"PUT", lease, "{}"}, attack{"DELETE", lease, ""}) {
+		a.wantRefused(t, s.Config(), agent)
+	}
+	s.Delete(t, lease)
+	for _, a := range append(agentAttacks(), attack{"POST", systemLeases, `{"metadata":{"name":"picot-controller"},"spec":{"holderIdentity":"node-a"}}`}) {
+		a.wantRefused(t, s.Config(), agent)
+	}
+}
+
+func TestControllerWritesOnlyItsOwnFields(t *testing.T) {
+	t.Parallel()
+	s := server(t)
+	s.Apply(t, victim)
+	s.Patch(t, podEndpoint+"/status", `{"status":{"conditions":[{"type":"Ready","status":"True","reason":"R","message":"","lastTransitionTime":"2026-01-01T00:00:00Z"}]}}`)
+	s.Apply(t, "{apiVersion: picot.dev/v1alpha1, kind: NetworkEndpoint, metadata: {name: pod-by-hand}, spec: {network: red, nodeName: node-b}}")
+	token := s.TokenConfig(t, controller.Name, "")
+	for _, a := range []attack{
+		{"PATCH", picotAPI + "networks/red", `{"spec":{"mtu":1400}}`},
+		{"PATCH", picotAPI + "neighbors/red.10.0.0.1", `{"status":{"mac":"02:00:00:00:00:02"}}`},
+		{"PATCH", podEndpoint, `{"metadata":{"finalizers":null,` + missingOwner + `}}`},
+		{"DELETE", podEndpoint, ""},
+		{"DELETE", podEndpoint + "-by-hand", ""},
+		{"PATCH", podEndpoint + "-by-hand", `{"metadata":{` + missingOwner + `}}`},
+		{"PATCH", picotAPI + "networks/red", `{"metadata":{` + missingOwner + `}}`},
+		{"PATCH", picotAPI + "networks/red", `{"metadata":{"finalizers":["example.com/x"]}}`},
+		{"PUT", nodeLeases + "/node-b", "{}"},
+		{"GET", "/api/v1/namespaces/picot-system/secrets", ""},
+	} {
+		a.wantRefused(t, s.Config(), token)
+	}
+	for _, reason := range []string{"Standby", "Migrated", "FramesDropped"} {
+		s.Patch(t, podEndpoint+"/status", `{"status":{"conditions":[{"type":"Ready","status":"False","reason":"`+reason+`","message":"","lastTransitionTime":"2026-01-01T00:00:00Z"}]}}`)
+		attack{"DELETE", podEndpoint, ""}.wantRefused(t, s.Config(), token)
+	}
+}
+
+// An account that can set a node's public key can read and forge that node's packets.
+func TestOnlyItsAgentPublishesTheKeyOfANode(t *testing.T) {
+	t.Parallel()
+	s := server(t)
+	s.Apply(t, victim)
+	key := model.PublicKey{1}.String()
+	publish := attack{"PATCH", picotAPI + "srv6nodes/node-b/status", `{"status":{"receives":{"publicKey":"` + key + `"}}}`}
+	inSpec := []attack{
+		{"PATCH", picotAPI + "srv6nodes/node-b", `{"spec":{"publicKey":"` + key + `"}}`},
+		{"POST", picotAPI + "srv6nodes", `{"apiVersion":"picot.dev/v1alpha1","kind":"SRv6Node",
+			"metadata":{"name":"new","labels":{"app.kubernetes.io/managed-by":"picot"}},"spec":{"locator":"fd00:c::/64","publicKey":"` + key + `"}}`},
+	}
+	own, kubelet := s.AgentConfig(t, "node-b"), s.Config()
+	kubelet.Impersonate = rest.ImpersonationConfig{UserName: "system:node:node-b", Groups: []string{"system:nodes"}}
+	if code, answer := publish.send(t, own); code != http.StatusOK || !strings.Contains(answer, key) {
+		t.Fatalf("the node's agent cannot publish its key: %s", answer)
+	}
+	for _, attacker := range []*rest.Config{s.AgentConfig(t, "node-a"), kubelet, s.TokenConfig(t, controller.Name, "")} {
+		for _, a := range append(inSpec, publish) {
+			a.wantRefused(t, s.Config(), attacker)
+		}
+	}
+
+	// A kubelet may annotate its Node, and the controller copies some annotations into the SRv6Node.
+	nodeObject(t, s, "annotated", fmt.Sprintf("picot.dev/public-key: %[1]q, picot.dev/publicKey: %[1]q", key), "2001:db8:ff::1")
+	startController(t, s, controller.Options{Settings: controller.Settings{LocatorPool: "2001:db8:2::/48"}})
+	untilPlaced(t, s.Client(t), "annotated", func(o *v1alpha1.SRv6Node) bool { return o != nil && o.Status.Locator != "" })
+	if _, stored := (attack{"GET", picotAPI + "srv6nodes/annotated", ""}).send(t, s.Config()); strings.Contains(stored, key) {
+		t.Errorf("the SRv6Node has the key of an annotation: %s", stored)
+	}
+}

@@ -1,0 +1,179 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package integration
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/optiontest"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/apitest"
+	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/controller"
+	"picot.dev/picot/test/lab/testnet"
+)
+
+// replica is a running replica of the controller, with only the rights of its service account.
+type replica struct {
+	*controller.Replica
+	end func()
+}
+
+// startController runs a replica until the test ends. Settings that are not set get short times.
+func startController(t *testing.T, s *apitest.Server, o controller.Options) *replica {
+	t.Helper()
+	o.Config, o.Node, o.Rate, o.Log = s.TokenConfig(t, controller.Name, ""), "control", 1000, testLog(t)
+	o.Settings = optiontest.Override(controller.Settings{Stale: stale, Forget: time.Hour, Election: 5 * time.Second}, o.Settings)
+	r, err := controller.New(o)
+	testnet.Must(t, err)
+	run, stop := context.WithCancel(ctx())
+	done := make(chan error)
+	go func() { done <- r.Run(run) }()
+	end := sync.OnceFunc(func() {
+		stop()
+		testnet.Must(t, <-done)
+	})
+	t.Cleanup(end)
+	return &replica{r, end}
+}
+
+func controllerClient(t *testing.T, s *apitest.Server) *client.Client {
+	t.Helper()
+	c, err := client.New(s.TokenConfig(t, controller.Name, ""))
+	testnet.Must(t, err)
+	return c
+}
+
+// untilActive waits until one of two replicas is active, and returns it.
+func untilActive(t *testing.T, a, b *replica) (active *replica) {
+	t.Helper()
+	testnet.Until(t, "an active replica", func() bool {
+		if a.Active() && b.Active() && a.Active() {
+			t.Error("two replicas are active")
+		}
+		if active = a; b.Active() {
+			active = b
+		}
+		return active.Active()
+	})
+	return active
+}
+
+// The active replica writes the conditions of Networks. When it ends, the other one continues.
+func TestControllerChecksNetworks(t *testing.T) {
+	t.Parallel()
+	s := server(t)
+	c := s.Client(t)
+	a, b := startController(t, s, controller.Options{}), startController(t, s, controller.Options{})
+
+	old := network(unique("net"), 5, "10.0.0.0/24")
+	testnet.Must(t, create(c, old))
+	time.Sleep(1100 * time.Millisecond) // creation times are whole seconds
+	young := network(unique("net"), 5, "10.1.0.0/24")
+	testnet.Must(t, create(c, young))
+	condition := func(name, kind string, status metav1.ConditionStatus, reason string) {
+		t.Helper()
+		testnet.Eventually(t, 0, fmt.Sprintf("%s of %s to be %s", kind, name, status), func() error {
+			var n v1alpha1.Network
+			testnet.Must(t, c.Get(ctx(), client.Resource{Name: v1alpha1.ResourceNetworks}, name, &n))
+			x := meta.FindStatusCondition(n.Status.Conditions, kind)
+			if x == nil || x.Status != status || x.Reason != reason || x.ObservedGeneration != n.Generation || x.Message == "" {
+				return fmt.Errorf("conditions %+v", n.Status.Conditions)
+			}
+			return nil
+		})
+	}
+	condition(old.Name, v1alpha1.ConditionReady, metav1.ConditionTrue, "Valid")
+	condition(young.Name, v1alpha1.ConditionReady, metav1.ConditionFalse, "DuplicateID")
+
+	untilActive(t, a, b).end()
+	handed := time.Now()
+	untilActive(t, a, b)
+	t.Logf("handed over in %v", time.Since(handed).Round(time.Millisecond))
+	// The older one goes: the younger gets the id, and its conditions report it.
+	testnet.Must(t, c.Delete(ctx(), client.Resource{Name: v1alpha1.ResourceNetworks}, old.Name, "", ""))
+	condition(young.Name, v1alpha1.ConditionReady, metav1.ConditionTrue, "Valid")
+}
+
+// The active replica stops its work when the API server dies, and one is active again after a restart.
+func TestElectionSurvivesTheServer(t *testing.T) {
+	t.Parallel()
+	s := server(t)
+	a, b := startController(t, s, controller.Options{}), startController(t, s, controller.Options{})
+	untilActive(t, a, b)
+	s.Kill(t)
+	testnet.Until(t, "no active replica", func() bool { return !a.Active() && !b.Active() })
+	s.Restart(t)
+	untilActive(t, a, b)
+}
+
+func TestMissingRightOfTheControllerIsOneFinding(t *testing.T) {
+	t.Parallel()
+	s := server(t)
+	const rbac = "/apis/rbac.authorization.k8s.io/v1/"
+	for _, c := range []struct {
+		role  string
+		rule  int // the rule whose verbs are replaced
+		verbs string
+		want  finding.Code
+	}{
+		{"namespaces/picot-nodes/roles/picot-controller", 0, `["delete"]`, finding.ControllerWatchFailed},
+		{"clusterroles/picot-controller", 0, `["get"]`, finding.ControllerWatchFailed},
+		{"namespaces/picot-system/roles/picot-controller", 1, `["get"]`, finding.ControllerWithoutLease},
+	} {
+		s.JSONPatch(t, rbac+c.role, fmt.Sprintf(`[{"op":"replace","path":"/rules/%d/verbs","value":%s}]`, c.rule, c.verbs))
+		r := startController(t, s, controller.Options{})
+		testnet.Eventually(t, 0, string(c.want), func() error {
+			if list := r.Findings(); len(list) != 1 || list[0].Code != c.want || c.want == finding.ControllerWithoutLease && !strings.Contains(list[0].Cause, "forbidden") {
+				return fmt.Errorf("the findings are %v", list)
+			}
+			return nil
+		})
+		s.Overwrite(t, apitest.Rendered(t, "rbac/controller.yaml"))
+		testnet.Until(t, "the finding to clear", func() bool { return r.Active() && len(r.Findings()) == 0 })
+		r.end()
+	}
+}
+
+// Replicas on one node share the port of the metrics, and every scrape must reach the active one.
+func TestScrapesOfASharedPortReachTheActiveReplica(t *testing.T) {
+	t.Parallel()
+	s := server(t)
+	free, err := net.Listen("tcp", "127.0.0.1:0")
+	testnet.Must(t, err)
+	testnet.Must(t, free.Close())
+	a, b := startController(t, s, controller.Options{}), startController(t, s, controller.Options{})
+	var group sync.WaitGroup
+	t.Cleanup(group.Wait)
+	for _, r := range []*replica{a, b} {
+		group.Go(func() { wantErr(t, r.ServeMetrics(t.Context(), free.Addr().String()), "") })
+	}
+	scraper := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	testnet.Eventually(t, 0, "40 scrapes of the active replica in a row", func() error {
+		for range 40 {
+			response, err := scraper.Get("http://" + free.Addr().String() + "/metrics")
+			if err != nil {
+				return err
+			}
+			body, err := io.ReadAll(response.Body)
+			if err := errors.Join(err, response.Body.Close()); err != nil || !strings.Contains(string(body), "\npicot_controller_active 1") {
+				return cmp.Or(err, errors.New("the other replica answered"))
+			}
+		}
+		return nil
+	})
+}

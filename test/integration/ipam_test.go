@@ -1,0 +1,368 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package integration
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"math/bits"
+	"net/netip"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/controller"
+	"picot.dev/picot/k8s/ipam"
+	"picot.dev/picot/test/lab/testnet"
+)
+
+var allocations = flag.Int("allocations", testnet.Size(120, 1000), "number of addresses of TestManyAllocationsAtOnce, a multiple of 8")
+
+// TestAllocation allocates addresses with the agents' own tokens.
+func TestAllocation(t *testing.T) {
+	t.Parallel()
+	r := twoNodeRig(t)
+	t.Run("life", r.allocatedLife)
+	t.Run("wanted", r.wanted)
+	t.Run("full", r.full)
+	t.Run("reserved for another", r.reservedForAnother)
+	t.Run("pod starts on another node", r.startsElsewhere)
+	t.Run("created again", r.createdAgain)
+	t.Run("not learned", r.reservedIsNotLearned)
+	t.Run("learned gives way", r.learnedGivesWay)
+	t.Run("outside hosts", r.outsideHostsKeepTheirAddresses)
+	t.Run("never claimed", r.neverClaimed)
+	t.Run("check", r.check)
+}
+
+func (r *rig) allocator(t *testing.T, node string) *ipam.Allocator {
+	t.Helper()
+	a := ipam.New(agentClient(t, r.s, node), node)
+	return a
+}
+
+func named(name string) types.NamespacedName {
+	return types.NamespacedName{Namespace: "default", Name: name}
+}
+
+// plain are the addresses of an allocation, as an endpoint's spec has them.
+func plain(list []netip.Prefix) (out []v1alpha1.IPAddress) {
+	for _, p := range list {
+		out = append(out, v1alpha1.IPAddress(p.Addr().String()))
+	}
+	return out
+}
+
+// allocatedLife: both families, the same ones when asked again, claimed by the endpoint,
+// released with it.
+func (r *rig) allocatedLife(t *testing.T) {
+	net := r.network(t, "10.0.0.0/24", "fd00::/64")
+	a, name := r.allocator(t, "node-a"), unique("ep")
+	got, err := a.Allocate(ctx(), net, named(name), "", nil)
+	testnet.Must(t, err)
+	if len(got) != 2 || got[0].Bits() != 24 || got[1].Bits() != 64 {
+		t.Fatalf("allocated %v", got)
+	}
+	again, err := a.Allocate(ctx(), net, named(name), "", nil)
+	testnet.Must(t, err)
+	if !slices.Equal(got, again) {
+		t.Errorf("%v, then %v", got, again)
+	}
+	if n := r.neighbor(t, net, got[0].Addr().String()); !ipam.Reserved(n) || n.OwnerReferences[0].Name != net {
+		t.Errorf("reserved by %+v %+v", n.ObjectMeta, n.Status)
+	}
+	e := endpoint(name, net, "node-a", mac(1), plain(got)...)
+	testnet.Must(t, create(r.c, e))
+	r.untilReady(t, e)
+	r.bothAgree(t)
+	for _, p := range got {
+		n := r.neighbor(t, net, p.Addr().String())
+		if _, reserved := n.Labels[v1alpha1.ReservedLabel]; reserved || string(n.Status.MAC) != mac(1) || n.Status.Endpoint.UID != string(e.UID) {
+			t.Errorf("claimed as %+v %+v", n.ObjectMeta, n.Status)
+		}
+	}
+	testnet.Must(t, a.Release(ctx(), net, named(name))) // takes nothing from an endpoint
+	again, err = a.Allocate(ctx(), net, named(name), "", nil)
+	testnet.Must(t, err)
+	if !slices.Equal(got, again) {
+		t.Errorf("with its endpoint: %v, then %v", got, again)
+	}
+	r.remove(t, e)
+	r.untilGone(t, e)
+	for _, p := range got {
+		if n := r.neighbor(t, net, p.Addr().String()); n != nil {
+			t.Errorf("left behind: %+v", n)
+		}
+	}
+	_, err = a.Allocate(ctx(), net, named(name), "", nil)
+	testnet.Must(t, err)
+	testnet.Must(t, a.Release(ctx(), net, named(name)))
+	for _, p := range got {
+		if n := r.neighbor(t, net, p.Addr().String()); n != nil {
+			t.Errorf("not released: %+v", n)
+		}
+	}
+}
+
+func (r *rig) wanted(t *testing.T) {
+	net := network(unique("net"), 5000, "10.0.0.0/24", "fd00::/64")
+	net.Spec.Gateway = &v1alpha1.Gateway{Addresses: []v1alpha1.IPAddress{"10.0.0.1"}, MAC: "02:00:00:00:00:fe"}
+	net.Spec.Allocation = &v1alpha1.Allocation{Ranges: []v1alpha1.Prefix{"10.0.0.128/25"}}
+	testnet.Must(t, create(r.c, net))
+	a, b := r.allocator(t, "node-a"), r.allocator(t, "node-b")
+	ip := netip.MustParseAddr
+	got, err := a.Allocate(ctx(), net.Name, named("w1"), "", []netip.Addr{ip("10.0.0.9")})
+	testnet.Must(t, err)
+	if len(got) != 1 || got[0].String() != "10.0.0.9/24" { // the ranges have no IPv6
+		t.Errorf("allocated %v", got)
+	}
+	for _, x := range []struct {
+		ip, says string
+		is       error
+	}{
+		{"10.0.0.9", "belongs to endpoint default/w1", ipam.ErrTaken},
+		{"10.0.0.1", "gateway's", nil},
+		{"10.0.0.0", "network's", nil},
+		{"10.0.0.255", "broadcast", nil},
+		{"192.0.2.1", "outside the prefixes", nil},
+	} {
+		_, err := b.Allocate(ctx(), net.Name, named("w2"), "", []netip.Addr{ip("fd00::77"), ip(x.ip)})
+		wantErr(t, err, x.says)
+		if x.is != nil && !errors.Is(err, x.is) {
+			t.Errorf("%v is no %v", err, x.is)
+		}
+		if r.neighbor(t, net.Name, "fd00::77") != nil {
+			t.Errorf("an allocation that failed at %s left its first address reserved", x.ip)
+		}
+	}
+}
+
+// full: every address of a small range is allocated, to many at once, then there is one
+// clear error, and one that is released is found again.
+func (r *rig) full(t *testing.T) {
+	net := r.network(t, "10.0.0.0/27")
+	allocators := []*ipam.Allocator{r.allocator(t, "node-a"), r.allocator(t, "node-b")}
+	var group sync.WaitGroup
+	var mu sync.Mutex
+	by := map[netip.Prefix]string{}
+	for i := range 30 {
+		group.Go(func() {
+			name := fmt.Sprintf("f%d", i)
+			got, err := allocators[i%2].Allocate(ctx(), net, named(name), "", nil)
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil || len(got) != 1 || by[got[0]] != "" {
+				t.Errorf("%s got %v: %v", name, got, err)
+				return
+			}
+			by[got[0]] = name
+		})
+	}
+	group.Wait()
+	_, err := allocators[0].Allocate(ctx(), net, named("late"), "", nil)
+	wantErr(t, err, "all 30 IPv4 addresses are taken")
+	if !errors.Is(err, ipam.ErrFull) {
+		t.Errorf("%v is no ErrFull", err)
+	}
+	testnet.Must(t, allocators[0].Release(ctx(), net, named("f4")))
+	got, err := allocators[1].Allocate(ctx(), net, named("late"), "", nil)
+	testnet.Must(t, err)
+	if by[got[0]] != "f4" {
+		t.Errorf("allocated %v, which %s has", got, by[got[0]])
+	}
+}
+
+// reservedForAnother: an endpoint that claims a reserved address does not get it before
+// it is released.
+func (r *rig) reservedForAnother(t *testing.T) {
+	net := r.network(t, "10.0.0.0/24")
+	a := r.allocator(t, "node-a")
+	_, err := a.Allocate(ctx(), net, named("owner"), "", []netip.Addr{netip.MustParseAddr("10.0.0.7")})
+	testnet.Must(t, err)
+	e := endpoint(unique("ep"), net, "node-b", mac(1), "10.0.0.7")
+	testnet.Must(t, create(r.c, e))
+	r.untilCondition(t, e, v1alpha1.ConditionConflict, metav1.ConditionTrue, "Duplicate")
+	testnet.Must(t, a.Release(ctx(), net, named("owner")))
+	r.untilCondition(t, e, v1alpha1.ConditionConflict, metav1.ConditionFalse, "NoConflict")
+	if n := r.neighbor(t, net, "10.0.0.7"); n == nil || string(n.Status.MAC) != mac(1) {
+		t.Errorf("after the release: %+v", n)
+	}
+	r.remove(t, e)
+	r.untilGone(t, e)
+}
+
+// startsElsewhere: a reservation of one node is claimed by the endpoint on another.
+func (r *rig) startsElsewhere(t *testing.T) {
+	net, name := r.network(t, "10.0.0.0/24"), unique("ep")
+	first, err := r.allocator(t, "node-a").Allocate(ctx(), net, named(name), "", nil)
+	testnet.Must(t, err)
+	got, err := r.allocator(t, "node-b").Allocate(ctx(), net, named(name), "", nil)
+	testnet.Must(t, err)
+	if !slices.Equal(first, got) {
+		t.Errorf("%v on node-a, %v on node-b", first, got)
+	}
+	e := endpoint(name, net, "node-b", mac(1), plain(got)...)
+	testnet.Must(t, create(r.c, e))
+	r.untilReady(t, e)
+	if n := r.neighbor(t, net, got[0].Addr().String()); n.Status.ManagingNode != "node-b" || string(n.Status.MAC) != mac(1) {
+		t.Errorf("claimed as %+v", n.Status)
+	}
+	r.remove(t, e)
+	r.untilGone(t, e)
+}
+
+// createdAgain: an endpoint that is deleted and created on another node, as of a
+// StatefulSet's pod, keeps its address; the allocation waits for the release.
+func (r *rig) createdAgain(t *testing.T) {
+	net, name := r.network(t, "10.0.0.0/24", "fd00::/64"), unique("ep")
+	first, err := r.allocator(t, "node-a").Allocate(ctx(), net, named(name), "", nil)
+	testnet.Must(t, err)
+	e := endpoint(name, net, "node-a", mac(1), plain(first)...)
+	testnet.Must(t, create(r.c, e))
+	r.untilReady(t, e)
+	r.remove(t, e)
+	got, err := r.allocator(t, "node-b").Allocate(ctx(), net, named(name), "", nil)
+	testnet.Must(t, err)
+	if !slices.Equal(first, got) {
+		t.Errorf("%v, then %v", first, got)
+	}
+	r.untilGone(t, e)
+	e = endpoint(name, net, "node-b", mac(1), plain(got)...)
+	testnet.Must(t, create(r.c, e))
+	r.untilReady(t, e)
+	r.bothAgree(t)
+	r.remove(t, e)
+	r.untilGone(t, e)
+}
+
+// reservedIsNotLearned: traffic with a reserved address does not take it.
+func (r *rig) reservedIsNotLearned(t *testing.T) {
+	net := r.network(t, "10.0.0.0/24")
+	_, err := r.allocator(t, "node-b").Allocate(ctx(), net, named("owner"), "", []netip.Addr{netip.MustParseAddr("10.0.0.7")})
+	testnet.Must(t, err)
+	h := heard{results: make(chan model.Result, 1)}
+	ep := endpoint(unique("ep"), net, "node-a", "")
+	testnet.Must(t, create(r.c, ep))
+	n := startNode(t, r.s, "node-a", config{feedback: h.feedback})
+	n.learned.Write(model.Write{Seq: 1, Op: model.OpCreate, Key: model.AddrKey(net, netip.MustParseAddr("10.0.0.7")),
+		New: model.Binding{MAC: macOf(9), Node: "node-a", Endpoint: model.EndpointRef{
+			EndpointKey: model.EndpointKey{Namespace: "default", Name: ep.Name}, UID: string(ep.UID)}}})
+	select {
+	case res := <-h.results:
+		if res.Outcome != model.Conflict || res.Current == nil || !res.Current.Static || res.Current.Endpoint.Name != "owner" {
+			t.Errorf("answered with %+v", res)
+		}
+	case <-time.After(time.Minute):
+		t.Fatal("no answer")
+	}
+	if n := r.neighbor(t, net, "10.0.0.7"); !ipam.Reserved(n) {
+		t.Errorf("learned over: %+v", n.Status)
+	}
+}
+
+// neverClaimed: the controller deletes what no endpoint claims, and keeps what an
+// endpoint is about to claim.
+func (r *rig) neverClaimed(t *testing.T) {
+	net := r.network(t, "10.0.0.0/24")
+	a := r.allocator(t, "node-a")
+	lost, err := a.Allocate(ctx(), net, named("lost"), "", nil)
+	testnet.Must(t, err)
+	kept, err := a.Allocate(ctx(), net, named("kept"), "", nil)
+	testnet.Must(t, err)
+	// No agent runs on node-c, so the address is not claimed.
+	testnet.Must(t, create(r.c, endpoint("kept", net, "node-c", mac(1), plain(kept)...)))
+	startController(t, r.s, controller.Options{Reservation: 200 * time.Millisecond})
+	testnet.Eventually(t, 0, "the lost reservation to go", func() error {
+		if r.neighbor(t, net, lost[0].Addr().String()) != nil {
+			return errNotYet
+		}
+		return nil
+	})
+	if r.neighbor(t, net, kept[0].Addr().String()) == nil {
+		t.Error("the reservation of an endpoint was deleted")
+	}
+}
+
+// check: a cluster in order has no findings; a Neighbor whose endpoint is gone is one.
+func (r *rig) check(t *testing.T) {
+	net := r.network(t, "10.0.0.0/24")
+	got, err := r.allocator(t, "node-a").Allocate(ctx(), net, named("checked"), "", []netip.Addr{netip.MustParseAddr("10.0.0.9")})
+	testnet.Must(t, err)
+	e := endpoint("checked", net, "node-a", mac(1), plain(got)...)
+	testnet.Must(t, create(r.c, e))
+	r.untilReady(t, e)
+	of := func() (list []string) {
+		report, err := ipam.Check(ctx(), r.c, 100*time.Millisecond)
+		testnet.Must(t, err)
+		for _, f := range report.Findings {
+			if f.Network == net {
+				list = append(list, f.Address+" "+f.Problem)
+			}
+		}
+		if !slices.Contains(report.Usage, ipam.Usage{Network: net, Family: "IPv4", Taken: uint64(1 + len(list)), Size: 254}) {
+			t.Errorf("usage %+v", report.Usage)
+		}
+		return list
+	}
+	if list := of(); len(list) > 0 {
+		t.Errorf("found %q", list)
+	}
+	lost := &v1alpha1.Neighbor{TypeMeta: typeMeta("Neighbor"), ObjectMeta: label(model.NeighborName(net, got[0].Addr().Next()), net),
+		Spec: v1alpha1.NeighborSpec{Network: v1alpha1.NetworkName(net), IP: v1alpha1.IPAddress(got[0].Addr().Next().String()), Source: v1alpha1.SourceStatic},
+		Status: &v1alpha1.NeighborStatus{MAC: "02:00:00:00:00:09", ManagingNode: "node-z",
+			Endpoint: &v1alpha1.EndpointReference{Namespace: "default", Name: "lost", UID: "u"}}}
+	testnet.Must(t, create(r.c, lost))
+	if list := of(); !slices.Equal(list, []string{got[0].Addr().Next().String() + " leaked: the endpoint is gone"}) {
+		t.Errorf("found %q", list)
+	}
+}
+
+// TestManyAllocationsAtOnce: 8 nodes allocate nearly all addresses of a range at once. No address
+// may be allocated twice.
+func TestManyAllocationsAtOnce(t *testing.T) {
+	t.Parallel()
+	nodes, all := 8, *allocations
+	r := &rig{s: server(t)}
+	r.c = r.s.Client(t)
+	net := r.network(t, v1alpha1.Prefix(fmt.Sprint("10.0.0.0/", 32-bits.Len(uint(all)))))
+	var group sync.WaitGroup
+	var mu sync.Mutex
+	by := map[netip.Prefix]string{}
+	began := time.Now()
+	for n := range nodes {
+		node := fmt.Sprintf("node-%d", n)
+		a := r.allocator(t, node)
+		group.Go(func() {
+			for i := range all / nodes {
+				name := fmt.Sprintf("%s-pod-%d", node, i)
+				got, err := a.Allocate(ctx(), net, named(name), "", nil)
+				mu.Lock()
+				if err != nil || len(got) != 1 {
+					t.Errorf("%s got %v: %v", name, got, err)
+				} else if by[got[0]] != "" {
+					t.Errorf("%s has %v, and so has %s", name, got, by[got[0]])
+				} else {
+					by[got[0]] = name
+				}
+				mu.Unlock()
+			}
+		})
+	}
+	group.Wait()
+	t.Logf("%d allocations in %v", len(by), time.Since(began))
+	if len(by) != all {
+		t.Errorf("%d addresses, want %d", len(by), all)
+	}
+	var list v1alpha1.NeighborList
+	testnet.Must(t, r.c.List(ctx(), resource(&v1alpha1.Neighbor{}), listOptions(), &list))
+	if len(list.Items) != all {
+		t.Errorf("%d Neighbors, want %d", len(list.Items), all)
+	}
+}

@@ -1,0 +1,139 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package integration
+
+import (
+	"fmt"
+	"reflect"
+	"testing"
+	"time"
+
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/writer"
+	"picot.dev/picot/test/lab/testnet"
+)
+
+// TestAPIServerAway kills the API server under two nodes, lets the world change
+// while it is gone, and brings it back: what is carried stands meanwhile, the
+// queue is bounded, and everything converges.
+func TestAPIServerAway(t *testing.T) {
+	t.Parallel()
+	r := twoNodeRig(t)
+	net := r.network(t, "10.0.0.0/24")
+	eps := r.readyEndpoints(t, net, 20)
+	r.bothAgree(t)
+	// Half of them are being removed as the server dies.
+	for _, e := range eps[:10] {
+		r.remove(t, e)
+	}
+	r.s.Kill(t)
+	before := r.a.snapshot()
+	time.Sleep(5 * time.Second)
+	if after := r.a.snapshot(); len(after.FDB) == 0 || !reflect.DeepEqual(before.Networks, after.Networks) {
+		t.Errorf("the state changed while the server was away: %+v", model.Diff(before, after))
+	}
+	if n := r.a.writer.Len(writer.Static); n > 100 {
+		t.Errorf("%d keys queued", n)
+	}
+	r.s.Restart(t)
+	back := time.Now()
+	for _, e := range eps[:10] {
+		r.untilGone(t, e)
+	}
+	late := endpoint(unique("ep"), net, "node-a", mac(99), "10.0.0.99")
+	testnet.Must(t, create(r.c, late))
+	r.untilReady(t, late)
+	r.bothAgree(t)
+	t.Logf("converged %.1f s after the server was back", time.Since(back).Seconds())
+	if r.fdb(t, net, mac(1)) != nil || r.fdb(t, net, mac(20)) == nil {
+		t.Error("the wrong bindings are left")
+	}
+}
+
+// snapshot copies what a node carries.
+func (n *node) snapshot() model.State {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	s := model.NewState()
+	s.Apply(model.Diff(model.NewState(), n.state))
+	return s
+}
+
+// TestStartWhileTheServerIsAway starts a node against nothing: its gates stay
+// shut and it writes nothing, until the server comes.
+func TestStartWhileTheServerIsAway(t *testing.T) {
+	t.Parallel()
+	r := &rig{s: server(t)}
+	r.c = r.s.Client(t)
+	net := r.network(t, "10.0.0.0/24")
+	e := endpoint(unique("ep"), net, "node-a", mac(1), "10.0.0.1")
+	testnet.Must(t, create(r.c, e))
+	rc := r.s.AgentConfig(t, "node-a")
+	r.s.Stop(t)
+	n := newNode(t, rc, "node-a", config{})
+	t.Cleanup(n.kill)
+	time.Sleep(2 * time.Second)
+	n.mu.Lock()
+	if n.gates.Open() || n.gates.Endpoints || len(n.writes) > 0 {
+		t.Errorf("gates %+v, writes %v", n.gates, n.writes)
+	}
+	n.mu.Unlock()
+	r.s.Restart(t)
+	r.untilReady(t, e)
+	n.quiet(t)
+	n.agrees(t, r.c)
+}
+
+// TestRefusedWritesDoNotStopTheRest takes the right to write neighbors away for
+// a while.
+func TestRefusedWritesDoNotStopTheRest(t *testing.T) {
+	t.Parallel()
+	r := &rig{s: server(t)}
+	r.c = r.s.Client(t)
+	r.a = startNode(t, r.s, "node-a", config{})
+	// A policy that refuses one address.
+	r.s.Apply(t, `apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: refuse-one}
+spec:
+  matchConstraints: {resourceRules: [{apiGroups: [picot.dev], apiVersions: ["*"], resources: [neighbors], operations: [CREATE]}]}
+  validations: [{expression: "object.spec.ip != '10.0.0.66'", message: not today}]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: refuse-one}
+spec: {policyName: refuse-one, validationActions: [Deny]}
+`)
+	net := r.network(t, "10.0.0.0/24")
+	probe := func() error {
+		o := &v1alpha1.Neighbor{TypeMeta: typeMeta("Neighbor"), Spec: v1alpha1.NeighborSpec{Network: v1alpha1.NetworkName(net), IP: "10.0.0.66", Source: "learned"}}
+		o.Name, o.Labels = net+".10.0.0.66", map[string]string{v1alpha1.NetworkLabel: net}
+		if err := create(r.c, o); err == nil {
+			testnet.Must(t, r.c.Delete(ctx(), resource(o), o.Name, "", ""))
+			return errNotYet
+		}
+		return nil
+	}
+	testnet.Eventually(t, 0, "the policy to be in force", probe)
+	bad := endpoint(unique("ep"), net, "node-a", mac(1), "10.0.0.66")
+	testnet.Must(t, create(r.c, bad))
+	var good []*v1alpha1.NetworkEndpoint
+	for i := range 20 {
+		good = append(good, endpoint(unique("ep"), net, "node-a", mac(10+i), v1alpha1.IPAddress(fmt.Sprintf("10.0.0.%d", 10+i))))
+		testnet.Must(t, create(r.c, good[i]))
+	}
+	for _, e := range good {
+		r.untilReady(t, e)
+	}
+	testnet.Until(t, "only the refused key to be tried", func() bool { return r.a.writer.Len(writer.Static) == 1 })
+	r.s.Delete(t, "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings/refuse-one")
+	r.untilReady(t, bad)
+	r.bothAgreeA(t)
+}
+
+func (r *rig) bothAgreeA(t *testing.T) {
+	t.Helper()
+	r.a.quiet(t)
+	r.a.agrees(t, r.c)
+}

@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package integration
+
+import (
+	"fmt"
+	"net/netip"
+	"testing"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/apitest"
+	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/controller"
+	"picot.dev/picot/test/lab/testnet"
+)
+
+// nodeObject makes a Kubernetes Node.
+func nodeObject(t *testing.T, s *apitest.Server, name, annotations, address string) {
+	t.Helper()
+	testnet.Must(t, s.TryApply(t, fmt.Sprintf("apiVersion: v1\nkind: Node\nmetadata: {name: %s, annotations: {%s}}\n", name, annotations)))
+	if address != "" {
+		s.Patch(t, "/api/v1/nodes/"+name+"/status", `{"status":{"addresses":[{"type":"InternalIP","address":"192.0.2.1"},{"type":"InternalIP","address":"`+address+`"}]}}`)
+	}
+}
+
+func srv6Node(t *testing.T, c *client.Client, name string) *v1alpha1.SRv6Node {
+	t.Helper()
+	var o v1alpha1.SRv6Node
+	err := c.Get(ctx(), client.Resource{Name: v1alpha1.ResourceSRv6Nodes}, name, &o)
+	if apierrors.IsNotFound(err) {
+		return nil
+	}
+	testnet.Must(t, err)
+	return &o
+}
+
+// untilPlaced waits until an SRv6Node is as f wants it.
+func untilPlaced(t *testing.T, c *client.Client, name string, f func(*v1alpha1.SRv6Node) bool) {
+	t.Helper()
+	testnet.Eventually(t, 0, "the SRv6Node of "+name, func() error {
+		if o := srv6Node(t, c, name); !f(o) {
+			return fmt.Errorf("%+v", o)
+		}
+		return nil
+	})
+}
+
+// madeAndGone has the controller make, change and delete the SRv6Node of an annotated
+// Node.
+func madeAndGone(t *testing.T, s *apitest.Server, name string) {
+	t.Helper()
+	c := s.Client(t)
+	nodeObject(t, s, name, `picot.dev/locator: "2001:db8:aa:1::/64"`, "")
+	untilPlaced(t, c, name, func(o *v1alpha1.SRv6Node) bool { return o != nil && o.Spec.Locator == "2001:db8:aa:1::/64" })
+	s.Patch(t, "/api/v1/nodes/"+name, `{"metadata":{"annotations":{"picot.dev/locator":"2001:db8:aa:2::/64","picot.dev/next-hop":"2001:db8:ff::7"}}}`)
+	untilPlaced(t, c, name, func(o *v1alpha1.SRv6Node) bool {
+		return o != nil && o.Spec.Locator == "2001:db8:aa:2::/64" && o.Spec.NextHop == "2001:db8:ff::7"
+	})
+	s.Delete(t, "/api/v1/nodes/"+name)
+	untilPlaced(t, c, name, func(o *v1alpha1.SRv6Node) bool { return o == nil })
+}
+
+// TestSRv6NodesAreMade: the controller makes one for each Node, of the pool, and
+// leaves those alone that an operator wrote.
+func TestSRv6NodesAreMade(t *testing.T) {
+	t.Parallel()
+	s := server(t)
+	c := s.Client(t)
+	hand := func(name, locator string) {
+		testnet.Must(t, create(c, &v1alpha1.SRv6Node{TypeMeta: typeMeta("SRv6Node"), ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.SRv6NodeSpec{Locator: locator}}))
+	}
+	hand("by-hand", "2001:db8:1::/61") // 8 of the pool's 16
+	for i := range 4 {
+		nodeObject(t, s, fmt.Sprintf("n%d", i), "", fmt.Sprintf("2001:db8:ff::%d", i+1))
+	}
+	nodeObject(t, s, "by-hand", `picot.dev/locator: "2001:db8:bb::/64"`, "2001:db8:ff::9")
+	cl, pool := controllerClient(t, s), netip.MustParsePrefix("2001:db8:1::/60")
+	startController(t, s, controller.Options{Settings: controller.Settings{LocatorPool: pool.String(), Stale: time.Second}})
+	locators := map[string]string{}
+	for i := range 4 {
+		name := fmt.Sprintf("n%d", i)
+		untilPlaced(t, c, name, func(o *v1alpha1.SRv6Node) bool {
+			return o != nil && fmt.Sprint(o.Spec.Addresses) == fmt.Sprintf("[192.0.2.1 2001:db8:ff::%d]", i+1) && o.Spec.NextHop == ""
+		})
+		o := srv6Node(t, c, name)
+		l := netip.MustParsePrefix(o.Spec.Locator)
+		if l.Bits() != 64 || !pool.Contains(l.Addr()) || netip.MustParsePrefix("2001:db8:1::/61").Overlaps(l) || locators[o.Spec.Locator] != "" {
+			t.Errorf("%s has the locator %s; others have %v", name, l, locators)
+		}
+		locators[o.Spec.Locator] = name
+	}
+	madeAndGone(t, s, "annotated")
+	// The SRv6Node follows the Node's annotations, and returns to the Node's addresses when they are removed.
+	for _, step := range [][2]string{
+		{`{"picot.dev/address":"10.9.0.1","picot.dev/uplink":"ens*","picot.dev/next-hop":"fe80::1"}`, "[10.9.0.1] ens* fe80::1"},
+		{"null", "[192.0.2.1 2001:db8:ff::2]  "},
+	} {
+		s.Patch(t, "/api/v1/nodes/n1", `{"metadata":{"annotations":`+step[0]+`}}`)
+		untilPlaced(t, c, "n1", func(o *v1alpha1.SRv6Node) bool {
+			return o != nil && fmt.Sprintf("%v %s %s", o.Spec.Addresses, o.Spec.Uplink, o.Spec.NextHop) == step[1]
+		})
+	}
+	if o := srv6Node(t, c, "n1"); locators[o.Spec.Locator] != "n1" {
+		t.Errorf("n1 lost its locator for %s", o.Spec.Locator)
+	}
+	// A node that leaves takes its SRv6Node along, unless an operator wrote that.
+	s.Delete(t, "/api/v1/nodes/n3")
+	s.Delete(t, "/api/v1/nodes/by-hand")
+	untilPlaced(t, c, "n3", func(o *v1alpha1.SRv6Node) bool { return o == nil })
+	if o := srv6Node(t, c, "by-hand"); o == nil || o.Spec.Locator != "2001:db8:1::/61" || o.Spec.Addresses != nil {
+		t.Errorf("the SRv6Node written by hand is %+v", o)
+	}
+	// Any agent writes the MTU of its own node and what that node receives, and nothing else.
+	b := agentClient(t, s, "n1")
+	status := func(name, patch string) error {
+		return b.Patch(ctx(), client.Resource{Name: v1alpha1.ResourceSRv6Nodes}, name, "status", []byte(patch), &v1alpha1.SRv6Node{})
+	}
+	wantErr(t, status("n1", `{"status":{"underlayMTU":1500}}`), "")
+	wantErr(t, status("n2", `{"status":{"underlayMTU":1500}}`), "of its own SRv6Node")
+	const receives = `{"status":{"receives":{"addresses":["192.0.2.1"]}}}`
+	wantErr(t, status("n1", receives), "")
+	wantErr(t, status("n2", receives), "of its own SRv6Node")
+	wantErr(t, cl.Patch(ctx(), client.Resource{Name: v1alpha1.ResourceSRv6Nodes}, "by-hand", "status", []byte(receives), &v1alpha1.SRv6Node{}), "only a node's own agent")
+	wantErr(t, status("n1", `{"status":{"conditions":[{"type":"Alive","status":"False","reason":"R","message":"","lastTransitionTime":"2026-01-01T00:00:00Z"}]}}`), "of its own SRv6Node")
+	wantErr(t, cl.Delete(ctx(), client.Resource{Name: v1alpha1.ResourceSRv6Nodes}, "by-hand", "", ""), "managed-by=picot")
+}

@@ -1,0 +1,236 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package integration
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	admissionv1 "k8s.io/api/admissionregistration/v1"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/rest"
+	sigsyaml "sigs.k8s.io/yaml"
+
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/apitest"
+	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/test/lab/testnet"
+)
+
+// TestPoliciesMatchOnlyOurs lists what each admission policy of deploy matches: picot's
+// own kinds and their CRDs, and Leases in picot's own namespaces; other kinds only for its own accounts,
+// or if an error of the policy refuses nothing.
+// Of a policy with a parameter, a missing one refuses nothing.
+func TestPoliciesMatchOnlyOurs(t *testing.T) {
+	policies, bindings := policiesOf(t)
+	if len(policies) == 0 {
+		t.Fatal("no policy in deploy")
+	}
+	for _, p := range policies {
+		bound := 0
+		for _, b := range bindings {
+			if b.Spec.PolicyName != p.Name {
+				continue
+			}
+			bound++
+			for _, m := range matched(p.Spec.MatchConstraints, b.Spec.MatchResources) {
+				t.Logf("%s: %s", b.Name, m)
+				if !ownAccountOnly(&p) && !failsOpen(&p) && !strings.HasPrefix(m, "picot.dev/") && m != "coordination.k8s.io/leases in picot-nodes" &&
+					m != "coordination.k8s.io/leases in picot-nodes,picot-system" {
+					t.Errorf("binding %s of policy %s matches %s: not picot's", b.Name, p.Name, m)
+				}
+			}
+			if p.Spec.ParamKind == nil {
+				continue
+			}
+			if a := b.Spec.ParamRef.ParameterNotFoundAction; a == nil || *a != admissionv1.AllowAction {
+				t.Errorf("binding %s: a missing parameter refuses the writes of all users", b.Name)
+			}
+		}
+		if bound == 0 {
+			t.Errorf("policy %s has no binding", p.Name)
+		}
+	}
+}
+
+// ownAccountOnly reports whether a policy cannot refuse the write of any client but an agent or picot-names.
+func ownAccountOnly(p *admissionv1.ValidatingAdmissionPolicy) bool {
+	is := func(account string) bool {
+		return p.Spec.MatchConditions[0].Expression == "request.userInfo.username == 'system:serviceaccount:picot-system:"+account+"'"
+	}
+	return p.Spec.ParamKind == nil && len(p.Spec.MatchConditions) == 1 && (is("picot-agent") || is("picot-names"))
+}
+
+// failsOpen reports whether a policy refuses a write only if one of its rules is false.
+func failsOpen(p *admissionv1.ValidatingAdmissionPolicy) bool {
+	return p.Spec.ParamKind == nil && p.Spec.FailurePolicy != nil && *p.Spec.FailurePolicy == admissionv1.Ignore
+}
+
+// policiesOf returns the admission policies of deploy and their bindings.
+func policiesOf(t *testing.T) (policies []admissionv1.ValidatingAdmissionPolicy, bindings []admissionv1.ValidatingAdmissionPolicyBinding) {
+	t.Helper()
+	testnet.Must(t, filepath.WalkDir(filepath.Join(apitest.Root(), "deploy"), func(path string, d fs.DirEntry, err error) error {
+		if err == nil && d.Name() == "chart" {
+			return fs.SkipDir // the other files hold its rendered policies
+		}
+		if err != nil || d.IsDir() || filepath.Ext(path) != ".yaml" {
+			return err
+		}
+		text, err := os.ReadFile(path)
+		testnet.Must(t, err)
+		for _, doc := range strings.Split("\n"+string(text), "\n---") {
+			var m metav1.TypeMeta
+			testnet.Must(t, sigsyaml.Unmarshal([]byte(doc), &m))
+			switch m.Kind {
+			case "ValidatingAdmissionPolicy":
+				var p admissionv1.ValidatingAdmissionPolicy
+				testnet.Must(t, sigsyaml.UnmarshalStrict([]byte(doc), &p))
+				policies = append(policies, p)
+			case "ValidatingAdmissionPolicyBinding":
+				var b admissionv1.ValidatingAdmissionPolicyBinding
+				testnet.Must(t, sigsyaml.UnmarshalStrict([]byte(doc), &b))
+				bindings = append(bindings, b)
+			case "MutatingAdmissionPolicy", "ValidatingWebhookConfiguration", "MutatingWebhookConfiguration":
+				t.Errorf("%s has a %s: this test does not know what it matches", path, m.Kind)
+			}
+		}
+		return nil
+	}))
+	return policies, bindings
+}
+
+// matched returns what a policy and its binding both match, as "group/resource" and
+// the namespaces that a selector names.
+func matched(p, b *admissionv1.MatchResources) (list []string) {
+	where := namespacesOf(p)
+	if b != nil {
+		where = append(where, namespacesOf(b)...)
+	}
+	slices.Sort(where)
+	suffix := ""
+	if len(where) > 0 {
+		suffix = " in " + strings.Join(where, ",")
+	}
+	for _, r := range p.ResourceRules {
+		for _, group := range r.APIGroups {
+			if b != nil && len(b.ResourceRules) > 0 && !slices.ContainsFunc(b.ResourceRules, func(r admissionv1.NamedRuleWithOperations) bool {
+				return slices.Contains(r.APIGroups, group) || slices.Contains(r.APIGroups, "*")
+			}) {
+				continue
+			}
+			if len(r.ResourceNames) > 0 && !slices.ContainsFunc(r.ResourceNames, func(name string) bool { return !strings.HasSuffix(name, ".picot.dev") }) {
+				continue // picot's CRDs
+			}
+			for _, resource := range r.Resources {
+				list = append(list, group+"/"+resource+suffix)
+			}
+		}
+	}
+	return list
+}
+
+// namespacesOf returns the names that a selector of namespaces asks for.
+func namespacesOf(m *admissionv1.MatchResources) (names []string) {
+	if m.NamespaceSelector == nil {
+		return nil
+	}
+	if name, ok := m.NamespaceSelector.MatchLabels[corev1.LabelMetadataName]; ok {
+		names = append(names, name)
+	}
+	for _, e := range m.NamespaceSelector.MatchExpressions {
+		if e.Key == corev1.LabelMetadataName && e.Operator == metav1.LabelSelectorOpIn {
+			names = append(names, e.Values...)
+		}
+	}
+	return names
+}
+
+// TestOthersWriteWithoutTheLease deletes the controller's Lease, then its namespace:
+// other users can still write. The agents' own writes stay held to their node.
+func TestOthersWriteWithoutTheLease(t *testing.T) {
+	t.Parallel()
+	s := apitest.Start(t, apitest.Options{}) // not from the pool, because a server remembers a deleted namespace
+	a := agentClient(t, s, "node-a")
+	net := network(unique("net"), 77)
+	testnet.Must(t, create(s.Client(t), net))
+	alice := s.Config()
+	alice.Impersonate = rest.ImpersonationConfig{UserName: "alice", Groups: []string{"system:masters"}}
+	for _, missing := range []struct {
+		what   string
+		remove func()
+	}{
+		{"the Lease", func() {
+			s.Delete(t, "/apis/coordination.k8s.io/v1/namespaces/picot-system/leases/picot-controller")
+		}},
+		{"the namespace", func() { s.DeleteNamespace(t, "picot-system") }},
+	} {
+		missing.remove()
+		for range 20 { // the API server notices a little later
+			for user, rc := range map[string]*rest.Config{"an administrator": s.Config(), "a foreign user": alice} {
+				if err := writeForeign(t, rc); err != nil {
+					t.Fatalf("without %s, %s is refused: %v", missing.what, user, err)
+				}
+			}
+		}
+		if missing.what != "the Lease" {
+			continue
+		}
+		other := endpoint(unique("ep"), net.Name, "node-b", "")
+		testnet.Must(t, create(s.Client(t), other))
+		wantErr(t, a.Patch(ctx(), resource(other), other.Name, "status", []byte(`{"status":{"port":"1"}}`), &v1alpha1.NetworkEndpoint{}),
+			"writes only its own endpoints")
+	}
+}
+
+func agentClient(t *testing.T, s *apitest.Server, node string) *client.Client {
+	t.Helper()
+	c, err := client.New(s.AgentConfig(t, node))
+	testnet.Must(t, err)
+	return c
+}
+
+// writeForeign makes, changes and deletes objects that are no agent's to write.
+func writeForeign(t *testing.T, rc *rest.Config) error {
+	t.Helper()
+	c, err := client.New(rc)
+	testnet.Must(t, err)
+	l, name := leasesBy(t, rc), unique("foreign")
+	if err := l.Post().Namespace("default").Resource("leases").Body(&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: name}}).Do(ctx()).Error(); err != nil {
+		return err
+	}
+	if err := l.Patch("application/merge-patch+json").Namespace("default").Resource("leases").Name(name).
+		Body([]byte(`{"spec":{"holderIdentity":"x"}}`)).Do(ctx()).Error(); err != nil {
+		return err
+	}
+	if err := l.Delete().Namespace("default").Resource("leases").Name(name).Do(ctx()).Error(); err != nil {
+		return err
+	}
+	n := network(unique("net"), serial.Add(1)+1000)
+	if err := create(c, n); err != nil {
+		return err
+	}
+	if err := c.Patch(ctx(), resource(n), n.Name, "", []byte(`{"spec":{"mtu":1400}}`), n); err != nil {
+		return err
+	}
+	if err := c.Patch(ctx(), resource(n), n.Name, "status", []byte(`{"status":{"conditions":[]}}`), n); err != nil {
+		return err
+	}
+	if err := c.Delete(ctx(), resource(n), n.Name, "", ""); err != nil && !apierrors.IsNotFound(err) {
+		return err
+	}
+	e := endpoint(unique("ep"), "x", "node-a", "")
+	if err := create(c, e); err != nil {
+		return err
+	}
+	if err := c.Patch(ctx(), resource(e), e.Name, "", []byte(`{"spec":{"podLabels":{"a":"b"}}}`), e); err != nil {
+		return err
+	}
+	return c.Delete(ctx(), resource(e), e.Name, "", "")
+}

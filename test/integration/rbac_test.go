@@ -1,0 +1,190 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package integration
+
+import (
+	"bufio"
+	"encoding/json"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	sigsyaml "sigs.k8s.io/yaml"
+
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/apitest"
+	"picot.dev/picot/k8s/controller"
+	"picot.dev/picot/k8s/controller/active"
+	"picot.dev/picot/test/lab/testnet"
+)
+
+// TestGrantedVerbsAreUsed runs two nodes and the controller under an audit log: the
+// verbs that the chart grants to each account are the verbs it uses, no more.
+func TestGrantedVerbsAreUsed(t *testing.T) {
+	t.Parallel()
+	r := &rig{s: apitest.Start(t, apitest.Options{AuditPolicy: "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Metadata}]\n"})}
+	r.c = r.s.Client(t)
+	r.s.Delete(t, systemLeases+"/"+active.LeaseName) // the controller recreates it
+	replica := startController(t, r.s, controller.Options{})
+	own := startProcess(t, r.s.AgentConfig(t, "node-a"), "node-a", "1", true, time.Hour)
+	// What a node left behind that is gone, for the controller to clear up.
+	f := &fleet{t: t, s: r.s, c: r.c}
+	testnet.Must(t, leases(t, r.s).Post().Namespace("picot-nodes").Resource("leases").
+		Body(&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: "gone"}}).Do(ctx()).Error())
+	left := f.settle("gone", r.network(t, "10.9.0.0/16"))
+	r.a, r.b = startNode(t, r.s, "node-a", config{}), startNode(t, r.s, "node-b", config{})
+	t.Run("life", r.life)
+	t.Run("claim", r.claim)
+	t.Run("collision", r.collisionMAC)
+	testnet.Eventually(t, 0, "a checked network", func() error {
+		var list v1alpha1.NetworkList
+		testnet.Must(t, r.c.List(ctx(), resource(&v1alpha1.Network{}), listOptions(), &list))
+		for _, n := range list.Items {
+			if len(n.Status.Conditions) > 0 {
+				return nil
+			}
+		}
+		return errNotYet
+	})
+	labeled := network(unique("net"), 0)
+	labeled.Spec.NamespaceSelector.MatchLabels = map[string]string{"team": "a"}
+	outsider := endpoint(unique("ep"), labeled.Name, "node-a", "")
+	testnet.Must(t, create(r.c, labeled), create(r.c, outsider))
+	r.untilCondition(t, outsider, v1alpha1.ConditionReady, metav1.ConditionFalse, "NamespaceNotSelected")
+	madeAndGone(t, r.s, "made")
+	_, err := r.allocator(t, "node-a").Allocate(ctx(), r.network(t, "10.8.0.0/16"), named("allocated"), "", nil)
+	testnet.Must(t, err)
+	for range 2 { // an equal Event is counted, by a patch
+		r.a.events.Endpoint(model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "x"}}, false, "Moved", "from node-b")
+	}
+	testnet.Eventually(t, 0, "a counted Event", func() error {
+		list := eventsOf(t, r.s, model.Ref{Kind: v1alpha1.KindNetworkEndpoint, Namespace: "default", Name: "x"})
+		if len(list) != 1 || list[0].Count != 2 {
+			return fmt.Errorf("events %+v", list)
+		}
+		return nil
+	})
+	f.untilGoneWithEndpoint(left)
+	own.end()
+	replica.end()
+	r.a.kill()
+	r.b.kill()
+	r.s.Stop(t)
+
+	for _, program := range []string{"agent", "controller"} {
+		t.Run(program, func(t *testing.T) { compareVerbs(t, r.s.AuditLog, program) })
+	}
+}
+
+func compareVerbs(t *testing.T, auditLog, program string) {
+	used, granted := auditedVerbs(t, auditLog, program), grantedVerbs(t, program)
+	for _, v := range granted {
+		if !slices.Contains(used, v) && !slices.Contains(rarelyUsed(program), v) {
+			t.Errorf("granted and never used: %s", v)
+		}
+	}
+	for _, v := range used {
+		if !slices.Contains(granted, v) {
+			t.Errorf("used and not granted: %s", v)
+		}
+	}
+	t.Logf("used: %s", strings.Join(used, ", "))
+}
+
+// rarelyUsed are verbs that this run has no need of, each with its reason: a
+// list is the reflectors' way when a streamed list is refused, and a binding is
+// asked for after a conflict that the cache does not explain.
+func rarelyUsed(program string) []string {
+	list := map[string][]string{
+		"agent": {
+			"get fdbentries", "get neighbors",
+			"list multi-networkpolicies", "watch multi-networkpolicies", // for policies
+			"list network-attachment-definitions", "watch network-attachment-definitions",
+			"watch leases", "watch nodes", // for external ports
+			"patch srv6nodes/status", // for the underlay, which this test lacks
+			"get networkendpoints",   // for the CNI plugin
+		},
+		"controller": {
+			"create fdbentries", "create neighbors", "patch fdbentries", "patch neighbors", "get networkendpoints", // for reservations
+			"get pods",                                        // for a pod on a dead node
+			"list pods", "get network-attachment-definitions", // for a node without picot
+			"create events", "patch events", // for findings
+			"delete networkendpoints", "get statefulsets", "get virtualmachines", "get virtualmachineinstances", // after a restore
+		},
+	}[program]
+	for _, r := range []string{"networks", "srv6nodes", "networkendpoints", "fdbentries", "neighbors", "nodes", "leases", "namespaces"} {
+		list = append(list, "list "+r)
+	}
+	return list
+}
+
+// auditedVerbs returns "verb resource" of a program's requests.
+func auditedVerbs(t *testing.T, path, program string) []string {
+	t.Helper()
+	f, err := os.Open(path)
+	testnet.Must(t, err)
+	defer f.Close()
+	set := map[string]bool{}
+	sc := bufio.NewScanner(f)
+	sc.Buffer(nil, 1<<20)
+	for sc.Scan() {
+		var e struct {
+			Verb           string
+			User           struct{ Username string }
+			ObjectRef      struct{ Resource, Subresource string }
+			ResponseStatus struct{ Code int }
+		}
+		testnet.Must(t, json.Unmarshal(sc.Bytes(), &e))
+		if e.User.Username != "system:serviceaccount:picot-system:picot-"+program {
+			continue
+		}
+		if e.ResponseStatus.Code == 403 {
+			t.Errorf("forbidden: %s %s/%s", e.Verb, e.ObjectRef.Resource, e.ObjectRef.Subresource)
+		}
+		set[verbOn(e.Verb, e.ObjectRef.Resource, e.ObjectRef.Subresource)] = true
+	}
+	testnet.Must(t, sc.Err())
+	return sorted(set)
+}
+
+func verbOn(verb, resource, sub string) string {
+	if sub != "" {
+		resource += "/" + sub
+	}
+	return verb + " " + resource
+}
+
+func sorted(set map[string]bool) []string {
+	var list []string
+	for k := range set {
+		list = append(list, k)
+	}
+	slices.Sort(list)
+	return list
+}
+
+// grantedVerbs returns "verb resource" of every role in a program's template.
+func grantedVerbs(t *testing.T, program string) []string {
+	t.Helper()
+	set := map[string]bool{}
+	for _, doc := range strings.Split(apitest.Rendered(t, "rbac/"+program+".yaml"), "\n---") {
+		var role struct {
+			Rules []struct{ Resources, Verbs []string }
+		}
+		testnet.Must(t, sigsyaml.Unmarshal([]byte(doc), &role))
+		for _, rule := range role.Rules {
+			for _, r := range rule.Resources {
+				for _, v := range rule.Verbs {
+					set[v+" "+r] = true
+				}
+			}
+		}
+	}
+	return sorted(set)
+}

@@ -1,0 +1,73 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package integration
+
+import (
+	"encoding/json"
+	"testing"
+
+	"k8s.io/apimachinery/pkg/runtime"
+
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/apitest"
+	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/ipam"
+	"picot.dev/picot/test/lab/testnet"
+)
+
+// testReservationAccess shows who may write reservations and their bindings.
+func testReservationAccess(t *testing.T, s *apitest.Server) {
+	clientOf := func(account, node string) *client.Client {
+		c, err := client.New(s.TokenConfig(t, account, node))
+		testnet.Must(t, err)
+		return c
+	}
+	admin, agent := s.Client(t), clientOf("picot-agent", "node-c")
+	reservation := func(name string) *v1alpha1.NetworkEndpoint {
+		e := endpoint(name, "kept", "", "02:00:00:00:00:01")
+		e.Spec.ReservedFor = "VirtualMachine/db"
+		return e
+	}
+	stored := reservation("vm.db.kept")
+	testnet.Must(t, create(agent, stored))
+	wantErr(t, agent.Delete(ctx(), resource(stored), stored.Name, "", ""), "only its own endpoints")
+
+	entry := func(last string, e v1alpha1.EndpointReference, reservation string) *v1alpha1.FDBEntry {
+		o := &v1alpha1.FDBEntry{TypeMeta: typeMeta("FDBEntry"), ObjectMeta: label("kept.02-00-00-00-00-"+last, "kept"),
+			Spec:   v1alpha1.FDBEntrySpec{Network: "kept", MAC: v1alpha1.MACAddress("02:00:00:00:00:" + last), Source: v1alpha1.SourceStatic},
+			Status: &v1alpha1.FDBEntryStatus{ManagingNode: "node-b", Endpoint: &e, Reservation: reservation}}
+		testnet.Must(t, create(admin, o))
+		return o
+	}
+	running := entry("01", v1alpha1.EndpointReference{Namespace: "default", Name: "pod", UID: "1"}, stored.Name)
+	stopped := entry("02", v1alpha1.EndpointReference{Namespace: "default", Name: stored.Name}, stored.Name)
+	byHand := entry("03", v1alpha1.EndpointReference{Namespace: "default", Name: stored.Name}, "")
+	giveBack, err := json.Marshal(ipam.ReservePatch(stored.Name))
+	testnet.Must(t, err)
+	claim := func(namespace, reservation string) string {
+		return `{"status": {"managingNode": "node-c", "reservation": "` + reservation + `", "endpoint": {"namespace": "` + namespace + `", "name": "next", "uid": "2"}}}`
+	}
+	const takeOver = "does not take over"
+	for _, c := range []struct {
+		what                 string
+		as                   *client.Client
+		object               runtime.Object
+		name, patch, refusal string
+	}{
+		{"an agent changes a reservation", agent, stored, stored.Name, `{"spec": {"mac": "02:00:00:00:00:02"}}`, ""},
+		{"it becomes an endpoint", admin, stored, stored.Name, `{"spec": {"reservedFor": null, "nodeName": "node-c"}}`, "nodeName is immutable"},
+		{"an agent takes a running VM's MAC", agent, running, running.Name, claim("default", stored.Name), takeOver},
+		{"or returns it to the reservation", agent, running, running.Name, string(giveBack), "writes only the bindings it manages"},
+		{"which the controller may", controllerClient(t, s), running, running.Name, string(giveBack), ""},
+		{"an agent takes an operator's", agent, byHand, byHand.Name, claim("default", stored.Name), takeOver},
+		{"or a stopped VM's for another namespace", agent, stopped, stopped.Name, claim("other", stored.Name), takeOver},
+		{"or for another VM", agent, stopped, stopped.Name, claim("default", "vm.other.kept"), takeOver},
+		{"the VM starts on the agent's node", agent, stopped, stopped.Name, claim("default", stored.Name), ""},
+		{"and stops there", agent, stopped, stopped.Name, string(giveBack), ""},
+	} {
+		t.Run(c.what, func(t *testing.T) {
+			r := resource(c.object)
+			wantErr(t, c.as.Patch(ctx(), r, c.name, "", []byte(c.patch), out(r)), c.refusal)
+		})
+	}
+}

@@ -1,0 +1,100 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package integration
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/controller"
+	"picot.dev/picot/k8s/controller/active"
+	"picot.dev/picot/test/lab/testnet"
+)
+
+// agentLease is the Lease of a node whose agent renewed it a while ago.
+func agentLease(node string, ago time.Duration) string {
+	return fmt.Sprintf(`
+apiVersion: coordination.k8s.io/v1
+kind: Lease
+metadata: {name: %s, namespace: picot-nodes}
+spec: {holderIdentity: %s/1, leaseDurationSeconds: 40, renewTime: %q}
+`, node, node, time.Now().Add(-ago).UTC().Format("2006-01-02T15:04:05.000000Z"))
+}
+
+// TestUninstall: once no agent or controller runs, everything that agents wrote goes, an endpoint
+// that is being deleted with it; what people made stays and is counted.
+func TestUninstall(t *testing.T) {
+	t.Parallel()
+	s := server(t)
+	c := s.Client(t)
+	red, blue := network("red", 5, "10.0.0.0/24"), network("blue", 6)
+	red.Finalizers, blue.Finalizers = []string{v1alpha1.NetworkFinalizer}, []string{v1alpha1.NetworkFinalizer}
+	testnet.Must(t, create(c, red), create(c, blue), c.Delete(ctx(), resource(blue), blue.Name, "", ""))
+	deleted, kept := endpoint("deleted", "red", "node-a", "02:00:00:00:00:01"), endpoint("kept", "red", "node-a", "02:00:00:00:00:02")
+	deleted.Finalizers, kept.Finalizers = []string{v1alpha1.EndpointFinalizer}, []string{"x.dev/y", v1alpha1.EndpointFinalizer}
+	testnet.Must(t, create(c, deleted))
+	testnet.Must(t, create(c, kept))
+	testnet.Must(t, c.Delete(ctx(), resource(deleted), deleted.Name, "", ""))
+	for mac, of := range map[string]*v1alpha1.EndpointReference{
+		"02:00:00:00:00:02": {Namespace: "default", Name: "kept", UID: string(kept.UID)},
+		"02:00:00:00:00:99": nil, // made by an operator
+	} {
+		testnet.Must(t, create(c, &v1alpha1.FDBEntry{TypeMeta: typeMeta("FDBEntry"), ObjectMeta: label("red."+strings.ReplaceAll(mac, ":", "-"), "red"),
+			Spec:   v1alpha1.FDBEntrySpec{Network: "red", MAC: v1alpha1.MACAddress(mac), Source: v1alpha1.SourceStatic},
+			Status: &v1alpha1.FDBEntryStatus{ManagingNode: "node-a", Endpoint: of}}))
+	}
+	s.Apply(t, agentLease("node-a", time.Hour))
+	s.Apply(t, agentLease("node-b", 0))
+
+	uninstall := func(dryRun bool) (removed, left []string, err error) {
+		err = controller.Uninstall(ctx(), s.Config(), v1alpha1.SystemNamespace, dryRun,
+			func(what string) { removed = append(removed, what) }, func(what string) { left = append(left, what) })
+		return removed, left, err
+	}
+	check := func(what string, dryRun bool, wantRemoved, wantLeft []string) {
+		t.Helper()
+		removed, left, err := uninstall(dryRun)
+		testnet.Must(t, err)
+		if !slices.Equal(removed, wantRemoved) || !slices.Equal(left, wantLeft) {
+			t.Errorf("%s: removed %q, left %q, want %q and %q", what, removed, left, wantRemoved, wantLeft)
+		}
+	}
+	if removed, _, err := uninstall(false); !errors.Is(err, controller.ErrAgentsRun) || !strings.Contains(err.Error(), "on node-b:") || len(removed) > 0 {
+		t.Fatalf("while an agent runs: removed %q, error %v", removed, err)
+	}
+	s.Delete(t, "/apis/coordination.k8s.io/v1/namespaces/picot-nodes/leases/node-b")
+	s.Delete(t, systemLeases+"/"+active.LeaseName)
+	s.Apply(t, strings.Replace(agentLease(active.LeaseName, 0), v1alpha1.NodesNamespace, v1alpha1.SystemNamespace, 1))
+	if removed, _, err := uninstall(false); !errors.Is(err, controller.ErrControllerRuns) || len(removed) > 0 {
+		t.Fatalf("while the controller runs: removed %q, error %v", removed, err)
+	}
+	s.Delete(t, systemLeases+"/"+active.LeaseName)
+	// A tenant's Lease of that name blocks nothing.
+	s.Apply(t, strings.Replace(agentLease(active.LeaseName, 0), v1alpha1.NodesNamespace, "default", 1))
+
+	all := []string{"1 FDBEntries", "2 finalizers of NetworkEndpoints", "2 finalizers of Networks", "1 Leases in the namespace picot-nodes"}
+	check("dry run", true, all, []string{"2 Networks", "2 NetworkEndpoints", "1 FDBEntries that no agent made"})
+	left := []string{"1 Networks", "1 NetworkEndpoints", "1 FDBEntries that no agent made"}
+	check("first run", false, all, left)
+	check("second run", false, nil, left)
+	var e v1alpha1.NetworkEndpoint
+	testnet.Must(t, c.Get(ctx(), resource(kept), kept.Name, &e))
+	if !slices.Equal(e.Finalizers, []string{"x.dev/y"}) {
+		t.Errorf("finalizers %q, want the other owner's alone", e.Finalizers)
+	}
+	testnet.Must(t, c.Get(ctx(), client.Resource{Name: v1alpha1.ResourceFDBEntries}, "red.02-00-00-00-00-99", &v1alpha1.FDBEntry{}))
+
+	for _, name := range []string{"networks", "networkendpoints", "srv6nodes", "fdbentries", "neighbors"} {
+		s.Delete(t, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/"+name+".picot.dev")
+	}
+	testnet.Must(t, c.Patch(ctx(), resource(kept), kept.Name, "", []byte(`{"metadata":{"finalizers":null}}`), &v1alpha1.NetworkEndpoint{}))
+	if _, _, err := uninstall(false); err != nil {
+		t.Errorf("without the CRDs: %v", err)
+	}
+}

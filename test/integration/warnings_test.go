@@ -1,0 +1,57 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package integration
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"k8s.io/client-go/rest"
+
+	"picot.dev/picot/k8s/apitest"
+	"picot.dev/picot/test/lab/testnet"
+)
+
+// The API server accepts these objects, and nothing would act on them. So their author gets a warning.
+func TestSettingsWithoutEffectCauseAWarning(t *testing.T) {
+	t.Parallel()
+	s := server(t)
+	api, err := rest.HTTPClientFor(s.Config())
+	testnet.Must(t, err)
+	const networks, services = "/apis/picot.dev/v1alpha1/networks", "/api/v1/namespaces/default/services"
+	// "kubectl apply" removes a null from the object, but records it in the annotation.
+	applied := func(recorded, sent string) string {
+		return fmt.Sprintf(`{"apiVersion": "picot.dev/v1alpha1", "kind": "Network", "spec": {%s"namespaceSelector": {}}, "metadata": {"name": "x",
+			"annotations": {"kubectl.kubernetes.io/last-applied-configuration": %q}}}`, sent, `{"spec":{`+recorded+`"namespaceSelector":{}}}`)
+	}
+	service := func(annotation string) string {
+		return `{"metadata": {"name": "db", "annotations": {"` + annotation + `": "red"}}, "spec": {"clusterIP": "None"}}`
+	}
+	warns := func(path, object, want string) error {
+		res, err := api.Post(s.Config().Host+path+"?dryRun=All", "application/json", strings.NewReader(object))
+		testnet.Must(t, err)
+		defer res.Body.Close()
+		body, _ := io.ReadAll(res.Body)
+		if got := res.Header.Get("Warning"); res.StatusCode != http.StatusCreated || !strings.Contains(got, want) || want == "" && got != "" {
+			return fmt.Errorf("%s: %s with the warning %q, want %q", body, res.Status, got, want)
+		}
+		return nil
+	}
+	for _, c := range []struct{ path, object, warning string }{
+		{networks, applied(`"multicast":null,`, ""), "write multicast: {}"},
+		{networks, applied(`"multicast":null,`, `"multicast": {}, `), ""},
+		{networks, applied("", ""), ""},
+		{services, service("picot.dev/network"), "names.enabled=true"},
+		{services, service("picot.dev/selector"), "names.enabled=true"},
+		{services, service("example.com/network"), ""},
+	} {
+		if err := warns(c.path, c.object, c.warning); err != nil {
+			t.Error(err)
+		}
+	}
+	s.Apply(t, apitest.Manifest(t, "options/names.yaml"))
+	testnet.Eventually(t, 0, "no warning with picot-names", func() error { return warns(services, service("picot.dev/network"), "") })
+}

@@ -1,0 +1,168 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package lab
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/internal/control"
+	"picot.dev/picot/internal/netns"
+	"picot.dev/picot/test/lab/testnet"
+)
+
+func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
+
+func TestKillAndStartAgain(t *testing.T) {
+	l := newLab(t, Options{Picot: build(t)})
+	nodes, pods := twoNodes(t, l, NodeOptions{})
+	ctx := testnet.Within(t, time.Minute)
+	for _, n := range nodes {
+		testnet.Must(t, n.Start(ctx))
+	}
+	for _, n := range nodes {
+		testnet.Must(t, n.WaitReady(ctx, 1))
+	}
+	testnet.Must(t, nodes[0].Kill())
+	if _, err := nodes[0].Status(ctx); !errors.Is(err, control.ErrNoAgent) {
+		t.Errorf("status of a killed agent: %v", err)
+	}
+	if err := nodes[0].WaitReady(ctx, 1); err == nil || !strings.Contains(err.Error(), "does not run") {
+		t.Errorf("a dead agent became ready: %v", err)
+	}
+	if _, err := pods[0].Run(ctx, "ping", "-c1", "-W1", pods[1].IP4().String()); err == nil {
+		t.Error("a ping passed without an agent")
+	}
+	testnet.Must(t, nodes[0].Start(ctx))
+	testnet.Must(t, nodes[0].WaitReady(ctx, 1))
+	// The pod remembers for a while that its question was not answered.
+	testnet.Eventually(t, time.Minute, "a ping", func() error {
+		_, err := pods[0].Run(ctx, "ping", "-c1", "-W5", pods[1].IP4().String())
+		return err
+	})
+}
+
+func TestPlainNode(t *testing.T) {
+	l := newLab(t, Options{Underlay: Shared})
+	a, err := l.AddNode(NodeOptions{NoAgent: true, MTU: 1600, Queues: 2})
+	testnet.Must(t, err)
+	b, err := l.AddNode(NodeOptions{NoAgent: true, Locator: "2001:db8:1000::/44"})
+	testnet.Must(t, err)
+	if err := a.Start(t.Context()); err == nil {
+		t.Error("an agent started on a plain node")
+	}
+	// Its locator is reachable: a local SID of the other kernel answers.
+	if _, err := b.Run(t.Context(), "ip", "addr", "add", "2001:db8:1000::1/128", "dev", "lo"); err != nil {
+		t.Fatal(err)
+	}
+	// The kernel makes an address usable a little after it took it.
+	testnet.Eventually(t, time.Minute, "a ping", func() error {
+		_, err := a.Run(t.Context(), "ping", "-c1", "-W5", "2001:db8:1000::1")
+		return err
+	})
+	testnet.Must(t, l.Close())
+	testnet.Must(t, l.Close()) // again does nothing
+	if left := remains(t, l); len(left) > 0 {
+		t.Errorf("left behind: %v", left)
+	}
+}
+
+func TestNoLabForAnEndedContext(t *testing.T) {
+	testnet.RequireRoot(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := New(ctx, Options{}); !errors.Is(err, context.Canceled) {
+		t.Fatalf("New: %v", err)
+	}
+	mine, err := found(func(pid int) bool { return pid == os.Getpid() })
+	testnet.Must(t, err)
+	if len(mine) > 0 {
+		t.Errorf("left behind: %+v", mine)
+	}
+}
+
+// A lab of a dead process goes, with what runs in it, unless it was kept; that of
+// a living one stays.
+func TestSweep(t *testing.T) {
+	testnet.RequireRoot(t)
+	dead := exec.Command("true")
+	testnet.Must(t, dead.Run())
+	living := newLab(t, Options{})
+	for _, kept := range []bool{false, true} {
+		tag := fmt.Sprintf("%s-%d-%d", prefix, dead.Process.Pid, 1)
+		dir := filepath.Join(os.TempDir(), tag)
+		testnet.Must(t, os.MkdirAll(filepath.Join(dir, "bpf"), 0o755))
+		testnet.Must(t, unix.Mount(tag, filepath.Join(dir, "bpf"), "bpf", 0, ""))
+		if kept {
+			testnet.Must(t, os.WriteFile(filepath.Join(dir, keptFile), nil, 0o644))
+		}
+		testnet.Must(t, netns.Add(t.Context(), tag+"-x"))
+		sleeper := exec.Command("nsenter", "--net="+netns.Path(tag+"-x"), "sleep", "1000")
+		testnet.Must(t, sleeper.Start())
+		testnet.Eventually(t, time.Minute, "nsenter enters", func() error {
+			if len(netns.Processes(tag+"-x")) == 0 {
+				return errors.New("no one is there")
+			}
+			return nil
+		})
+		if kept {
+			testnet.Must(t, sweep(t.Context()))
+			if _, err := os.Stat(netns.Path(tag + "-x")); err != nil {
+				t.Errorf("a kept lab was swept: %v", err)
+			}
+		}
+		if kept { // only this one: another user may keep a lab
+			all, err := Found()
+			testnet.Must(t, err)
+			i := slices.IndexFunc(all, func(l Leftover) bool { return l.Tag == tag })
+			if i < 0 || !all[i].Kept {
+				t.Fatalf("%s is not found as kept: %+v", tag, all)
+			}
+			testnet.Must(t, all[i].Remove(t.Context()))
+		} else {
+			testnet.Must(t, sweep(t.Context()))
+		}
+		if err := sleeper.Wait(); err == nil {
+			t.Error("its process went on")
+		}
+		for _, path := range []string{netns.Path(tag + "-x"), dir} {
+			if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
+				t.Errorf("%s is still there: %v", path, err)
+			}
+		}
+	}
+	if len(remains(t, living)) == 0 {
+		t.Error("a living lab was swept")
+	}
+}
+
+func TestTagOf(t *testing.T) {
+	for name, want := range map[string]string{
+		"picot-lab-12-3-node1": "picot-lab-12-3", "picot-lab-12-3": "picot-lab-12-3",
+		"picot-lab-x-3": "", "picot-lab-12": "", "picot-test-12-3-a": "", "": "",
+	} {
+		if tag, pid := tagOf(name); tag != want || (pid == 12) != (want != "") {
+			t.Errorf("tagOf(%q) = %q, %d, want %q", name, tag, pid, want)
+		}
+	}
+}
+
+func TestUploadReportsWhyItCannotConnect(t *testing.T) {
+	l := newLab(t, Options{})
+	_, pods := twoNodes(t, l, NodeOptions{})
+	_, err := pods[0].Run(t.Context(), "ip", "route", "add", "prohibit", pods[1].IP4().String())
+	testnet.Must(t, err)
+	if err := Upload(pods[0], pods[1], pods[1].IP4(), 1); !errors.Is(err, unix.EACCES) {
+		t.Errorf("got %v, want the error of connect", err)
+	}
+}
